@@ -944,7 +944,7 @@ CREATE TABLE queen.restored_table (
 ) USING heap;
 ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
 
--- Room that queen gives up when the disk is full (src/pg/reserve.rs). Its rows mean nothing, and a dump does not contain them.
+-- Room that queen gives up when the disk is full (src/pg/rows/reserve.rs). Its rows mean nothing, and a dump does not contain them.
 CREATE TABLE queen.reserve (
     filler text NOT NULL
 ) USING heap WITH (autovacuum_enabled = off, vacuum_truncate = off, fillfactor = 10);

@@ -5,8 +5,8 @@ use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::pending;
 use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::table::Tables;
-use crate::pg::transaction::{self, Callbacks};
+use crate::pg::commit::transaction::{self, Callbacks};
+use crate::pg::rows::table::Tables;
 use crate::{settings, tables};
 
 static CALLBACKS: Callbacks = Callbacks {

@@ -1,5 +1,5 @@
 //! Errors of the extension. [`queen_core::error`] defines the SQLSTATE and the HTTP status of each kind of error, and
-//! [`crate::pg::error::raise`] raises an error in PostgreSQL.
+//! [`crate::pg::process::error::raise`] raises an error in PostgreSQL.
 
 pub use queen_core::error::{Error, ErrorKind};
 

@@ -22,16 +22,16 @@ pgrx::pg_module_magic!();
 #[pgrx::pg_guard]
 #[allow(non_snake_case)]
 pub extern "C-unwind" fn _PG_init() {
-    pg::error::keep_backtraces_from_clients();
+    pg::process::error::keep_backtraces_from_clients();
     settings::declare();
-    pg::table_layout::register();
-    pg::invalidation::register();
-    pg::extension_version::register();
-    pg::statement_snapshot::register();
+    pg::rows::table_layout::register();
+    pg::rows::invalidation::register();
+    pg::process::extension_version::register();
+    pg::commit::statement_snapshot::register();
     commit::register();
     pg::shared_memory::register();
     background_worker::register();
-    if pg::worker::is_server_starting() {
+    if pg::calls::worker::is_server_starting() {
         queen_core::secrets::mask::prepare();
     }
 }

@@ -1,7 +1,9 @@
 //! Declares the extension's settings: their defaults, units and descriptions, and which users may change them.
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::guc::{ChangeableBy, Number, Switch, Text, is_set_already, number, reserve_prefix, switch, text};
+use crate::pg::process::guc::{
+    ChangeableBy, Number, Switch, Text, is_set_already, number, reserve_prefix, switch, text,
+};
 use pgrx::pg_sys;
 use queen_core::input;
 use queen_core::limits;
@@ -239,7 +241,7 @@ pub fn actor() -> Result<String> {
         ACTOR_WAS_SET.store(false, Relaxed);
     }
     limits::check_note("queen.actor", ACTOR.get().unwrap_or_default())?;
-    Ok(ACTOR.get().map_or_else(crate::pg::privilege::session_user, str::to_owned))
+    Ok(ACTOR.get().map_or_else(crate::pg::calls::privilege::session_user, str::to_owned))
 }
 
 /// Like [`actor`], but returns `None` instead of the login.
@@ -280,7 +282,7 @@ pub fn is_timer_horizon_chosen() -> bool {
     if TIMER_HORIZON_DAYS.get() != DEFAULT_HORIZON_DAYS {
         return true;
     }
-    let began = crate::pg::clock::transaction_start();
+    let began = crate::pg::process::clock::transaction_start();
     if KNOWN.get().0 != began {
         KNOWN.set((began, !has_built_in_value("queen.timer_horizon_days")));
     }
@@ -307,7 +309,7 @@ fn was_refused(name: &str) -> bool {
 
 /// Returns whether nobody has set the setting `name`.
 fn has_built_in_value(name: &str) -> bool {
-    let source = crate::pg::spi::read_as_owner(|client| {
+    let source = crate::pg::calls::spi::read_as_owner(|client| {
         client
             .select("SELECT source FROM pg_catalog.pg_settings WHERE name = $1", Some(1), &[name.into()])?
             .first()

@@ -6,9 +6,9 @@
 
 use crate::api;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{Arguments, DeclaredArgument, NoArguments};
-use crate::pg::function_call::{Access, Call, run};
+use crate::pg::calls::function_arguments::{Arguments, DeclaredArgument, NoArguments};
+use crate::pg::calls::function_call::{Access, Call, run};
+use crate::pg::values::datum::Value;
 use pgrx::pg_sys::{self, Datum};
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ export!(queen_slow_jsonb_conversions => Nothing slow_jsonb_conversions);
 
 /// Only a test calls this function.
 fn slow_jsonb_conversions(call: &Call, _: NoArguments) -> Result<Datum> {
-    Ok(call.value(Value::Int8(crate::pg::jsonb::slow_conversions())))
+    Ok(call.value(Value::Int8(crate::pg::values::jsonb::slow_conversions())))
 }
 
 export!(queen_begin_update => Nothing begin_update);
@@ -65,7 +65,7 @@ export!(queen_begin_update => Nothing begin_update);
 /// Tells the update script the version of this library. The background work, which has waited for the update, starts
 /// at its commit.
 fn begin_update(call: &Call, _: NoArguments) -> Result<Datum> {
-    crate::pg::transaction::wake_worker();
+    crate::pg::commit::transaction::wake_worker();
     Ok(call.value(Value::Text(queen_core::version::CURRENT)))
 }
 

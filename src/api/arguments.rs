@@ -1,8 +1,8 @@
 //! Checks arguments that several SQL functions have in common, such as the queue and the consumer group.
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::privilege;
-use crate::pg::table::Tables;
+use crate::pg::calls::privilege;
+use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::QUEUE_MODE;

@@ -1,10 +1,10 @@
 //! SQL functions that hold background work back during a restore, and report why it does not run.
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::NoArguments;
-use crate::pg::function_call::Call;
-use crate::pg::worker_times;
+use crate::pg::calls::function_arguments::NoArguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::shared::worker_times;
+use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::hold;
 use pgrx::pg_sys::Datum;

@@ -1,10 +1,11 @@
 //! SQL functions that read and choose the release whose behaviour the database has.
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{NoArguments, arguments};
-use crate::pg::function_call::Call;
-use crate::pg::{invalidation, privilege};
+use crate::pg::calls::function_arguments::{NoArguments, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::calls::privilege;
+use crate::pg::rows::invalidation;
+use crate::pg::values::datum::Value;
 use crate::settings::{self, DEFAULT_TENANT};
 use crate::tables::compatible_release;
 use pgrx::pg_sys::Datum;

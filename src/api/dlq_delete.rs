@@ -2,9 +2,9 @@
 
 use crate::broker::dead_letters::delete;
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::names;

@@ -3,11 +3,11 @@
 use crate::api::arguments;
 use crate::broker::settle::lease::{self, Renewed};
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
-use crate::pg::table::Tables;
-use crate::pg::timestamp::iso;
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::timestamp::iso;
 use crate::settings;
 use crate::tables::partition;
 use pgrx::pg_sys::Datum;

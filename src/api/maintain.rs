@@ -5,11 +5,12 @@ use crate::broker::housekeeping::retention::Removed;
 use crate::broker::housekeeping::round;
 use crate::broker::housekeeping::round::Tidied;
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{Jsonb, NoArguments, arguments};
-use crate::pg::function_call::Call;
-use crate::pg::table::Tables;
-use crate::pg::{clock, procedure};
+use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::calls::procedure;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 

@@ -3,11 +3,11 @@
 use crate::broker::consume::next_delivery;
 use crate::broker::groups::activity;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::clock;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
-use crate::pg::table::Tables;
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::subscription::QUEUE_MODE;
 use crate::tables::{partition, queue};

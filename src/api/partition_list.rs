@@ -3,10 +3,10 @@
 use crate::api::arguments;
 use crate::broker::inspect::partition_list::{ListedPartition, PartitionList, Sort};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
-use crate::pg::table::Tables;
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::queue;
 use pgrx::pg_sys::Datum;

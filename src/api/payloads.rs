@@ -2,8 +2,8 @@
 
 use crate::api::arguments;
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::values::datum::Value;
 
 arguments! {
     pub struct PayloadArguments {

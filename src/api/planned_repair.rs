@@ -3,9 +3,9 @@
 use crate::api::dlq::redaction;
 use crate::broker::dead_letters::repair::{compare, seal, send_planned};
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{Json, arguments};
-use crate::pg::function_call::Call;
+use crate::pg::calls::function_arguments::{Json, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::values::datum::Value;
 use pgrx::pg_sys::Datum;
 
 arguments! {

@@ -3,11 +3,11 @@
 use crate::api::arguments;
 use crate::broker::inspect::push_counts::count_between;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{Interval, Timestamp, arguments};
-use crate::pg::function_call::Call;
-use crate::pg::table::Tables;
-use crate::pg::timestamp::midnight;
+use crate::pg::calls::function_arguments::{Interval, Timestamp, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::timestamp::midnight;
 use pgrx::pg_sys::Datum;
 
 /// Maximum number of time buckets that `queen.rate` returns, so that a mistyped argument cannot fill the disk with

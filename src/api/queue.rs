@@ -6,11 +6,11 @@ use crate::broker::queues::configure::{Governance, configure as configure_queue}
 use crate::broker::queues::declare_jobs::{declare, describe};
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{Jsonb, NoArguments, arguments};
-use crate::pg::function_call::Call;
-use crate::pg::privilege::may_execute_only_through;
-use crate::pg::table::Tables;
+use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::calls::privilege::may_execute_only_through;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::erasure::Scope;
 use pgrx::pg_sys::Datum;

@@ -3,11 +3,12 @@
 use crate::api::arguments;
 use crate::broker::dead_letters::plan::{run_due_plan, take_step};
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{Jsonb, arguments};
-use crate::pg::function_call::Call;
-use crate::pg::waiters::Waiter;
-use crate::pg::{clock, procedure};
+use crate::pg::calls::function_arguments::{Jsonb, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::calls::procedure;
+use crate::pg::process::clock;
+use crate::pg::shared::waiters::Waiter;
+use crate::pg::values::datum::Value;
 use pgrx::pg_sys::Datum;
 use queen_core::replay::replay_plan::Step;
 

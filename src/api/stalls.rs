@@ -3,11 +3,12 @@
 use crate::broker::inspect::stalls::{self, Stall};
 use crate::broker::outcomes::watch::Lookouts;
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::{NoArguments, arguments};
-use crate::pg::function_call::Call;
-use crate::pg::table::Tables;
-use crate::pg::{clock, commit_waits};
+use crate::pg::calls::function_arguments::{NoArguments, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::commit_waits;
+use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::watched_job::{self, SCHEDULES};
 use crate::tables::{flow, partition, queue, schedule_run, subscription};

@@ -1,10 +1,10 @@
 //! Reads times that arrive as text.
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
-use crate::pg::timestamp;
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::values::datum::Value;
+use crate::pg::values::timestamp;
 use pgrx::pg_sys::Datum;
 use queen_core::input::time;
 use queen_core::names;

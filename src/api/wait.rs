@@ -3,11 +3,11 @@
 use crate::api::arguments;
 use crate::broker::consume::wait::Wait;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::cancel_timer;
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
-use crate::pg::{clock, procedure};
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::calls::procedure;
+use crate::pg::process::{cancel_timer, clock};
+use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::{limits, names};

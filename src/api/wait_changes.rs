@@ -2,12 +2,13 @@
 
 use crate::api::arguments;
 use crate::error::Result;
-use crate::pg::change_log::{Changes, LogOffset};
-use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
-use crate::pg::table::Tables;
-use crate::pg::{clock, procedure};
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::calls::procedure;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::change_log::{Changes, LogOffset};
+use crate::pg::values::datum::Value;
 use crate::tables::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::id;

@@ -5,11 +5,12 @@ use crate::broker::groups::activity;
 use crate::broker::position::Consumer;
 use crate::broker::storage::delivery_hints;
 use crate::error::Result;
-use crate::pg::advisory_lock::{Resource, lock};
-use crate::pg::row::{IfLocked, Lock};
-use crate::pg::subtransaction::attempt;
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::commit::advisory_lock::{Resource, lock};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::process::subtransaction::attempt;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{

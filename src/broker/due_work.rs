@@ -3,7 +3,7 @@
 use crate::broker::clock_steps;
 use crate::broker::flows::counting;
 use crate::broker::produce::timer;
-use crate::pg::clock;
+use crate::pg::process::clock;
 use crate::settings;
 use std::time::Duration;
 

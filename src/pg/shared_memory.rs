@@ -3,10 +3,11 @@
 //! data that must survive a crash.
 #![allow(unsafe_code)]
 
-use crate::pg::area::Area;
-use crate::pg::{
-    append_offers, bell, change_log, commit_waits, consumer_times, early_release, group_changes, hint_times,
-    retry_counts, rollback_times, waiters, worker_times,
+use crate::pg::commit::{append_offers, early_release};
+use crate::pg::shared::area::Area;
+use crate::pg::shared::{
+    bell, change_log, commit_waits, consumer_times, group_changes, hint_times, retry_counts, rollback_times, waiters,
+    worker_times,
 };
 use pgrx::pg_sys;
 

@@ -1,7 +1,7 @@
 //! Finds the columns that an administrator has added to the extension's tables.
 
-use crate::pg::spi;
-use crate::pg::table_layout::TABLE_DEFINITIONS;
+use crate::pg::calls::spi;
+use crate::pg::rows::table_layout::TABLE_DEFINITIONS;
 
 /// The names are quoted as SQL needs them.
 pub struct AddedColumn {

@@ -2,10 +2,10 @@
 //! what differs.
 
 use crate::error::Result;
-use crate::pg::index_scan::Visibility;
-use crate::pg::invalidation::compatibility_generation;
-use crate::pg::spi;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::invalidation::compatibility_generation;
+use crate::pg::rows::table::Tables;
 use crate::settings;
 use queen_core::compatibility::Compatibility;
 use queen_core::options::{Interface, QueueOptions};

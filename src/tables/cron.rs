@@ -1,9 +1,9 @@
 //! Stores schedules: the rows of the table `timer` that have a cron expression. The key of such a row is a line feed
 //! and the schedule's name, which no client can pass as a timer key.
 
-use crate::pg::advisory_lock::{self, Resource};
-use crate::pg::row::IfLocked;
-use crate::pg::spi::{self, uuid};
+use crate::pg::calls::spi::{self, uuid};
+use crate::pg::commit::advisory_lock::{self, Resource};
+use crate::pg::values::row::IfLocked;
 use crate::settings;
 use crate::tables::timer::Timer;
 use pgrx::datum::DatumWithOid;

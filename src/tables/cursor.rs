@@ -5,12 +5,12 @@
 //! Heap pages fill up while another session holds an old snapshot, because PostgreSQL then keeps all versions of a row.
 //! A reader goes straight to a cursor's newest row (highest `seq`), and so visits at most one heap page of dead tuples.
 
-use crate::pg::advisory_lock::{Guard, Resource};
-use crate::pg::datum::Value;
-use crate::pg::group_changes;
-use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
-use crate::pg::table::{Table, Tables};
+use crate::pg::commit::advisory_lock::{Guard, Resource};
+use crate::pg::rows::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::shared::group_changes;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::newest_row::NewestRowCache;
 use crate::tables::{partition, subscription};
 use queen_core::delivery::ack::{DeliveryCounts, Lease};

@@ -2,10 +2,10 @@
 //! complete after the queue or the message is deleted.
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
-use crate::pg::spi::{self, uuid};
-use crate::pg::table::Tables;
+use crate::pg::calls::spi::{self, uuid};
+use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::dead_letter_filter::{Filter, STATUSES};
 use crate::tables::dead_letter_record::{COLUMNS, Record, insert, kind, read};
 use crate::tables::dlq_tally;

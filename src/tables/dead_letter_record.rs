@@ -1,8 +1,8 @@
 //! The table columns of a dead letter: a message that a consumer group could not process.
 
-use crate::pg::datum::Value;
-use crate::pg::spi;
-use crate::pg::table::Table;
+use crate::pg::calls::spi;
+use crate::pg::rows::table::Table;
+use crate::pg::values::datum::Value;
 use crate::tables::stored_record::stored_record;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;

@@ -2,11 +2,11 @@
 //! settled. The table `delivery` has rows only for parallel partitions, on which several consumers of a group work at
 //! once.
 
-use crate::pg::clock;
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
-use crate::pg::table::{Table, Tables};
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
 use queen_core::id::lease_id;

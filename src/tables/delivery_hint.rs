@@ -1,11 +1,13 @@
 //! Stores delivery hints, the rows of the table `ready`, which tell pops in which partitions a consumer group may find
 //! messages, and from which time on. Only `broker/storage/delivery_hints.rs` writes to the table `ready`.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
-use crate::pg::row::{Row, Tid, block_of};
-use crate::pg::table::Tables;
-use crate::pg::{clock, hint_times, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::hint_times;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};

@@ -1,6 +1,6 @@
 //! Deletes requests to discard dead letters that nobody can decide any more. Functions in SQL write and decide them.
 
-use crate::pg::spi::{self, uuid};
+use crate::pg::calls::spi::{self, uuid};
 
 pub fn remove_expired() {
     spi::execute("deleting requests to discard", &deleting("expires_at < now()"), &[]);

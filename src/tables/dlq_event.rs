@@ -1,6 +1,6 @@
 //! The audit log of actions on dead letters and consumer groups. Its rows never change, and only some can expire.
 
-use crate::pg::spi::{self, uuid};
+use crate::pg::calls::spi::{self, uuid};
 use serde_json::Value;
 
 /// Adds an action of the session's user to the audit log. The audit log takes the user's name from the setting

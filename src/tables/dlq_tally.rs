@@ -3,12 +3,13 @@
 //! Automatic maintenance, or a query that reads the dead letter counts, later replaces each count's rows of differences
 //! (such as +1 and -1) by one row with their sum.
 
-use crate::pg::advisory_lock::{Resource, lock};
-use crate::pg::datum::Value;
-use crate::pg::row::IfLocked;
-use crate::pg::spi::{read_id, read_time};
-use crate::pg::table::Tables;
-use crate::pg::{spi, transaction};
+use crate::pg::calls::spi;
+use crate::pg::calls::spi::{read_id, read_time};
+use crate::pg::commit::advisory_lock::{Resource, lock};
+use crate::pg::commit::transaction;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::IfLocked;
 use crate::tables::dead_letter_filter::Filter;
 use crate::tables::dead_letter_record::Record;
 use crate::tables::hold;

@@ -1,11 +1,11 @@
 //! Stores which transactions have dropped a duplicate of a message that is unique until it starts. Its consumer must see
 //! their changes. A row says so by its writer alone.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
-use crate::pg::spi;
-use crate::pg::statement_snapshot::StatementSnapshot;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::commit::statement_snapshot::StatementSnapshot;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 
 const DROPPED: Value<'_> = Value::Bool(false);
 const WANTED: Value<'_> = Value::Bool(true);

@@ -1,6 +1,7 @@
 //! Counts what retention takes from groups that do not exist in a queue yet. Only housekeeping writes the table.
 
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
 use crate::tables::queue::Queue;
 
 const TASK: &str = "counting deleted messages";

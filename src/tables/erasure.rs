@@ -1,7 +1,7 @@
 //! Finds and deletes what queen keeps of a partition's messages outside of their segments.
 
 use crate::error::Result;
-use crate::pg::spi::{self, uuid};
+use crate::pg::calls::spi::{self, uuid};
 use crate::tables::dead_letter::{self, Deletable};
 use crate::tables::{flow, kept_outcome, partition};
 use pgrx::datum::DatumWithOid;

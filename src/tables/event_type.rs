@@ -1,10 +1,10 @@
 //! Stores the types of events that the subscribers of a group have declared.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::row::Tid;
-use crate::pg::table::Tables;
-use crate::pg::transaction;
+use crate::pg::commit::transaction;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
 use crate::tables::subscription;
 use std::collections::BTreeSet;
 

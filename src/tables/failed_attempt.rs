@@ -1,10 +1,10 @@
 //! Stores the last error of each message that is retried. `queen.received_jobs` reads it.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::row::Tid;
-use crate::pg::spi;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
 use crate::tables::delivery::Delivery;
 
 pub struct FailedAttempt {

@@ -1,10 +1,11 @@
 //! Stores since when a group pops by namespace or task, and in which queues it has been dropped since.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Key, Visibility, eq};
-use crate::pg::row::Tid;
-use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Key, Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
 use queen_core::options::QueueOptions;
 
 /// The values that the options of a queue must have. `None` stands for any.

@@ -1,11 +1,11 @@
 //! Stores when consumers first waited for a group that does not exist yet. Its queue may not exist either. While they go on
 //! waiting, a second row says when they last did, to the hour.
 
-use crate::pg::clock;
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::row::Tid;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
 use std::collections::BTreeMap;
 
 /// How far the last recorded wait may lag behind, in microseconds.

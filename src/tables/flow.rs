@@ -1,7 +1,7 @@
 //! Stores flows. A transaction that adds members locks its flow `FOR KEY SHARE`, as a foreign key would. Only the end of
 //! the flow conflicts with that lock.
 
-use crate::pg::spi::{self, Prepared, uuid};
+use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::tables::flow_wait;
 use queen_core::id;
 use std::collections::HashSet;

@@ -1,9 +1,9 @@
 //! Lists the members of the flows that keep them, and their replays. A replay only inserts, so it waits for no flow.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
-use crate::pg::table::Tables;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::flow_wait;
 use queen_core::jobs::outcome::Outcome;
 use std::ops::RangeInclusive;

@@ -1,6 +1,6 @@
 //! Chooses the flows that are counted next, and stores their counts. Nothing here waits for a row.
 
-use crate::pg::spi::{self, Prepared, uuid};
+use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::tables::flow::Options;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::flow::Counts;

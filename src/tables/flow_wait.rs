@@ -1,10 +1,11 @@
 //! Stores what flows wait for. Whoever wakes a flow only inserts a row, and so waits for nobody.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
-use crate::pg::row::Tid;
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
 use crate::tables::watched_job::{self, SCHEDULES};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

@@ -1,11 +1,11 @@
 //! Stores when consumer groups were last active. Consumers only insert rows, so that they never wait for each other.
 
-use crate::pg::advisory_lock::{Resource, share};
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::rollback_times;
-use crate::pg::row::{IfLocked, Tid};
-use crate::pg::table::Tables;
+use crate::pg::commit::advisory_lock::{Resource, share};
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::rollback_times;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Tid};
 use crate::tables::subscription;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

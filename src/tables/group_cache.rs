@@ -1,8 +1,9 @@
 //! Remembers the groups of a queue for appends, and which of them are behind.
 
-use crate::pg::invalidation::queue_generation;
-use crate::pg::table::Tables;
-use crate::pg::{clock, group_changes};
+use crate::pg::process::clock;
+use crate::pg::rows::invalidation::queue_generation;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::group_changes;
 use crate::tables::subscription::{self, Subscription};
 use foldhash::HashMap;
 use std::cell::RefCell;

@@ -1,10 +1,10 @@
 //! Deletes from `outcome` and `job_value`, whose rows both belong to an offset of a group, and end with its message.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Strength};
-use crate::pg::spi;
-use crate::pg::table::{Table, Tables};
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Strength};
 use std::ops::RangeInclusive;
 
 pub(super) fn delete(table: &Table, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {

@@ -1,6 +1,7 @@
 //! Remembers how many messages a group had settled, because a completion leaves no time. Only housekeeping writes it.
 
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
 use queen_core::jobs::stall::{Pace, STALL_TIME};
 
 const TASK: &str = "watching the pace of groups";

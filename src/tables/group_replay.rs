@@ -1,9 +1,9 @@
 //! Marks the replays that only one group gets. For the others, such a message is **foreign**. No producer can write the mark.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
-use crate::pg::spi;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::rare_feature::{self, Users};
 use crate::tables::subscription::Subscription;
 use std::ops::RangeInclusive;

@@ -7,9 +7,10 @@
 //! The signs are in `sql/functions/internal/hold_reason.sql`. The lock [`Resource::Restore`] keeps a restore from committing a
 //! table between the check and the end of the work.
 
-use crate::pg::advisory_lock::{self, Resource};
-use crate::pg::row::IfLocked;
-use crate::pg::{spi, transaction};
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{self, Resource};
+use crate::pg::commit::transaction;
+use crate::pg::values::row::IfLocked;
 use crate::tables::restored_table;
 use std::fmt;
 use std::time::Duration;

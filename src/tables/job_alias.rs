@@ -1,10 +1,10 @@
 //! Stores the ids that lead to another message, because their own was dropped as a duplicate, or replaced.
 
-use crate::pg::clock;
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
-use crate::pg::row::{Row, Tid};
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Row, Tid};
 
 const BY_ID: usize = 0;
 const BY_SERIES: usize = 1;

@@ -2,10 +2,10 @@
 //! for it, so a consumer can report progress beside its own open transaction. The newest row counts. It is the last
 //! in the index, so no scan passes the dead ones that an open transaction keeps.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
-use crate::pg::spi;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use std::ops::RangeInclusive;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Stores the outcomes and results of [listed](super::flow_member) messages that retention has deleted.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Key, Visibility, eq};
-use crate::pg::spi;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Key, Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::job_value::JobValue;
 use crate::tables::outcome::Ending;
 use crate::tables::queue::Queue;

@@ -3,11 +3,11 @@
 //! A backend remembers the leases that it has seen, and then reads only newer ones. A lease never grows after its pop,
 //! so the sum is an upper bound. Only if it leaves too little room are the remembered leases read again, oldest first.
 
-use crate::pg::clock;
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
-use crate::pg::statement_snapshot::StatementSnapshot;
-use crate::pg::table::Tables;
+use crate::pg::commit::statement_snapshot::StatementSnapshot;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use crate::tables::scan_starts::MAX_REMEMBERED;
 use queen_core::id::{lease_id, unix_micros};

@@ -1,6 +1,6 @@
 //! The single row of `queen.maintenance_progress`: the state of automatic maintenance.
 
-use crate::pg::spi::{self, read_time};
+use crate::pg::calls::spi::{self, read_time};
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
@@ -141,7 +141,7 @@ impl HintCheck {
     }
 }
 
-/// Returns the last [lead](crate::pg::clock::lead) of the running server's clock, and the end of the last round.
+/// Returns the last [lead](crate::pg::process::clock::lead) of the running server's clock, and the end of the last round.
 pub fn last_clock() -> (Option<i64>, Option<i64>) {
     let statement = "SELECT CASE server_started_at WHEN pg_postmaster_start_time() THEN clock_lead END, ended_at \
                      FROM queen.maintenance_progress";

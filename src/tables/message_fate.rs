@@ -1,10 +1,10 @@
 //! Finds out what became of a message that a group has settled. Positions are read as they are committed now, whatever
 //! the transaction's snapshot shows, so these functions do the same.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::spi;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::outcome::Ending;
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;

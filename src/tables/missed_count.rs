@@ -1,9 +1,10 @@
 //! Counts the messages that a group has not processed, although none of its calls has failed.
 
-use crate::pg::datum::Value;
-use crate::pg::row::{Row, Tid};
-use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Row, Tid};
 use crate::tables::subscription;
 use std::cell::Cell;
 

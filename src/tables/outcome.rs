@@ -1,12 +1,12 @@
 //! Stores how the messages have ended that a group has settled without completing them. The ranges of a group in a
 //! partition do not overlap. Only [`forget_after`] waits for another transaction.
 
-use crate::pg::clock;
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
-use crate::pg::row::Row;
-use crate::pg::spi;
-use crate::pg::table::Tables;
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Row;
 use crate::tables::group_offsets;
 use queen_core::jobs::outcome::Outcome;
 

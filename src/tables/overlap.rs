@@ -5,9 +5,9 @@
 //! segment before the first open one, or the first offset if there is no such segment.
 
 use crate::error::Result;
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{InProgress, Visibility, eq};
-use crate::pg::table::Tables;
+use crate::pg::rows::index_scan::{InProgress, Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::segment::{self, Head, Stored, Tail};
 use queen_core::segment::Segment;
 

@@ -2,12 +2,13 @@
 //! work at once (see [`queen_core::delivery::parallel::Received`]). If the table has several rows for one group and partition,
 //! the row with the highest sequence number (`seq`) is current, even if it is uncommitted.
 
-use crate::pg::advisory_lock::{Resource, lock};
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
-use crate::pg::table::{Table, Tables};
-use crate::pg::{group_changes, spi};
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{Resource, lock};
+use crate::pg::rows::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::shared::group_changes;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::newest_row::NewestRowCache;
 use crate::tables::{partition, subscription};
 use queen_core::delivery::parallel::{Received, Writer};

@@ -1,15 +1,18 @@
 //! Reads, creates and locks partitions.
 
-use crate::pg::advisory_lock::{Resource, lock, share, unlock};
-use crate::pg::datum::Value;
-use crate::pg::hash::hashtext;
-use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
-use crate::pg::invalidation::queues_changed_at_once;
-use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
-use crate::pg::table::Tables;
-use crate::pg::table_layout::next_value;
-use crate::pg::unique_row::KeyColumn;
-use crate::pg::{clock, reserve, spi, transaction, turn};
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{Resource, lock, share, unlock};
+use crate::pg::commit::{transaction, turn};
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::rows::invalidation::queues_changed_at_once;
+use crate::pg::rows::reserve;
+use crate::pg::rows::table::Tables;
+use crate::pg::rows::table_layout::next_value;
+use crate::pg::rows::unique_row::KeyColumn;
+use crate::pg::values::datum::Value;
+use crate::pg::values::hash::hashtext;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
 use crate::tables::new_name;
 use crate::tables::{queue, segment, transaction_id};
 use queen_core::id::{PartitionTag, partition_id};

@@ -5,8 +5,8 @@
 //! cached partition, because it was dropped, must remove the cache entry with [`forget`].
 
 use crate::error::Result;
-use crate::pg::invalidation::queue_generation;
-use crate::pg::table::Tables;
+use crate::pg::rows::invalidation::queue_generation;
+use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use foldhash::HashMap;

@@ -1,6 +1,6 @@
 //! The corrected payload that a replay plan keeps until it ends.
 
-use crate::pg::spi::{self, read_id, uuid};
+use crate::pg::calls::spi::{self, read_id, uuid};
 
 pub struct KeptPayload {
     pub bytes: Vec<u8>,

@@ -1,15 +1,17 @@
 //! Reads, creates and locks queues and their options. A queue is identified by its tenant and name.
 
 use crate::error::Result;
-use crate::pg::advisory_lock::{Resource, lock, unlock};
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
-use crate::pg::invalidation::{list_changed, queue_generation, queues_changed};
-use crate::pg::row::{IfLocked, Lock, Row, Strength};
-use crate::pg::table::Tables;
-use crate::pg::table_layout::next_value;
-use crate::pg::unique_row::KeyColumn;
-use crate::pg::{clock, spi, transaction};
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{Resource, lock, unlock};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::rows::invalidation::{list_changed, queue_generation, queues_changed};
+use crate::pg::rows::table::Tables;
+use crate::pg::rows::table_layout::next_value;
+use crate::pg::rows::unique_row::KeyColumn;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::{compatible_release, new_name};
 use foldhash::HashMap;
 use queen_core::jobs::job_queue::Setup;

@@ -1,7 +1,7 @@
 //! Remembers which queues or groups use a rare feature, so that the others read nothing for it.
 
-use crate::pg::clock;
-use crate::pg::invalidation::{queue_generation, queues_changed, queues_changed_at_once};
+use crate::pg::process::clock;
+use crate::pg::rows::invalidation::{queue_generation, queues_changed, queues_changed_at_once};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 

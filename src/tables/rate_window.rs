@@ -4,11 +4,11 @@
 //! where the undeleted ones begin, so that no scan passes the dead rows that an old snapshot keeps.
 
 use crate::error::Result;
-use crate::pg::clock;
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Scan, Visibility, cmp, eq};
-use crate::pg::row::{Row, Tid};
-use crate::pg::table::{Table, Tables};
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Scan, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Row, Tid};
 use crate::tables::{queue, subscription};
 use queen_core::rate_limit::{CountedPop, Limited, RateLimit};
 

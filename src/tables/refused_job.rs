@@ -1,9 +1,10 @@
 //! Stores since when workers have given back a job that they cannot run. Only the holder of its lease writes a job's row.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 
 pub struct Refusal {
     pub first_at: i64,

@@ -1,7 +1,7 @@
 //! Counts the messages that were once stored in the removed partitions of a queue. The table `trimmed` has the count, as
 //! if a partition with the key `-qid` had lost all these messages.
 
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::segment;
 
 pub fn of_queue(tables: &Tables, qid: i64) -> i64 {

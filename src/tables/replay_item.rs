@@ -1,6 +1,6 @@
 //! Reads the dead letters that a replay plan selects, and stores the outcome of each replay.
 
-use crate::pg::spi::{self, Prepared, read_id, time, uuid};
+use crate::pg::calls::spi::{self, Prepared, read_id, time, uuid};
 use pgrx::datum::JsonB;
 use queen_core::replay::replay_plan::Plan;
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! Reads and writes the plans for replaying dead letters. A replay plan selects dead letters, and replays them in
 //! batches. [`queen_core::replay::replay_plan`] decides when a replay plan may change its state, and how fast it replays.
 
-use crate::pg::spi::{self, read_id, read_time, time, uuid};
+use crate::pg::calls::spi::{self, read_id, read_time, time, uuid};
 use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::ReplayTo;

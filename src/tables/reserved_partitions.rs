@@ -3,8 +3,8 @@
 //! Creating one clears the caches at once, and a lookup includes uncommitted rows. At the commit it would be too late,
 //! because that wakes consumers before it sends its invalidations.
 
-use crate::pg::invalidation::queue_generation;
-use crate::pg::table::Tables;
+use crate::pg::rows::invalidation::queue_generation;
+use crate::pg::rows::table::Tables;
 use crate::tables::partition;
 use queen_core::priority::{LOW_PARTITION, URGENT_PARTITION};
 use std::cell::RefCell;

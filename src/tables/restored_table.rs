@@ -1,7 +1,7 @@
 //! The table `queen.restored_table`, which lists the tables that a restore has loaded, and the sequences that a restore
 //! sets last.
 
-use crate::pg::spi;
+use crate::pg::calls::spi;
 
 /// Each sequence, its column, and the tables that have the column. Rows of a dropped queue or group can outlive it, and
 /// a new one with the same id would inherit them.

@@ -1,6 +1,6 @@
 //! A backend's [`ScanStart`] for each range of an index that it scans again and again.
 
-use crate::pg::clock;
+use crate::pg::process::clock;
 use foldhash::HashMap;
 use queen_core::scan_start::ScanStart;
 use std::cell::RefCell;

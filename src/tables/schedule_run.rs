@@ -1,6 +1,6 @@
 //! Stores the recent runs of schedules. Each has a row in `watched_job`.
 
-use crate::pg::spi::{self, uuid};
+use crate::pg::calls::spi::{self, uuid};
 use crate::tables::cron::Key;
 
 const IS_KEY: &str = "tenant = $1 AND queue = $2 AND name = $3";

@@ -2,10 +2,10 @@
 //! frame.
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Scan, Visibility, cmp, eq};
-use crate::pg::row::{Origin, Row, Tid};
-use crate::pg::table::{Table, Tables};
+use crate::pg::rows::index_scan::{Compare, Scan, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::newest_row::NewestRowCache;
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment, TARGET_BLOCK_BYTES};
 use std::cell::Ref;

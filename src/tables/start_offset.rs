@@ -1,8 +1,8 @@
 //! Stores where a new group starts in a partition whose times do not tell. Rows are only inserted, so nobody waits.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::table::Tables;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::{partition, subscription};
 
 /// Returns the offset behind which the group gets all messages, whatever their time.

@@ -1,7 +1,7 @@
 //! Declares the columns of a wide table once. Its struct, its select list, and the conversions from and to a row follow.
 
-use crate::pg::datum::Value;
-use crate::pg::spi::{self, read_id, read_time};
+use crate::pg::calls::spi::{self, read_id, read_time};
+use crate::pg::values::datum::Value;
 use pgrx::pg_sys::{self, Oid};
 use pgrx::spi::SpiHeapTupleDataEntry;
 
@@ -64,7 +64,7 @@ macro_rules! stored_record {
             const SELECT_LIST: &str = concat!($(", r.", $column),*).split_at(", ".len()).1;
 
             /// Reads a result row that begins with [`Self::SELECT_LIST`].
-            fn from_row(row: &pgrx::spi::SpiHeapTupleData<'_>) -> $crate::pg::spi::Result<Self> {
+            fn from_row(row: &pgrx::spi::SpiHeapTupleData<'_>) -> $crate::pg::calls::spi::Result<Self> {
                 use $crate::tables::stored_record::{self as types, ColumnType};
                 let mut position = 0;
                 let mut next = || {

@@ -1,10 +1,11 @@
 //! Tells the age of messages that are **dated ahead**. Times rise with offsets, so after the clock was set back, a
 //! partition goes on from its last time until the clock has caught up.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
-use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::overlap;
 
 pub fn is_ahead(created_at: i64, now: i64) -> bool {

@@ -1,15 +1,18 @@
 //! Stores subscriptions. A subscription is the row for one consumer group that reads one queue.
 
-use crate::pg::advisory_lock::{Resource, lock, share};
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{InProgress, Visibility, eq};
-use crate::pg::invalidation::list_changed;
-use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
-use crate::pg::table::Table;
-use crate::pg::table::Tables;
-use crate::pg::table_layout::next_value;
-use crate::pg::unique_row::KeyColumn;
-use crate::pg::{clock, group_changes, spi, transaction};
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{Resource, lock, share};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{InProgress, Visibility, eq};
+use crate::pg::rows::invalidation::list_changed;
+use crate::pg::rows::table::Table;
+use crate::pg::rows::table::Tables;
+use crate::pg::rows::table_layout::next_value;
+use crate::pg::rows::unique_row::KeyColumn;
+use crate::pg::shared::group_changes;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::group_options::Parsed;
 use crate::tables::queue::Queue;
 use crate::tables::rare_feature::{self, Users};

@@ -3,8 +3,8 @@
 //!
 //! Schedules are rows of the same table (see [`super::cron`]). Functions that take a key or a message id ignore them.
 
-use crate::pg::spi::{self, Prepared, uuid};
-use crate::pg::table::Tables;
+use crate::pg::calls::spi::{self, Prepared, uuid};
+use crate::pg::rows::table::Tables;
 use crate::tables::flow_wait;
 use crate::tables::job_alias::Alias;
 use pgrx::datum::{TimestampWithTimeZone, Uuid};

@@ -1,7 +1,7 @@
 //! Reads and changes many scheduled messages, for the filter of jobs. Schedules are left out. Nothing here waits.
 
-use crate::pg::clock;
-use crate::pg::spi::{self, uuid};
+use crate::pg::calls::spi::{self, uuid};
+use crate::pg::process::clock;
 use pgrx::datum::Uuid;
 use queen_core::id;
 

@@ -1,6 +1,6 @@
 //! Traces: notes that consumers attach to messages.
 
-use crate::pg::spi::{self, read_id, read_time, uuid};
+use crate::pg::calls::spi::{self, read_id, read_time, uuid};
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
 

@@ -1,10 +1,10 @@
 //! Finds messages by their transaction ids: texts such as `order-1`, by which queen recognises a repeated push. The
 //! table stores only hashes of transaction ids, so callers must read each message found to rule out a collision.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Key, Visibility, eq};
-use crate::pg::row::{IfLocked, Lock, Row, Strength};
-use crate::pg::table::Tables;
+use crate::pg::rows::index_scan::{Key, Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 
 /// Returns the offsets of a partition's messages whose transaction id (deduplication key) has this hash.
 pub fn candidates(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {

@@ -1,6 +1,6 @@
 //! The installations and updates of the extension in this database.
 
-use crate::pg::spi;
+use crate::pg::calls::spi;
 
 /// Returns when the database was updated from `release`, in microseconds since 2000-01-01 UTC, or `None` if it never
 /// had this release.

@@ -1,9 +1,9 @@
 //! Stores the jobs whose outcome must outlive their message: members of flows, and runs of schedules.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Strength, Tid};
-use crate::pg::table::Tables;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Strength, Tid};
 use queen_core::jobs::outcome::Outcome;
 use std::ops::RangeInclusive;
 

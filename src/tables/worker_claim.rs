@@ -1,7 +1,7 @@
 //! Stores what each worker has declared. A worker's signs of life are its reports, so a claim is rarely written.
 
-use crate::pg::clock;
-use crate::pg::spi::{self, uuid};
+use crate::pg::calls::spi::{self, uuid};
+use crate::pg::process::clock;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::claims::{Claim, RENEWAL};

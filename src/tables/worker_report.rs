@@ -1,10 +1,11 @@
 //! Stores the last report of each worker. Writers skip locked rows, so they never wait for each other.
 
-use crate::pg::datum::Value;
-use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::row::{Row, Tid};
-use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Row, Tid};
 use queen_core::delivery::behind::SILENCE;
 use queen_core::jobs::worker_report::{Details, JobTypes};
 use std::cmp::Reverse;

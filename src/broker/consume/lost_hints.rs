@@ -3,8 +3,9 @@
 use crate::broker::consume::next_delivery;
 use crate::broker::position::{ConsumerRows, Position, Redeliveries};
 use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::maintenance_progress::HintCheck;
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::{delivery, delivery_hint, partition, queue};

@@ -5,9 +5,10 @@
 use crate::broker::consume::choose_partitions::{Priority, Search};
 use crate::broker::groups::{activity, start};
 use crate::error::Result;
-use crate::pg::invalidation::list_generation;
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::invalidation::list_generation;
+use crate::pg::rows::table::Tables;
 use crate::tables::first_poll::QueueFilter;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};

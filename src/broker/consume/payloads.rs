@@ -3,7 +3,7 @@
 use crate::broker::consume::claim::Batch;
 use crate::broker::storage::encryption::Opener;
 use crate::error::Result;
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::missed_count::{self, Cause};
 use queen_core::names;
 use queen_core::segment::Frame;

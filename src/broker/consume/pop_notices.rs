@@ -3,9 +3,9 @@
 use crate::broker::consume::choose_partitions::Search;
 use crate::broker::position::Consumer;
 use crate::error::Result;
-use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::table::Tables;
 use crate::tables::{partition, queue, segment, subscription};
 use queen_core::names;
 use std::cell::Cell;

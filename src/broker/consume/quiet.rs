@@ -5,9 +5,11 @@
 //! hint, which [`hint_times`] shows at once.
 
 use crate::broker::groups::activity;
-use crate::pg::table::Tables;
-use crate::pg::waiters::MAX_SLEEP_MS;
-use crate::pg::{clock, consumer_times, hint_times, invalidation};
+use crate::pg::process::clock;
+use crate::pg::rows::invalidation;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::waiters::MAX_SLEEP_MS;
+use crate::pg::shared::{consumer_times, hint_times};
 use crate::tables::delivery_hint;
 use crate::tables::queue::Queue;
 use std::convert::Infallible;

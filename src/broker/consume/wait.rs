@@ -5,10 +5,13 @@ use crate::broker::consume::quiet::{Quiet, QuietGroup};
 use crate::broker::due_work;
 use crate::broker::groups::{activity, start};
 use crate::error::Result;
-use crate::pg::procedure::Commits;
-use crate::pg::table::Tables;
-use crate::pg::waiters::{self, MAX_SLEEP_MS, UNREGISTERED_SLEEP_MS, Waiter};
-use crate::pg::{clock, invalidation, transaction, worker_times};
+use crate::pg::calls::procedure::Commits;
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::invalidation;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::waiters::{self, MAX_SLEEP_MS, UNREGISTERED_SLEEP_MS, Waiter};
+use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::{queue, subscription};
 

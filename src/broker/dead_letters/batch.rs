@@ -3,9 +3,9 @@
 
 use crate::broker::dead_letters::replay::{self, Destination, Prepared, Replayed};
 use crate::error::{Error, ErrorKind, Result};
-use crate::pg::clock;
-use crate::pg::subtransaction::{Failure, attempt};
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::process::subtransaction::{Failure, attempt};
+use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter;
 use crate::tables::dead_letter_record::Record;
 use crate::tables::replay_item::{self, Outcome};

@@ -1,8 +1,8 @@
 //! Deletes dead letters. Each deletion of dead letters is recorded in the audit log.
 
 use crate::error::Result;
-use crate::pg::reserve;
-use crate::pg::table::Tables;
+use crate::pg::rows::reserve;
+use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter::{self, Deletable, Page};
 use crate::tables::dead_letter_filter::Filter;
 use crate::tables::{dlq_event, queue};

@@ -3,9 +3,10 @@
 
 use crate::broker::dead_letters::batch;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::lock_timeout::{BACKGROUND_WORK, with_lock_timeout};
-use crate::pg::subtransaction::{Failure, attempt};
-use crate::pg::{clock, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::process::lock_timeout::{BACKGROUND_WORK, with_lock_timeout};
+use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::settings;
 use crate::tables::hold;
 use crate::tables::{discard_request, planned_repair, replay_item, replay_plan};

@@ -17,7 +17,7 @@ use crate::broker::produce::message::Push;
 use crate::broker::produce::pending::append_behind;
 use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter_record::Record;
 use crate::tables::flow;
 use crate::tables::flow_member::{self, Listed};

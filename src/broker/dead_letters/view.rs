@@ -2,8 +2,8 @@
 
 use crate::broker::storage::encryption::Opener;
 use crate::error::Result;
-use crate::pg::privilege;
-use crate::pg::table::Tables;
+use crate::pg::calls::privilege;
+use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter_record::{ENCRYPTED, Record};
 use crate::tables::queue;
 use queen_core::secrets::redact::{AllowedPaths, redact};

@@ -1,8 +1,10 @@
 //! Records that a group's consumers are alive: in shared memory for the status, and in queues with the option
 //! `groupIdleSeconds` also in a table. See [`super::idle`].
 
-use crate::pg::table::Tables;
-use crate::pg::{clock, consumer_times, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::consumer_times;
 use crate::tables::group_activity;
 use crate::tables::newest_row::NewestRowCache;
 use crate::tables::queue::Queue;

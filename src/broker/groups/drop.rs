@@ -5,10 +5,10 @@ use crate::broker::outcomes::watch;
 use crate::broker::position;
 use crate::broker::storage::delivery_hints;
 use crate::error::Result;
-use crate::pg::reserve;
-use crate::pg::row::IfLocked;
-use crate::pg::table::Tables;
-use crate::pg::transaction;
+use crate::pg::commit::transaction;
+use crate::pg::rows::reserve;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::IfLocked;
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::{dlq_event, first_wait, group_activity, group_offsets, queue, rate_window};
 

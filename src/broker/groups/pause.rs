@@ -3,10 +3,10 @@
 
 use crate::broker::groups::activity;
 use crate::broker::storage::delivery_hints;
-use crate::pg::advisory_lock::{Resource, lock, share, unlock_shared};
-use crate::pg::row::IfLocked;
-use crate::pg::table::Tables;
-use crate::pg::transaction;
+use crate::pg::commit::advisory_lock::{Resource, lock, share, unlock_shared};
+use crate::pg::commit::transaction;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::IfLocked;
 use crate::tables::dead_letter::{self, Cause};
 use crate::tables::dead_letter_record::Record;
 use crate::tables::dlq_event;

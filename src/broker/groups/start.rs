@@ -6,9 +6,10 @@
 
 use crate::broker::storage::delivery_hints;
 use crate::error::Result;
-use crate::pg::invalidation::list_changed;
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::invalidation::list_changed;
+use crate::pg::rows::table::Tables;
 use crate::tables::first_poll::{self, Poll, QueueFilter};
 use crate::tables::first_wait::{self, Since};
 use crate::tables::overlap::{self, End};

@@ -3,7 +3,7 @@
 use crate::broker::groups::options;
 use crate::broker::position::parallel::least_option;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::subscription::{self, Start};
 use crate::tables::{event_type, queue};
 use queen_core::events::Subscriber;

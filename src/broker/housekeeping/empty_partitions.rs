@@ -5,10 +5,10 @@
 //! its count of messages.
 
 use crate::broker::position::progress::Readers;
-use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
-use crate::pg::row::IfLocked;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::IfLocked;
 use crate::tables::partition::{self, Partition};
 use crate::tables::{dead_letter, removed_messages, replay_item, segment};
 use std::cell::OnceCell;

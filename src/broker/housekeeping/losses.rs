@@ -3,9 +3,9 @@
 use crate::broker::groups::start;
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::{Progress, Readers, State};
-use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::table::Tables;
 use crate::tables::missed_count::{self, Cause};
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;

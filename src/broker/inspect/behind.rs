@@ -1,8 +1,9 @@
 //! Adds up what is due for a group, and gathers the signs from which [`queen_core::delivery::behind`] tells why it waits.
 
 use crate::broker::position::progress::{GroupProgress, StoredRange};
-use crate::pg::table::Tables;
-use crate::pg::{clock, consumer_times};
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::consumer_times;
 use crate::tables::queue::Queue;
 use crate::tables::rate_window::Window;
 use crate::tables::subscription::Subscription;

@@ -1,8 +1,8 @@
 //! Counts the messages of a queue by the time at which they were stored.
 
 use crate::error::Result;
-use crate::pg::index_scan::Visibility;
-use crate::pg::table::Tables;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::table::Tables;
 use crate::tables::queue::Queue;
 use crate::tables::{partition, segment};
 

@@ -3,8 +3,8 @@
 use crate::broker::position::progress::Progress;
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::broker::storage::delivery_hints;
-use crate::pg::clock;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;

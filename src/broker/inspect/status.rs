@@ -1,8 +1,8 @@
 //! Computes the status of stored messages, such as `pending`, from the progress of all consumer groups.
 
 use crate::broker::position::Consumer;
-use crate::pg::clock;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter;
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::partition::Partition;

@@ -1,7 +1,7 @@
 //! Finds the messages that were committed since a client last asked, like `tail -f`.
 
-use crate::pg::index_scan::seen_transactions;
-use crate::pg::table::Tables;
+use crate::pg::rows::index_scan::seen_transactions;
+use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment;

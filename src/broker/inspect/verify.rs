@@ -4,9 +4,11 @@
 use crate::broker::position::Consumer;
 use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::error::Result;
-use crate::pg::index_scan::Visibility;
-use crate::pg::table::Tables;
-use crate::pg::{clock, spi, table_shape};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::table::Tables;
+use crate::pg::rows::table_shape;
 use crate::tables::hold::{self, Hold};
 use crate::tables::segment::{self, Stored};
 use crate::tables::{overlap, partition, queue, subscription};

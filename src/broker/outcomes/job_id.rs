@@ -3,7 +3,7 @@
 
 use super::watch::{Fate, Lookout};
 use crate::error::Result;
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::message_fate::{self, Event};
 use crate::tables::subscription::{self, QUEUE_MODE};
 use crate::tables::{job_alias, queue};

@@ -1,7 +1,7 @@
 //! Remembers the recent runs of each schedule, and tells how they have ended.
 
 use super::watch::{Fate, Lookout};
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::cron::Key;
 use crate::tables::message_fate::{self, Event};
 use crate::tables::watched_job::{self, SCHEDULES, Watched};

@@ -1,8 +1,8 @@
 //! Finds, moves and deletes positions of both kinds across the partitions of a lease or a group.
 
-use crate::pg::advisory_lock::Guard;
-use crate::pg::row::IfLocked;
-use crate::pg::table::Tables;
+use crate::pg::commit::advisory_lock::Guard;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::subscription::Subscription;

@@ -1,6 +1,6 @@
 //! Finds the partitions in which a group runs or retries messages, without visiting the idle ones.
 
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::subscription::Subscription;
 use crate::tables::{cursor, delivery, delivery_hint};
 use std::collections::BTreeSet;

@@ -11,9 +11,10 @@ pub mod parallel;
 pub mod progress;
 
 use crate::error::Result;
-use crate::pg::row::IfLocked;
-use crate::pg::table::Tables;
-use crate::pg::{clock, turn};
+use crate::pg::commit::turn;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::group_replay::Foreign;
 use crate::tables::partition::{self, Partition};

@@ -1,9 +1,9 @@
 //! The position in an ordered partition: one row, whose lock and lease cover the whole partition.
 
 use super::Consumer;
-use crate::pg::advisory_lock::Guard;
-use crate::pg::clock;
-use crate::pg::row::IfLocked;
+use crate::pg::commit::advisory_lock::Guard;
+use crate::pg::process::clock;
+use crate::pg::values::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery::Delivery;
 

@@ -3,11 +3,12 @@
 
 use super::ordered::{self, HeldCursor};
 use super::{Consumer, Outlook, RECHECK, Redeliveries};
-use crate::pg::advisory_lock::{Guard, Resource, lock, share};
-use crate::pg::index_scan::{InProgress, Visibility};
-use crate::pg::row::{IfLocked, Lock, Origin, Tid};
-use crate::pg::table::Tables;
-use crate::pg::{clock, turn};
+use crate::pg::commit::advisory_lock::{Guard, Resource, lock, share};
+use crate::pg::commit::turn;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{InProgress, Visibility};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::{IfLocked, Lock, Origin, Tid};
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::parallel_cursor::{self, Newest};

@@ -8,9 +8,9 @@ mod resting;
 
 use super::{Consumer, Position, ordered, parallel};
 use crate::error::Result;
-use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::table::Tables;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::overlap::{Gap, gap_at};

@@ -1,10 +1,12 @@
 //! Gets the right to append to a partition: its turn where appends overlap, and otherwise the lock of its row.
 
 use crate::broker::produce::shared_append::{LonePushes, Role};
-use crate::pg::bell::{Bell, SILENCE_MS, Wait};
-use crate::pg::row::{IfLocked, Lock};
-use crate::pg::table::Tables;
-use crate::pg::{clock, commit_waits, transaction, turn, xact};
+use crate::pg::commit::{transaction, turn};
+use crate::pg::process::{clock, xact};
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
+use crate::pg::shared::commit_waits;
+use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::timer;

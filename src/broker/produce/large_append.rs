@@ -5,9 +5,9 @@ use crate::broker::produce::append::{self, Preparation};
 use crate::broker::produce::message::{Push, UniqueUntil};
 use crate::broker::produce::push_log::{self, MEMORY_BYTES, PushLog};
 use crate::error::Result;
-use crate::pg::memory_context::TemporaryContext;
-use crate::pg::sorter::Sorter;
-use crate::pg::table::Tables;
+use crate::pg::process::memory_context::TemporaryContext;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::sorter::Sorter;
 use std::ops::Range;
 
 /// Lends the log for one read. An append must not have it, because a trigger can push.

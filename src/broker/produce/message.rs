@@ -1,6 +1,6 @@
 //! A pushed message, and the result of its push.
 
-use crate::pg::clock;
+use crate::pg::process::clock;
 use crate::tables::partition;
 use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;

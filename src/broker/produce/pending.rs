@@ -6,9 +6,9 @@ use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUnti
 use crate::broker::produce::push_index::PushIndex;
 use crate::broker::produce::push_log::{self, PushLog};
 use crate::error::Result;
-use crate::pg::table::Tables;
-use crate::pg::transaction::nest_level;
-use crate::pg::{clock, out_of_memory};
+use crate::pg::commit::transaction::nest_level;
+use crate::pg::process::{clock, out_of_memory};
+use crate::pg::rows::table::Tables;
 use crate::tables::flow_member::{self, Listed};
 use crate::tables::flow_wait;
 use crate::tables::job_alias::Alias;

@@ -6,8 +6,10 @@
 
 use crate::broker::produce::message::{Push, Pushed};
 use crate::error::Result;
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction, worker_times};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;

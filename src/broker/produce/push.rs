@@ -1,13 +1,14 @@
 //! Checks the messages that clients push, and stores them immediately, or when the transaction commits.
-//! `append.rs` inserts the messages, and `pg/transaction.rs` decides whether the commit waits for the WAL flush.
+//! `append.rs` inserts the messages, and `pg/commit/transaction.rs` decides whether the commit waits for the WAL flush.
 
 use crate::broker::produce::message::{Push, Pushed, UniqueUntil};
 use crate::broker::produce::pending::{self, Added};
 use crate::broker::produce::unique::{self, Caller};
 use crate::broker::storage::{encryption, find_message};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::{partition, queue};
 use queen_core::options::Interface;

@@ -3,8 +3,8 @@
 //! A record has a header of fixed size, and then the texts of its push. A position is that of a record's first byte.
 
 use crate::broker::produce::message::{Push, UniqueUntil};
-use crate::pg::out_of_memory;
-use crate::pg::temp_file::TempFile;
+use crate::pg::process::out_of_memory;
+use crate::pg::process::temp_file::TempFile;
 use crate::settings;
 use queen_core::options::Interface;
 use queen_core::secrets::file_cipher::FileCipher;

@@ -1,13 +1,13 @@
 //! Decides when a push offers its messages to another session. [`append_offers`] hands them over.
 
 use crate::broker::produce::message::{Push, Pushed};
-use crate::pg::advisory_lock::{self, Resource};
-use crate::pg::append_offers::{self, Offer};
-use crate::pg::bell::{Bell, Wait};
-use crate::pg::offered_messages::{MAX_BYTES, MAX_MESSAGES, Messages};
-use crate::pg::row::{IfLocked, Lock};
-use crate::pg::table::Tables;
-use crate::pg::{commit_durability, transaction};
+use crate::pg::commit::advisory_lock::{self, Resource};
+use crate::pg::commit::append_offers::{self, Offer};
+use crate::pg::commit::offered_messages::{MAX_BYTES, MAX_MESSAGES, Messages};
+use crate::pg::commit::{commit_durability, transaction};
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::bell::{Bell, Wait};
+use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::partition::Partition;
 use queen_core::secrets::envelope::KeyRing;
 use std::cell::Cell;

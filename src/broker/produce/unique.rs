@@ -7,7 +7,7 @@ use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message::{self, Found};
 use crate::error::Result;
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
 use crate::tables::{duplicate_commit, segment, subscription, transaction_id};

@@ -4,9 +4,9 @@ use crate::broker::groups::{activity, options as group_options};
 use crate::broker::position;
 
 use crate::error::{Error, ErrorKind, Result, error};
-use crate::pg::reserve;
-use crate::pg::table::Tables;
-use crate::pg::transaction;
+use crate::pg::commit::transaction;
+use crate::pg::rows::reserve;
+use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::{compatible_release, dead_letter, dlq_event, subscription};
 use queen_core::jobs::job_queue::Setup;

@@ -6,10 +6,12 @@ use crate::broker::outcomes::watch;
 use crate::broker::position;
 use crate::broker::storage::delivery_hints;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::invalidation::queues_changed;
-use crate::pg::table::Tables;
-use crate::pg::yielding::yielding;
-use crate::pg::{reserve, spi, transaction};
+use crate::pg::calls::spi;
+use crate::pg::calls::yielding::yielding;
+use crate::pg::commit::transaction;
+use crate::pg::rows::invalidation::queues_changed;
+use crate::pg::rows::reserve;
+use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
     cron, dead_letter, discard_request, dlq_event, first_wait, flow, group_offsets, kept_outcome, partition,

@@ -4,7 +4,7 @@ use super::acks::{self, Ack, refused};
 use super::{lease, parallel};
 use crate::broker::position::Position;
 use crate::error::{Error, Result};
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::partition;
 use crate::tables::subscription::QUEUE_MODE;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE};

@@ -5,7 +5,7 @@ use super::span::Span;
 use crate::broker::dead_letters::file::{self, Failure};
 use crate::broker::position::Consumer;
 use crate::error::Result;
-use crate::pg::retry_counts;
+use crate::pg::shared::retry_counts;
 use crate::tables::delivery::Delivery;
 use crate::tables::failed_attempt::{self, FailedAttempt};
 use crate::tables::outcome;

@@ -1,8 +1,9 @@
 //! Judges a job that a worker cannot run. [`queen_core::jobs::refusal`] has the rule.
 
 use crate::broker::position::Consumer;
-use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::{rate_window, refused_job, worker_report};
 use queen_core::events::ALL_TYPES;
 use queen_core::id;

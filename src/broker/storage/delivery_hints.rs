@@ -21,9 +21,9 @@
 
 use crate::broker::position::parallel::HeldReceived;
 use crate::broker::position::{self, Consumer};
-use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::Visibility;
+use crate::pg::rows::table::Tables;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED, SWEEP_AFTER_CHANGE};

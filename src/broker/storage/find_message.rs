@@ -3,8 +3,8 @@
 
 use crate::broker::storage::late_ids::{self, MAX_DELAY_TO_FIND_BY_TIME};
 use crate::error::Result;
-use crate::pg::clock;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::{segment, stored_time, transaction_id};
 use queen_core::id::{self, PartitionTag};

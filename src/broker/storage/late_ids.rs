@@ -5,8 +5,8 @@
 //! written a row for each message.
 
 use crate::error::Result;
-use crate::pg::clock;
-use crate::pg::table::Tables;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::segment::{self, Stored};
 use crate::tables::transaction_id;
 use queen_core::id;

@@ -2,7 +2,7 @@
 
 use crate::broker::position::progress::StoredRange;
 use crate::error::Result;
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 

@@ -3,11 +3,12 @@
 //! A pop that takes a part of a delivery writes the rest anew, and others see that rest only after its commit. One slow
 //! job would hold up all messages that were returned with it. A background worker can commit the split at once.
 
-use crate::pg::row::{IfLocked, Lock};
-use crate::pg::statement_snapshot::StatementSnapshot;
-use crate::pg::table::Tables;
-use crate::pg::worker::Worker;
-use crate::pg::{clock, database, transaction};
+use crate::pg::calls::worker::Worker;
+use crate::pg::commit::statement_snapshot::StatementSnapshot;
+use crate::pg::commit::transaction;
+use crate::pg::process::{clock, database};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
 use std::cell::RefCell;
 

@@ -3,8 +3,9 @@
 use super::{Deleted, ENDED_DAYS};
 use crate::broker::inspect::job_outcome::{self, Question, Stage};
 use crate::broker::outcomes::job_id::Job;
-use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
 use crate::tables::flow_member::{self, Kind};
 use crate::tables::job_alias::{self, CHECK_INTERVAL};
 use crate::tables::kept_outcome;

@@ -3,7 +3,8 @@
 
 mod ids;
 
-use crate::pg::{spi, transaction};
+use crate::pg::calls::spi;
+use crate::pg::commit::transaction;
 use crate::settings;
 use crate::tables::schedule_run;
 

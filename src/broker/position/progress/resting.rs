@@ -3,7 +3,7 @@
 use super::{GroupProgress, StoredRange};
 use crate::broker::position::Consumer;
 use crate::error::Result;
-use crate::pg::table::Tables;
+use crate::pg::rows::table::Tables;
 use crate::tables::cursor;
 use crate::tables::partition::Partition;
 use crate::tables::subscription::Subscription;

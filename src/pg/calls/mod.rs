@@ -1,0 +1,10 @@
+//! Calls from SQL into Rust, and from Rust into SQL or a background worker.
+
+pub mod function_arguments;
+pub mod function_call;
+pub mod json_path;
+pub mod privilege;
+pub mod procedure;
+pub mod spi;
+pub mod worker;
+pub mod yielding;

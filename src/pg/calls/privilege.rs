@@ -1,0 +1,62 @@
+//! Checks which functions the current user may execute, and which settings they may change.
+#![allow(unsafe_code)]
+
+use pgrx::pg_sys;
+use std::ffi::CStr;
+
+/// Returns whether the current user may execute a function of the schema `queen`.
+pub fn may_execute(function: &str) -> bool {
+    let oid = crate::pg::calls::spi::read_as_owner(|client| {
+        client
+            .select(
+                "SELECT p.oid FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace \
+                 WHERE n.nspname = 'queen' AND p.proname = $1",
+                Some(1),
+                &[function.into()],
+            )?
+            .first()
+            .get_one::<pg_sys::Oid>()
+    });
+    let Ok(Some(oid)) = oid else { return false };
+    // SAFETY: checking a privilege only reads the catalog.
+    unsafe {
+        // PostgreSQL 16 has replaced `pg_proc_aclcheck` by `object_aclcheck`.
+        #[cfg(feature = "pg15")]
+        let result = pg_sys::pg_proc_aclcheck(oid, pg_sys::GetUserId(), pg_sys::ACL_EXECUTE);
+        #[cfg(not(feature = "pg15"))]
+        let result =
+            pg_sys::object_aclcheck(pg_sys::ProcedureRelationId, oid, pg_sys::GetUserId(), pg_sys::ACL_EXECUTE.into());
+        result == pg_sys::AclResult::ACLCHECK_OK
+    }
+}
+
+/// Returns whether `role` is the only source of the current user's right to execute `function`, which is a signature
+/// with its schema. The caller knows that the user has the right.
+pub fn may_execute_only_through(role: &str, function: &str) -> bool {
+    // SAFETY: `GetUserId` only reads a variable of this backend.
+    let user = unsafe { pg_sys::GetUserId() };
+    let statement = "SELECT 1 FROM pg_proc p CROSS JOIN aclexplode(p.proacl) a \
+                      WHERE p.oid = $1::regprocedure AND a.grantee IS DISTINCT FROM to_regrole($2)::oid \
+                        AND (a.grantee = 0 OR pg_has_role($3, a.grantee, 'USAGE'))";
+    let args = [function.into(), role.into(), user.into()];
+    crate::pg::calls::spi::select("checking a privilege", statement, &args, |_| Ok(())).is_empty()
+}
+
+/// Returns whether the current user may change this superuser-only setting, for example through
+/// `GRANT SET ON PARAMETER`.
+pub fn may_set(setting: &CStr) -> bool {
+    // SAFETY: checking a privilege only reads the catalog.
+    let result = unsafe {
+        pg_sys::pg_parameter_aclcheck(setting.as_ptr(), pg_sys::GetUserId(), pg_sys::AclMode::from(pg_sys::ACL_SET))
+    };
+    result == pg_sys::AclResult::ACLCHECK_OK
+}
+
+/// Returns the name of the role with which the session has logged in.
+pub fn session_user() -> String {
+    // SAFETY: `GetUserNameFromId` either returns a valid C string or raises an error.
+    unsafe {
+        let name = pg_sys::GetUserNameFromId(pg_sys::GetSessionUserId(), false);
+        CStr::from_ptr(name).to_string_lossy().into_owned()
+    }
+}

@@ -1,0 +1,15 @@
+//! This process: its clock, settings, errors, memory and sleeps.
+
+pub mod cancel_timer;
+pub mod clock;
+pub mod database;
+pub mod error;
+pub mod extension_version;
+pub mod guc;
+pub(super) mod latch;
+pub mod lock_timeout;
+pub mod memory_context;
+pub mod out_of_memory;
+pub mod subtransaction;
+pub mod temp_file;
+pub mod xact;

@@ -1,0 +1,204 @@
+//! Names and oids of the broker's tables and indexes.
+#![allow(unsafe_code)]
+
+use pgrx::pg_sys::{self, Datum, Oid};
+use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8};
+use pgrx::pg_sys::{TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
+use std::ffi::CStr;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+pub const TABLE_DEFINITIONS: &str = include_str!("../../sql/20-tables.sql");
+
+/// The names of a table in `sql/20-tables.sql` and of its indexes, in the order in which index scans number them.
+pub struct Layout {
+    pub name: &'static CStr,
+    /// The types of the columns that the library reads by position. It finds later ones by name, because an update may
+    /// have added them behind an administrator's columns.
+    pub types: &'static [Oid],
+    pub indexes: &'static [&'static CStr],
+    /// Cached oids of the table and its indexes, each 0 until it has been looked up in the catalog.
+    oids: [AtomicU32; 6],
+}
+
+const fn layout(name: &'static CStr, types: &'static [Oid], indexes: &'static [&'static CStr]) -> Layout {
+    Layout { name, types, indexes, oids: [const { AtomicU32::new(0) }; 6] }
+}
+
+pub static LAYOUTS: [Layout; 34] = [
+    layout(c"queue", &[INT8, UUID, TEXT, TIME, TEXT], &[c"queue_tenant_name_key", c"queue_pkey"]),
+    layout(
+        c"partition",
+        &[INT8, INT8, TEXT, UUID, TIME],
+        &[
+            c"partition_qid_name_key",
+            c"partition_pkey",
+            c"partition_partition_id_key",
+            c"partition_qid_pid_idx",
+            c"partition_tag_idx",
+        ],
+    ),
+    layout(c"segment", &[INT8, INT8, INT4, TIME, BYTEA], &[c"segment_pkey"]),
+    layout(c"trimmed", &[INT8, INT8], &[c"trimmed_pid_upto_idx"]),
+    layout(c"transaction_id", &[INT8, INT8, INT8], &[c"transaction_id_pid_hash_idx"]),
+    layout(
+        c"subscription",
+        &[INT8, INT8, TEXT, BOOL, TEXT, TIME, TIME, BOOL, TIME, TEXT, TIME],
+        &[c"subscription_qid_name_key", c"subscription_pkey"],
+    ),
+    layout(
+        c"cursor",
+        &[INT8, INT8, INT8, INT8, INT4, UUID, INT8, TIME, BYTEA, TIME, TIME, TIME, UUID],
+        &[c"cursor_pkey", c"cursor_indexed_lease_id_idx"],
+    ),
+    layout(c"ready", &[INT8, TIME, INT8], &[c"ready_gid_due_at_pid_idx"]),
+    layout(c"dropped_duplicate", &[INT8, INT8], &[c"dropped_duplicate_qid_idx"]),
+    layout(
+        c"dead_letter_record",
+        &[
+            UUID, UUID, INT8, TEXT, TEXT, UUID, TEXT, INT8, UUID, TEXT, BYTEA, BYTEA, UUID, TEXT, TEXT, TEXT, INT4,
+            TIME, TIME, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, INT4, TEXT, TEXT, TEXT, TEXT, INT4, INT8, UUID,
+        ],
+        &[
+            c"dead_letter_record_message_key",
+            c"dead_letter_record_pkey",
+            c"dead_letter_record_failed_at_idx",
+            c"dead_letter_record_kind_idx",
+            c"dead_letter_record_message_id_idx",
+        ],
+    ),
+    layout(c"dlq_tally_filed", &[UUID, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, UUID, TIME, INT8, INT8, INT8, INT8], &[]),
+    layout(c"parallel_cursor", &[INT8, INT8, INT8, INT8, BYTEA, INT8], &[c"parallel_cursor_gid_pid_seq_idx"]),
+    layout(
+        c"delivery",
+        &[INT8, INT8, TIME, INT8, INT8, UUID, INT4, INT4, INT4, TIME],
+        &[c"delivery_partition_idx", c"delivery_lease_idx"],
+    ),
+    layout(c"compatible_release", &[TEXT], &[c"compatible_release_idx"]),
+    layout(c"group_activity", &[INT8, TIME], &[c"group_activity_gid_at_idx"]),
+    layout(c"first_wait", &[UUID, TEXT, TEXT, TIME], &[c"first_wait_group_idx"]),
+    layout(c"failed_attempt", &[INT8, INT8, INT8, TIME, INT8, TEXT, TEXT, TEXT], &[c"failed_attempt_message_idx"]),
+    layout(
+        c"worker_report",
+        &[UUID, TIME, TIME, TEXT, TEXT, BOOL, INT4, INT4, TEXT, TEXT, TEXT, INT4, BYTEA],
+        &[c"worker_report_name_idx"],
+    ),
+    layout(c"rate_window", &[INT8, INT8, INT8, TIME, INT8], &[c"rate_window_gid_total_idx"]),
+    layout(c"outcome", &[INT8, INT8, INT8, INT8, TIME, TEXT, TEXT], &[c"outcome_offset_idx"]),
+    layout(c"job_value", &[INT8, INT8, INT8, TIME, TIME, INT4, BOOL, BOOL, TEXT, TEXT], &[c"job_value_offset_idx"]),
+    layout(
+        c"watched_job",
+        &[UUID, UUID, UUID, BOOL, TEXT, TEXT, TEXT],
+        &[c"watched_job_watcher_idx", c"watched_job_queue_idx"],
+    ),
+    layout(c"start_offset", &[INT8, INT8, INT8], &[c"start_offset_idx"]),
+    layout(c"first_poll", &[UUID, TEXT, INT8, TEXT, TEXT, TIME, INT8], &[c"first_poll_group_idx"]),
+    layout(c"duplicate_commit", &[INT8, INT8, BOOL], &[c"duplicate_commit_idx"]),
+    layout(c"stored_time", &[INT8, INT8, TIME], &[c"stored_time_idx"]),
+    layout(c"missed_count", &[INT8, TEXT, TIME, INT8], &[c"missed_count_gid_idx"]),
+    layout(c"group_replay", &[INT8, INT8, INT8, TEXT], &[c"group_replay_idx"]),
+    layout(c"event_type", &[INT8, TEXT], &[c"event_type_gid_idx"]),
+    layout(
+        c"job_alias",
+        &[UUID, UUID, UUID, TIME, INT8, INT8, TEXT],
+        &[c"job_alias_id_idx", c"job_alias_series_idx", c"job_alias_check_at_idx"],
+    ),
+    layout(
+        c"flow_member",
+        &[UUID, UUID, UUID, UUID, TIME, INT8, TEXT, TEXT, BOOL],
+        &[c"flow_member_flow_idx", c"flow_member_queue_idx"],
+    ),
+    layout(
+        c"kept_outcome",
+        &[UUID, UUID, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT],
+        &[c"kept_outcome_idx"],
+    ),
+    layout(c"flow_wait", &[INT8, INT8, UUID, TEXT], &[c"flow_wait_idx"]),
+    layout(c"refused_job", &[INT8, INT8, INT8, TIME, TIME, UUID], &[c"refused_job_idx"]),
+];
+
+/// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].
+pub const QUEUE: usize = 0;
+pub const PARTITION: usize = 1;
+pub const SUBSCRIPTION: usize = 5;
+pub const COMPATIBLE_RELEASE: usize = 13;
+
+/// Clears the cached oids when the catalog `pg_class` changes, because the extension may have been created again.
+unsafe extern "C-unwind" fn forget_oids(_arg: Datum, _cache: std::ffi::c_int, _hash: u32) {
+    LAYOUTS.iter().for_each(Layout::forget_oids);
+}
+
+/// When the library is loaded, registers the callback that clears the cached oids of tables and indexes.
+pub fn register() {
+    // SAFETY: the pointer to the function `forget_oids` stays valid until the process ends.
+    unsafe {
+        let cache = pg_sys::SysCacheIdentifier::RELNAMENSP as i32;
+        pg_sys::CacheRegisterSyscacheCallback(cache, Some(forget_oids), Datum::null());
+    }
+}
+
+impl Layout {
+    /// Returns the oid of the table.
+    pub fn oid(&self) -> Oid {
+        self.cached(0, || oid_of(self.name))
+    }
+
+    /// Returns the oid of `indexes[n]`, or `None` if that index is missing.
+    pub fn index_oid(&self, n: usize) -> Option<Oid> {
+        Some(self.cached(n + 1, || find_oid(self.indexes[n]))).filter(|&oid| oid != Oid::INVALID)
+    }
+
+    fn cached(&self, place: usize, find: impl FnOnce() -> Oid) -> Oid {
+        let known = self.oids[place].load(Relaxed);
+        if known != 0 {
+            return Oid::from(known);
+        }
+        let oid = find();
+        self.oids[place].store(oid.to_u32(), Relaxed);
+        oid
+    }
+
+    /// Returns the cached oid of the table, or 0 if it was not looked up yet.
+    pub fn known_oid(&self) -> u32 {
+        self.oids[0].load(Relaxed)
+    }
+
+    pub fn forget_oids(&self) {
+        self.oids.iter().for_each(|oid| oid.store(0, Relaxed));
+    }
+}
+
+fn schema() -> Oid {
+    // SAFETY: `get_namespace_oid` searches the catalog, and raises no error if the schema is missing.
+    let oid = unsafe { pg_sys::get_namespace_oid(c"queen".as_ptr(), true) };
+    if oid == Oid::INVALID {
+        pgrx::error!("schema \"queen\" does not exist: the extension is not installed in this database");
+    }
+    oid
+}
+
+pub(in crate::pg) fn find_oid(name: &CStr) -> Oid {
+    // SAFETY: `get_relname_relid` only searches the catalog.
+    unsafe { pg_sys::get_relname_relid(name.as_ptr(), schema()) }
+}
+
+/// Returns the oid of a table or sequence of the extension.
+fn oid_of(name: &CStr) -> Oid {
+    let oid = find_oid(name);
+    if oid == Oid::INVALID {
+        pgrx::error!(
+            "relation queen.{} does not exist: the extension was dropped, or is just being created",
+            name.to_string_lossy()
+        );
+    }
+    oid
+}
+
+/// Returns the next value of one of the extension's sequences, without checking the current user's privileges.
+pub fn next_value(sequence: &CStr) -> i64 {
+    unsafe extern "C-unwind" {
+        fn nextval_internal(relid: Oid, check_permissions: bool) -> i64;
+    }
+    let oid = oid_of(sequence);
+    // SAFETY: the oid belongs to a sequence, and `pg_guard_ffi_boundary` turns a PostgreSQL error into a Rust panic.
+    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| nextval_internal(oid, false)) }
+}

@@ -1,0 +1,72 @@
+//! Notices partitions for which commits keep waiting. The counts are rough, because they take no lock.
+
+use crate::pg::process::{clock, database};
+use crate::pg::shared::area::{self, Shared};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
+
+const SECOND: i64 = 1_000_000;
+/// A streak of waits ends with a gap of this length.
+const MAX_GAP: i64 = 5 * SECOND;
+/// It is reported once it is so long, has so many waits, and on average one commit has waited all the time.
+const MIN_LENGTH: i64 = 10 * SECOND;
+const MIN_WAITS: i64 = 100;
+/// The report stays so long after the last wait, unless another streak begins.
+const SHOWN_FOR: i64 = 60 * SECOND;
+
+#[derive(Default)]
+pub(in crate::pg) struct Streak {
+    database: AtomicU32,
+    pid: AtomicI64,
+    first_at: AtomicI64,
+    last_at: AtomicI64,
+    waits: AtomicI64,
+    waited: AtomicI64,
+}
+
+pub(in crate::pg) static STREAKS: Shared<Streak> = Shared::new(c"queen waits of commits", || 256);
+
+impl Streak {
+    fn is_of_this_database(&self) -> bool {
+        self.database.load(Relaxed) == database::current().to_u32()
+    }
+
+    fn length(&self) -> i64 {
+        self.last_at.load(Relaxed) - self.first_at.load(Relaxed)
+    }
+
+    fn is_dense(&self) -> bool {
+        self.waited.load(Relaxed) >= self.length()
+    }
+}
+
+/// Records a wait that has just ended. Of the partitions that share a slot, the first keeps it while its streak lasts.
+pub fn note(pid: i64, micros: i64) {
+    let (Some(streak), now) = (STREAKS.by_hash(area::hash(pid)), clock::steady()) else { return };
+    if now - streak.last_at.load(Relaxed) > MAX_GAP || (streak.length() >= MIN_LENGTH && !streak.is_dense()) {
+        streak.database.store(database::current().to_u32(), Relaxed);
+        streak.pid.store(pid, Relaxed);
+        streak.first_at.store(now - micros, Relaxed);
+        streak.waits.store(0, Relaxed);
+        streak.waited.store(0, Relaxed);
+    }
+    if streak.is_of_this_database() && streak.pid.load(Relaxed) == pid {
+        streak.last_at.store(now, Relaxed);
+        streak.waits.fetch_add(1, Relaxed);
+        // Old waits must not keep a streak dense for long.
+        streak.waited.store((streak.waited.load(Relaxed) + micros).min(streak.length() + SHOWN_FOR), Relaxed);
+    }
+}
+
+/// Returns each reported partition of this database, with the number of its waits and the time of the first.
+pub fn lasting() -> impl Iterator<Item = (i64, i64, i64)> {
+    let is_reported = |streak: &&Streak| {
+        streak.is_of_this_database()
+            && streak.length() >= MIN_LENGTH
+            && streak.waits.load(Relaxed) >= MIN_WAITS
+            && streak.is_dense()
+            && clock::steady() - streak.last_at.load(Relaxed) < SHOWN_FOR
+    };
+    let describe =
+        |one: &Streak| (one.pid.load(Relaxed), one.waits.load(Relaxed), one.first_at.load(Relaxed) + clock::lead());
+    STREAKS.all().iter().filter(is_reported).map(describe)
+}

@@ -1,0 +1,13 @@
+//! What processes tell each other through shared memory.
+
+pub(super) mod area;
+pub mod bell;
+pub mod change_log;
+pub mod commit_waits;
+pub mod consumer_times;
+pub mod group_changes;
+pub mod hint_times;
+pub mod retry_counts;
+pub mod rollback_times;
+pub mod waiters;
+pub mod worker_times;

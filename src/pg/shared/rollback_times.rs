@@ -1,0 +1,31 @@
+//! Remembers in shared memory when work for a consumer group was last rolled back, because no table can. Groups that
+//! share a slot overwrite each other, and a restart forgets all.
+
+use crate::pg::process::clock;
+use crate::pg::shared::area::{self, Shared};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
+
+#[derive(Default)]
+pub(in crate::pg) struct Slot {
+    /// A hash of the database and the group.
+    key: AtomicU64,
+    at: AtomicI64,
+}
+
+pub(in crate::pg) static SLOTS: Shared<Slot> = Shared::new(c"queen rollbacks", || 1024);
+
+fn slot(gid: i64) -> Option<(&'static Slot, u64)> {
+    let key = area::hash(gid);
+    Some((SLOTS.by_hash(key)?, key))
+}
+
+pub fn set(gid: i64) {
+    if let Some((slot, key)) = slot(gid) {
+        slot.at.store(clock::now(), SeqCst);
+        slot.key.store(key, SeqCst);
+    }
+}
+
+pub fn get(gid: i64) -> Option<i64> {
+    slot(gid).filter(|(slot, key)| slot.key.load(SeqCst) == *key).map(|(slot, _)| slot.at.load(SeqCst))
+}
