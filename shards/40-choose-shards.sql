@@ -125,10 +125,10 @@ BEGIN
 END
 $$;
 
--- Returns the settings of this session that shards need for a call. The built-in value of queen.default_parallel is sent as an
--- empty text, so that the compatibility of the shard decides. A router on a standby does not count as read-only.
+-- Returns the settings of this session that shards need for a call. The built-in values of the two defaults are sent as
+-- empty texts, so that the shard decides. A router on a standby does not count as read-only.
 CREATE FUNCTION queen_shards.settings() RETURNS text[] LANGUAGE sql STABLE AS $$
     SELECT ARRAY[queen.current_tenant()::text, queen.actor(), coalesce(nullif(current_setting('queen.default_parallel'), 'default'), ''),
-                 current_setting('queen.default_subscription_mode'), current_setting('TimeZone'),
+                 coalesce(nullif(current_setting('queen.default_subscription_mode'), 'new'), ''), current_setting('TimeZone'),
                  (current_setting('transaction_read_only')::boolean AND NOT pg_is_in_recovery())::text]
 $$;

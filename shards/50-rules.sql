@@ -36,6 +36,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_with_result set_progress refuse_job'),
     ('one', '0', NULL, 'set_actor_name'),
     ('one', 'queen_shards.first_answering()', NULL, 'compatibility'),
+    ('one', 'CASE WHEN {queue} IS NULL THEN queen_shards.first_answering() ELSE queen_shards.of_queue({queue}) END', NULL, 'defaults'),
     -- A list: runs on several shards, and merges their results. `detail` is the order of the rows. Shards that cannot be reached
     -- are left out with a warning, so a function that changes something, or that looks for one object, needs another kind.
     ('all', 'queen_shards.of_queue_or_all({queue})', NULL,
@@ -79,5 +80,5 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('local', NULL, NULL, 'dlq_matches payload_filter check_shards'),
     -- A flow and its members must be in one database.
     ('refused', NULL, NULL, 'open_flow push_to_flow configure_flow seal_flow'),
-    ('refused', NULL, NULL, 'flush process_once next set_compatibility')) r(kind, shards, detail, names)
+    ('refused', NULL, NULL, 'flush process_once next set_compatibility use_defaults')) r(kind, shards, detail, names)
  CROSS JOIN regexp_split_to_table(r.names, ' ') f(name);

@@ -931,7 +931,7 @@ BEGIN
 END $installed$;
 
 -- The release whose behaviour this database keeps. Without a row, it has today's. A restore or a subscription may add the
--- same row again.
+-- same row again. A row such as 'defaults 0.4' has the choice of queen.use_defaults.
 CREATE TABLE queen.compatible_release (
     release text NOT NULL
 ) USING heap;

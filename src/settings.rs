@@ -360,6 +360,10 @@ pub fn default_parallel() -> Result<Parallel> {
     })
 }
 
+pub fn is_default_subscription_mode_chosen() -> bool {
+    DEFAULT_SUBSCRIPTION_MODE.get().is_some() && !has_built_in_value("queen.default_subscription_mode")
+}
+
 /// Returns where a new consumer group starts by default: `"new"` to skip existing messages, or `"all"` to get them.
 pub fn default_subscription_mode() -> &'static str {
     DEFAULT_SUBSCRIPTION_MODE.get().unwrap_or("new")

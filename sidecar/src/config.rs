@@ -70,9 +70,10 @@ pub struct Config {
     /// Longest time that a pop may wait for messages, in milliseconds; set it below the idle timeout of proxies
     #[arg(long, env = "POP_MAX_TIMEOUT_MS", default_value_t = 86_400_000, value_parser = integer(0..=u64::MAX))]
     pub pop_max_timeout_ms: u64,
-    /// Default start of a new consumer group: `new` skips the stored messages, `all` or any other value delivers them
-    #[arg(long, env = "DEFAULT_SUBSCRIPTION_MODE", default_value = "new")]
-    pub default_subscription_mode: String,
+    /// Default start of a new consumer group: `new` skips the stored messages, `all` or any other value delivers them.
+    /// Without it, `all` in a queue with the recommended defaults, and otherwise `new`
+    #[arg(long, env = "DEFAULT_SUBSCRIPTION_MODE")]
+    pub default_subscription_mode: Option<String>,
     /// Maximum number of concurrent transactions that store pushes
     #[arg(long, env = "QUEEN_PUSHES_IN_FLIGHT", default_value_t = 2, value_parser = integer(1..=64_u16))]
     pub pushes_in_flight: u16,
@@ -113,7 +114,7 @@ impl Config {
         let unused_key = self.auth.unused_key().map(|variable| {
             format!("{variable} is set, but authentication is off, so no request needs a token; set JWT_ENABLED=1")
         });
-        let mode = &self.default_subscription_mode;
+        let mode = self.default_subscription_mode.as_deref().unwrap_or("new");
         let unknown_mode = queen_core::input::subscription_mode::read(mode).is_none().then(|| {
             format!(
                 "DEFAULT_SUBSCRIPTION_MODE is {mode:?}, which counts as all, so new groups get all stored messages; \

@@ -37,7 +37,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
         lease_seconds: args.lease_seconds.map(arguments::lease_seconds).transpose()?,
         gather_ms: args.gather_ms.map(gather_ms).transpose()?,
         end: wait::end_after(args.timeout_ms)?,
-        start: pop::start(None, None)?,
+        start: pop::wish(None, None)?,
     };
     let render = |batches: &[Batch]| {
         Ok((batches.first().and_then(|first| first.lease), super::pop_output::messages_json(batches)?))

@@ -6,6 +6,7 @@ use crate::broker::consume::choose_partitions::Search;
 use crate::broker::consume::claim::ClaimRequest;
 use crate::broker::consume::pop_notices;
 use crate::broker::consume::read::POP_BYTES;
+use crate::broker::groups::start::{Source, Wish};
 use crate::broker::queues::declare_jobs;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::arguments;
@@ -16,6 +17,7 @@ use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::subscription::Start;
 use pgrx::pg_sys::Datum;
+use queen_core::input::subscription_mode::UNCHOSEN;
 use queen_core::names;
 use queen_core::options::Interface;
 use std::cell::RefCell;
@@ -251,7 +253,7 @@ fn search<'a>(
         tables,
         group,
         request,
-        start(options.subscription_mode, options.subscription_from),
+        wish(options.subscription_mode, options.subscription_from),
         options.max_partitions.unwrap_or(1),
         conflation,
     )
@@ -271,6 +273,15 @@ fn warn_once(warning: String) {
     if LAST.replace(warning.clone()) != warning {
         pgrx::warning!("{warning}");
     }
+}
+
+pub(super) fn wish(mode: Option<&str>, from: Option<&str>) -> Result<Wish> {
+    let (mode, source) = match (mode, from) {
+        (Some(UNCHOSEN), _) => (Some("new"), Source::Sidecar),
+        (None, None) => (None, Source::Setting),
+        _ => (mode, Source::Argument),
+    };
+    Ok(Wish { start: start(mode, from)?, source })
 }
 
 /// Returns where in the queue a new consumer group starts: at the oldest message, at the end, or at a given time.

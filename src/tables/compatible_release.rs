@@ -1,5 +1,4 @@
-//! Reads and writes `queen.compatible_release`: the release whose behaviour this database has. [`Compatibility`] says
-//! what differs.
+//! Reads and writes `queen.compatible_release`, which has the database's [`Compatibility`] and its [`Defaults`].
 
 use crate::error::Result;
 use crate::pg::calls::spi;
@@ -8,35 +7,62 @@ use crate::pg::rows::invalidation::compatibility_generation;
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use queen_core::compatibility::Compatibility;
+use queen_core::defaults::Defaults;
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::Cell;
 
+/// The row of the defaults has this before their version.
+const DEFAULTS: &str = "defaults ";
+
+type Choices = (Compatibility, Option<Defaults>);
+
 thread_local! {
     /// What this backend has read last, and the [`compatibility_generation`] before it read.
-    static CACHED: Cell<Option<(u64, Compatibility)>> = const { Cell::new(None) };
+    static CACHED: Cell<Option<(u64, Choices)>> = const { Cell::new(None) };
 }
 
 /// Returns the behaviour of this database as of the latest commit, or as this transaction has set it.
 pub fn read() -> Compatibility {
+    choices().0
+}
+
+/// Like [`read`], for the defaults of new queues and of workers.
+pub fn defaults() -> Option<Defaults> {
+    choices().1
+}
+
+fn choices() -> Choices {
     let generation = compatibility_generation();
-    if let Some((_, compatibility)) = CACHED.get().filter(|(read_in, _)| *read_in == generation) {
-        return compatibility;
+    if let Some((_, choices)) = CACHED.get().filter(|(read_in, _)| *read_in == generation) {
+        return choices;
     }
     let tables = Tables::default();
     let table = tables.compatible_release().borrow();
-    let mut scan = table.scan(0, &[], Visibility::CommittedNow);
-    let stored = scan.forward().and_then(|row| Compatibility::of_release(Some(row.text(0))).ok());
-    let compatibility = stored.unwrap_or(Compatibility::Current);
-    CACHED.set(Some((generation, compatibility)));
-    compatibility
+    let (mut scan, mut choices) = (table.scan(0, &[], Visibility::CommittedNow), (Compatibility::Current, None));
+    while let Some(row) = scan.forward() {
+        match row.text(0).strip_prefix(DEFAULTS) {
+            Some(version) => choices.1 = Defaults::parse(version).ok(),
+            None => choices.0 = Compatibility::of_release(Some(row.text(0))).unwrap_or(choices.0),
+        }
+    }
+    CACHED.set(Some((generation, choices)));
+    choices
 }
 
-/// Stores the behaviour of this database. The table's trigger tells all backends.
 pub fn write(compatibility: Compatibility) {
-    let statement = "WITH others AS (DELETE FROM queen.compatible_release WHERE release IS DISTINCT FROM $1) \
+    replace("^[0-9]", compatibility.release());
+}
+
+pub fn write_defaults(defaults: Option<Defaults>) {
+    replace(DEFAULTS, defaults.map(|defaults| format!("{DEFAULTS}{}", defaults.version())).as_deref());
+}
+
+/// Replaces the rows that match a pattern. The table's trigger tells all backends.
+fn replace(pattern: &str, row: Option<&str>) {
+    let statement = "WITH others AS (DELETE FROM queen.compatible_release WHERE release ~ $2 AND release IS DISTINCT FROM $1) \
                      INSERT INTO queen.compatible_release (release) SELECT $1 WHERE $1 IS NOT NULL \
                      AND NOT EXISTS (SELECT FROM queen.compatible_release WHERE release = $1)";
-    spi::execute("setting the compatibility", statement, &[compatibility.release().into()]);
+    spi::execute("choosing the database's behaviour", statement, &[row.into(), pattern.into()]);
 }
 
 pub fn clear_cache() {
@@ -47,7 +73,21 @@ pub fn clear_cache() {
 ///
 /// # Errors
 /// Returns `InvalidArgument` if `queen.default_parallel` has an unknown value.
-pub fn queue_defaults(interface: Interface) -> Result<QueueOptions> {
+pub fn queue_defaults(name: &str, interface: Interface, defaults: Option<Defaults>) -> Result<QueueOptions> {
+    let original = original_defaults(interface)?;
+    match defaults {
+        Some(defaults) => defaults.of_queue(name, &original),
+        None => Ok(original),
+    }
+}
+
+/// Like [`queue_defaults`], for a queue that a push or a pop creates.
+pub fn pushed_queue_defaults(name: &str, interface: Interface, defaults: Option<Defaults>) -> Result<QueueOptions> {
+    queue_defaults(name, interface, defaults)
+        .map(|options| if defaults.is_some() { options } else { options.of_pushed_queue(name) })
+}
+
+fn original_defaults(interface: Interface) -> Result<QueueOptions> {
     let compatibility = read();
     let unchosen = compatibility.queue_defaults(interface, None);
     if interface == Interface::QueenMq {

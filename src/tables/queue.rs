@@ -25,6 +25,8 @@ pub struct Queue {
     pub tenant: u128,
     pub name: String,
     pub options: Rc<QueueOptions>,
+    /// Who has set them.
+    pub setup: Setup,
 }
 
 /// Maximum age of a cached result that [`find_recent`] returns, in microseconds.
@@ -44,10 +46,10 @@ struct CachedLookup {
 thread_local! {
     static LAST_LOOKUP: RefCell<Option<CachedLookup>> = const { RefCell::new(None) };
     // Maps the JSON text of queue options to the parsed options.
-    static PARSED: RefCell<HashMap<String, Rc<QueueOptions>>> = RefCell::default();
+    static PARSED: RefCell<HashMap<String, (Rc<QueueOptions>, Setup)>> = RefCell::default();
 }
 
-fn parse(text: &str) -> Result<Rc<QueueOptions>> {
+fn parse(text: &str) -> Result<(Rc<QueueOptions>, Setup)> {
     PARSED.with_borrow_mut(|parsed| {
         if let Some(options) = parsed.get(text) {
             return Ok(options.clone());
@@ -56,13 +58,15 @@ fn parse(text: &str) -> Result<Rc<QueueOptions>> {
             parsed.clear();
         }
         let options = Rc::new(QueueOptions::from_stored(text)?);
-        parsed.insert(text.to_owned(), options.clone());
-        Ok(options)
+        let setup = Setup::from_stored(text, &options);
+        parsed.insert(text.to_owned(), (options.clone(), setup));
+        Ok((options, setup))
     })
 }
 
 fn from_row(row: &Row<'_>) -> Result<Queue> {
-    Ok(Queue { qid: row.int8(0), tenant: row.uuid(1), name: row.text(2).to_owned(), options: parse(row.text(4))? })
+    let (options, setup) = parse(row.text(4))?;
+    Ok(Queue { qid: row.int8(0), tenant: row.uuid(1), name: row.text(2).to_owned(), options, setup })
 }
 
 /// Returns the queue with this name, or `None` if it does not exist.
@@ -103,7 +107,7 @@ pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
 pub fn may_be_outdated(tables: &Tables, queue: &Queue) -> bool {
     let table = tables.queue().borrow();
     let mut scan = table.scan(1, &[eq(1, Value::Int8(queue.qid))], Visibility::IncludingUncommitted);
-    let options = scan.forward().and_then(|row| parse(row.text(4)).ok());
+    let options = scan.forward().and_then(|row| Some(parse(row.text(4)).ok()?.0));
     options.as_ref() != Some(&queue.options) || scan.in_progress().is_some()
 }
 
@@ -179,7 +183,11 @@ pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Inte
     lock_name(tables, tenant, name);
     let queue = match find(tables, tenant, name)? {
         Some(queue) => queue,
-        None => create(tables, tenant, name, compatible_release::queue_defaults(interface)?.of_pushed_queue(name))?,
+        None => {
+            let defaults = compatible_release::defaults();
+            let options = compatible_release::pushed_queue_defaults(name, interface, defaults)?;
+            create(tables, tenant, name, options, Setup::new(defaults))?
+        }
     };
     unlock(name_lock(tenant, name));
     Ok(queue)
@@ -195,12 +203,7 @@ pub fn keep(tables: &Tables, qid: i64) {
 }
 
 /// Creates a queue. The caller has locked the queue's name ([`lock_name`]), and checked that the name is unused.
-pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions) -> Result<Queue> {
-    create_with(tables, tenant, name, options, Setup::default())
-}
-
-/// Does the same as [`create`] for a queue whose options an administrator or a worker has chosen.
-pub fn create_with(tables: &Tables, tenant: u128, name: &str, options: QueueOptions, setup: Setup) -> Result<Queue> {
+pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions, setup: Setup) -> Result<Queue> {
     transaction::require_durable();
     list_changed();
     new_name::of_queue(name);
@@ -212,13 +215,7 @@ pub fn create_with(tables: &Tables, tenant: u128, name: &str, options: QueueOpti
         Value::Time(clock::now()),
         Value::Text(&setup.store_with(&options)),
     ]);
-    Ok(Queue { qid, tenant, name: name.to_owned(), options: Rc::new(options) })
-}
-
-/// Returns who has set the queue's options. The caller has locked the queue's name.
-pub fn setup(tables: &Tables, queue: &Queue) -> Setup {
-    let read = |row: &Row<'_>| Setup::from_stored(row.text(4), &queue.options);
-    tables.queue().borrow().find_unique(1, &[KeyColumn::Int8(0, queue.qid)], read).unwrap_or_default()
+    Ok(Queue { qid, tenant, name: name.to_owned(), options: Rc::new(options), setup })
 }
 
 pub fn set_options(qid: i64, options: &QueueOptions, setup: Setup) {

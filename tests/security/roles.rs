@@ -248,6 +248,8 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("due_json", "'[[\"r\", \"x\"]]'", &sidecar),
         call("current_tenant", "", &ROLES.to_vec()),
         call("compatibility", "", &ROLES.to_vec()),
+        call("defaults", "", &ROLES.to_vec()),
+        call("use_defaults", "NULL", &admin),
         call("set_compatibility", "NULL", &admin),
         call("compatibility_changed", "", &nobody),
     ]

@@ -102,6 +102,7 @@ mod push_refused;
 mod queue_status;
 mod rate;
 mod rate_limit;
+mod recommended_defaults;
 mod redelivered;
 mod release;
 mod repeated_ids;

@@ -10,6 +10,7 @@
 
 pub mod compatibility;
 pub mod deadline;
+pub mod defaults;
 pub mod delivery;
 pub mod error;
 pub mod events;

@@ -165,7 +165,9 @@ impl PopRequest {
     /// (`waited`). Fails with [`RESPONSE_TOO_LONG`], and leases nothing, if a single message needs more than `memory`
     /// bytes.
     pub async fn pop(&self, database: &Database, memory: usize, waited: Option<Duration>) -> Result<Popped, CallError> {
-        let starts_now = self.subscription_mode == "new" && self.subscription_from.is_none();
+        let starts_now = self.subscription_mode != "all" && self.subscription_from.is_none();
+        // A time is a choice, whatever the mode says.
+        let mode = if self.subscription_from.is_some() { "new" } else { self.subscription_mode };
         let waited_seconds = waited.filter(|_| starts_now).map(|waited| waited.as_secs_f64());
         let limit = self.response_limit(memory);
         let (statement, target) = match &self.target {
@@ -181,7 +183,7 @@ impl PopRequest {
             &self.partitions,
             &self.lease_seconds,
             &self.auto_ack,
-            &self.subscription_mode,
+            &mode,
             &self.subscription_from,
             &self.conflation,
             &limit.max_bytes,

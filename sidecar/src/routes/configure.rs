@@ -8,6 +8,7 @@ use crate::http::unread_input::{Given, is_surely_slip};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use queen_core::compatibility::Compatibility;
+use queen_core::defaults::Defaults;
 use queen_core::names;
 use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, QueueOptions};
 use serde_json::{Map, Value, json};
@@ -16,6 +17,7 @@ const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
 /// The queue's id needs its own query, because the statement that creates a queue cannot see the new row.
 const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1 /* of queue $1 */";
 const COMPATIBILITY: Statement = "SELECT release FROM queen.compatibility() release WHERE release IS NOT NULL";
+const DEFAULTS: Statement = "SELECT queen.defaults($1) ->> 'version'";
 const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1 /* of queue $1 */";
 
 /// Maximum size of a configure request in bytes, kept low because parsed JSON needs 12 times the memory of its text.
@@ -54,7 +56,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     check_slips(&context, &queue, &change, &ignored).await?;
     // Validate the queue options before PostgreSQL does, so that an error response can name the faulty option in the
     // JSON field `invalid`.
-    change.apply(&QueueOptions::configured_default(), Compatibility::Current)?;
+    change.apply(&QueueOptions::default(), &QueueOptions::default(), Compatibility::Current)?;
     if !context.caller.may_govern {
         change = without_governance(&context, &queue, change).await?;
     }
@@ -153,14 +155,19 @@ struct Change {
 
 impl Change {
     /// Returns a queue's `options` with this change applied, or returns 400 with the name of an invalid option.
-    fn apply(&self, options: &QueueOptions, compatibility: Compatibility) -> Result<QueueOptions, Problem> {
+    fn apply(
+        &self,
+        options: &QueueOptions,
+        defaults: &QueueOptions,
+        compatibility: Compatibility,
+    ) -> Result<QueueOptions, Problem> {
         let invalid = |error: OptionsError| {
             let body = json!({ "error": error.to_string(), "invalid": error.option() });
             Problem::bad_request("").with_body(body)
         };
         let mode = Mode::parse(Some(self.mode)).map_err(invalid)?;
         let changes = Value::Object(self.options.clone()).to_string();
-        compatibility.change_options(options, &changes, mode, &QueueOptions::configured_default()).map_err(invalid)
+        compatibility.change_options(options, &changes, mode, defaults).map_err(invalid)
     }
 }
 
@@ -172,7 +179,11 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     let Some(current) = context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? else {
         // Even on a new queue, only admins may set the option `deadLetterEffect`, because it names an SQL function that
         // the sidecar will run.
-        if change.apply(&QueueOptions::configured_default(), Compatibility::Current)?.dead_letter_effect.is_empty() {
+        if change
+            .apply(&QueueOptions::default(), &QueueOptions::default(), Compatibility::Current)?
+            .dead_letter_effect
+            .is_empty()
+        {
             return Ok(change);
         }
         return Err(Problem::new(StatusCode::FORBIDDEN, "setting deadLetterEffect needs the role admin"));
@@ -180,7 +191,13 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     let current: QueueOptions = serde_json::from_str(&current).map_err(|_| CallError::Lost)?;
     let release = context.app.database.find(context.caller.tenant, COMPATIBILITY, &[]).await?;
     let compatibility = Compatibility::of_release(release.as_deref()).map_err(|_| CallError::Lost)?;
-    let wanted = change.apply(&current, compatibility)?;
+    let mut defaults = QueueOptions::default();
+    if let Some(version) = context.app.database.find(context.caller.tenant, DEFAULTS, &[&queue]).await? {
+        defaults = Defaults::parse(&version)
+            .and_then(|chosen| chosen.of_queue(queue, &defaults))
+            .map_err(|_| CallError::Lost)?;
+    }
+    let wanted = change.apply(&current, &defaults, compatibility)?;
     if let Some(Value::Object(changes)) = current.governance_changes(&wanted) {
         let names: Vec<&str> = changes.keys().map(String::as_str).collect();
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));

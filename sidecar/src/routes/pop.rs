@@ -154,7 +154,10 @@ fn pop_request(context: &Context, target: Target, subscription_from: Option<Stri
 /// Published clients send `from_beginning`, so an unknown mode means `all`, as in Queen MQ.
 fn subscription_mode(context: &Context) -> &'static str {
     let given = context.params.get("subscriptionMode");
-    let mode = input::subscription_mode::read(given.unwrap_or(&context.app.config.default_subscription_mode));
+    let Some(chosen) = given.or(context.app.config.default_subscription_mode.as_deref()) else {
+        return input::subscription_mode::UNCHOSEN;
+    };
+    let mode = input::subscription_mode::read(chosen);
     if let (Some(given), None) = (given, mode) {
         let unknown = format!("subscriptionMode {:?} is unknown", names::cut(given, 32));
         context.caller.remarks.warn(&format!("{unknown} and counts as all; the other mode is new"));

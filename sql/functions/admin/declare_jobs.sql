@@ -4,7 +4,8 @@
 --   administrator has chosen a maxDeliveries above 0 counts as set up. No default overwrites what somebody has chosen with
 --   queen.configure. Under a chosen parallel, the worker keeps the order.
 -- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
--- - Every worker raises maxDeliveries to three times its attempts. A value from queen.configure stays, also 0, until
+-- - Every worker raises maxDeliveries to three times its attempts, or with the recommended defaults to seven more.
+--   A value from queen.configure stays, also 0, until
 --   it is set to null.
 -- - If another group reads an ordered queue that no worker has set up, no default applies to the queue. The worker's
 --   group gets maxDeliveries and deadlines for itself.

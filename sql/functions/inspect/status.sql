@@ -20,6 +20,7 @@
 --   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
 -- - commits_queue_up (info): for at least 10 seconds, pushes have kept waiting for each other's commits in a partition
 --   without overlap. Also partition; count is the number of waits, and text has the remedy.
+-- - outside_namespace: a group reads the namespace that the queue's name suggests, but the queue has none; text has the remedy.
 -- - deleted_unread: within the last day, retention has deleted messages that a group had not settled.
 -- - undecrypted (critical): within the last day, a group has got messages whose key is not configured.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
@@ -176,6 +177,19 @@ BEGIN
                                    'failed one can leave its offset unused: SELECT queen.configure(%L, %L);',
                                    c.partition, c.queue, c.queue, '{"overlappingPushes": "all"}'))
            FROM queen.queued_commits() c ORDER BY c.waits DESC LIMIT 10)
+         UNION ALL
+        (SELECT warning, 0, 7, NULL, json_build_object(
+                    'kind', 'outside_namespace', 'queue', q.name, 'group', min(p.consumer_group),
+                    'text', format('Group %s reads the namespace %s, but misses queue %s, which has none. To add it, run: '
+                                   'SELECT queen.configure(%L, %L);', min(p.consumer_group), p.namespace, q.name, q.name,
+                                   json_build_object('namespace', p.namespace, 'task', coalesce(nullif(o.task, ''), split_part(q.name, '.', 2)))))
+           FROM queen.first_poll p
+           JOIN queen.queue q ON q.tenant = me AND split_part(q.name, '.', 1) = p.namespace AND q.name <> p.namespace
+          CROSS JOIN LATERAL json_to_record(q.options::json) o(namespace text, task text)
+          WHERE p.tenant = me AND p.namespace <> '' AND o.namespace = '' AND coalesce(p.task = split_part(q.name, '.', 2), true)
+            AND q.name NOT LIKE '%.dead' AND q.name NOT IN (SELECT c.queue FROM copies c)
+            AND NOT EXISTS (SELECT FROM queen.subscription s WHERE s.qid = q.qid AND s.name = p.consumer_group)
+          GROUP BY q.name, p.namespace, o.task ORDER BY q.name LIMIT 10)
          UNION ALL
         SELECT warning, 0, 6, m.next_at, json_build_object(
                    'kind', 'retention_behind', 'since', m.next_at,

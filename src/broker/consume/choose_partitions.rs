@@ -6,6 +6,7 @@ mod priorities;
 pub(super) use priorities::Priority;
 
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
+use crate::broker::groups::start::Wish;
 use crate::broker::groups::{activity, start, subscribe};
 use crate::broker::position::Consumer;
 use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL, IfLeased};
@@ -58,7 +59,7 @@ pub struct Search<'a> {
     request: ClaimRequest,
     pub(super) group: &'a str,
     /// The start position of the consumer group, if this pop creates the group. An invalid one fails only such a pop.
-    pub start: Result<Start>,
+    pub start: Result<Wish>,
     /// Number of partitions from which the pop may still claim messages.
     partitions: usize,
     /// Whether the client asks to get only the newest message of each partition.
@@ -82,7 +83,7 @@ impl<'a> Search<'a> {
         tables: &'a Tables,
         group: &'a str,
         request: ClaimRequest,
-        start: Result<Start>,
+        start: Result<Wish>,
         max_partitions: i32,
         conflation: Option<bool>,
     ) -> Result<Search<'a>> {
@@ -203,7 +204,7 @@ impl Search<'_> {
 
     /// If a group that this pop creates skips the stored messages, returns since when the client asks for new ones.
     pub(super) fn new_since(&self) -> Option<i64> {
-        match self.start {
+        match self.start.as_ref().map(|wish| wish.start) {
             Ok(Start::New) => Some(clock::now()),
             Ok(Start::NewSince(at)) => Some(at),
             _ => None,
@@ -234,7 +235,8 @@ impl Search<'_> {
                 return self.check_conflation(&group);
             }
             // A group that skips older messages would miss the partition's first ones if it were created only then.
-            if new.start.is_new() && !new.conflation {
+            // With the recommended defaults, retention waits for it from now on.
+            if (new.start.is_new() || queue.setup.defaults.is_some()) && !new.conflation {
                 subscribe::for_pop(self.tables, &queue, self.group, by_name, None);
             }
             return Ok(());
@@ -255,7 +257,7 @@ impl Search<'_> {
         let start = match &self.start {
             // `__QUEUE_MODE__`, the group of consumers that do not name a group, always starts with the oldest message.
             _ if self.group == QUEUE_MODE => Start::All,
-            Ok(start) => *start,
+            Ok(wish) => wish.in_queue(self.tables, queue, self.group),
             // A group that exists keeps its start.
             Err(_) if subscription::find(self.tables, queue.qid, self.group).is_some() => Start::All,
             Err(invalid) => return Err(invalid.clone()),

@@ -3,6 +3,7 @@
 use crate::broker::consume::choose_partitions::Search;
 use crate::broker::consume::claim::{Batch, ClaimRequest};
 use crate::broker::consume::wait::{Popped, Wait};
+use crate::broker::groups::start::Wish;
 use crate::broker::settle::lease;
 use crate::error::Result;
 use crate::pg::calls::procedure;
@@ -12,7 +13,6 @@ use crate::pg::shared::waiters;
 use crate::tables::group_replay;
 use crate::tables::queue::Queue;
 use crate::tables::subscription;
-use crate::tables::subscription::Start;
 use queen_core::options::Interface;
 use std::cell::Cell;
 
@@ -39,7 +39,7 @@ pub struct Next {
     pub tenant: u128,
     pub queue: String,
     pub group: String,
-    pub start: Start,
+    pub start: Wish,
     /// The lease to complete.
     pub lease: Option<u128>,
     pub batch: i32,

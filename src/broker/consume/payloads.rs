@@ -2,9 +2,10 @@
 
 use crate::broker::consume::claim::Batch;
 use crate::broker::storage::encryption::Opener;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
 use crate::tables::missed_count::{self, Cause};
+use crate::tables::queue;
 use queen_core::names;
 use queen_core::segment::Frame;
 use std::borrow::Cow;
@@ -25,6 +26,17 @@ impl Payloads {
     pub fn open<'a>(&mut self, batch: &Batch, frame: &Frame<'a>) -> Result<(Cow<'a, str>, bool)> {
         let (text, is_encrypted) = self.opener.open(frame.payload, frame.encrypted)?;
         if is_encrypted {
+            if queue::by_qid(&Tables::default(), batch.partition.qid)?
+                .is_some_and(|queue| queue.setup.defaults.is_some())
+            {
+                let message = format!(
+                    "a message of queue \"{}\" is encrypted with a key that is not configured",
+                    names::cut(&batch.queue, 64)
+                );
+                return Err(error(ErrorKind::InvalidKey, message).with_hint(
+                    "queen.needed_keys() names the key. Add it, then repeat the call. No message is lost.",
+                ));
+            }
             self.undecrypted.entry(batch.gid).or_insert_with(|| (batch.queue.clone(), 0)).1 += 1;
         }
         Ok((text, is_encrypted))

@@ -26,6 +26,7 @@ use queen_core::failure::classify::{Class, FailureReport, Rules, classify};
 use queen_core::failure::fingerprint::fingerprint;
 use queen_core::headers::{self, Headers};
 use queen_core::jobs::job_queue;
+use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{DeadLetterPayload, Interface, QueueOptions};
 use queen_core::replay::replay_headers;
 use queen_core::secrets::mask;
@@ -350,15 +351,19 @@ fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> R
     if let Some(queue) = queue::find(tables, source.tenant, name)? {
         return Ok(queue);
     }
+    let defaults = compatible_release::defaults();
     let mut options = QueueOptions {
         encryption_enabled: secret,
-        ..compatible_release::queue_defaults(Interface::Sql)?.of_pushed_queue(name)
+        ..compatible_release::pushed_queue_defaults(name, Interface::Sql, defaults)?
     };
+    if defaults.is_some() {
+        (options.namespace, options.task) = Default::default();
+    }
     if source.options.dead_letter_payload == DeadLetterPayload::Encrypt {
         options.dead_letter_payload = DeadLetterPayload::Encrypt;
         options.redaction_allow = source.options.redaction_allow.clone();
     }
-    queue::create(tables, source.tenant, name, options)
+    queue::create(tables, source.tenant, name, options, Setup::new(defaults))
 }
 
 /// The payload and the headers that are pushed again when a dead letter is replayed.

@@ -10,13 +10,41 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::invalidation::list_changed;
 use crate::pg::rows::table::Tables;
+use crate::settings;
 use crate::tables::first_poll::{self, Poll, QueueFilter};
 use crate::tables::first_wait::{self, Since};
 use crate::tables::overlap::{self, End};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
+use crate::tables::subscription::{self, QUEUE_MODE, Start, Subscription};
 use crate::tables::{maintenance_progress, start_offset, stored_time};
+
+/// Where a pop wants its group to start, if it creates that.
+#[derive(Clone, Copy)]
+pub struct Wish {
+    pub start: Start,
+    pub source: Source,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    Argument,
+    /// `queen.default_subscription_mode`, which may have its built-in value.
+    Setting,
+    /// The built-in default of the sidecar.
+    Sidecar,
+}
+
+impl Wish {
+    /// With the recommended defaults, a group gets all stored messages unless somebody has chosen otherwise.
+    pub fn in_queue(self, tables: &Tables, queue: &Queue, group: &str) -> Start {
+        let gets_all = self.source != Source::Argument && queue.setup.defaults.is_some()
+            // Asking who has set the value takes a query, and matters only for a new group.
+            && subscription::find(tables, queue.qid, group).is_none()
+            && (self.source == Source::Sidecar || !settings::is_default_subscription_mode_chosen());
+        if gets_all { Start::All } else { self.start }
+    }
+}
 
 /// Records that a consumer asks for a queue in which its group does not exist. A transaction that cannot write records
 /// nothing.

@@ -3,6 +3,7 @@
 
 use super::empty_partitions::{Removals, reader_to_remember};
 use super::losses::Losses;
+use crate::broker::groups::start;
 use crate::broker::outcomes::watch::{self, Lookout};
 use crate::broker::position::Consumer;
 use crate::broker::position::parallel::first_in_use;
@@ -17,7 +18,9 @@ use crate::tables::maintenance_progress::Held;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
-use crate::tables::{group_offsets, job_value, overlap, segment, stored_time, subscription, transaction_id};
+use crate::tables::{
+    early_loss, group_offsets, job_value, overlap, segment, stored_time, subscription, transaction_id,
+};
 use queen_core::jobs::outcome::Outcome;
 use std::cell::LazyCell;
 use std::ops::Deref;
@@ -68,12 +71,21 @@ pub fn apply(
         return Ok(None);
     }
     let groups = subscription::of_queue(tables, queue.qid);
+    // With the recommended defaults, messages also stay for groups that have not come to their partition or queue yet.
+    let waits_for_all = queue.setup.defaults.is_some();
+    let asked_since = LazyCell::new(|| {
+        early_loss::absent_groups(queue).iter().filter_map(|group| start::asked_since(tables, queue, group)).min()
+    });
+    let is_awaited = |head: &Head| waits_for_all && asked_since.is_some_and(|since| head.created_at >= since);
     let (mut removals, mut stopped_at) = (Removals::default(), None);
     let (mut losses, mut room) = (Losses::default(), reserve::Room::default());
     for partition in in_turn(tables, queue, after, until) {
         let readers = LazyCell::new(|| Readers::of(tables, queue, &partition, &groups));
         let slowest = LazyCell::new(|| {
-            let settled = readers.all.iter().map(|reader| (reader.settled_upto(), reader.group.gid));
+            let by_name = groups.iter().filter(|group| waits_for_all && !group.registered);
+            let by_name = by_name.map(|group| Consumer { tables, queue, partition: &partition, group });
+            let settled =
+                readers.all.iter().copied().chain(by_name).map(|reader| (reader.settled_upto(), reader.group.gid));
             settled.min().filter(|_| readers.is_certain)
         });
         let first_in_use = LazyCell::new(|| readers.all.iter().filter_map(|reader| first_in_use(reader, age?)).min());
@@ -84,7 +96,10 @@ pub fn apply(
             is_older(head, evict) || (is_older(head, age) && first_in_use.is_none_or(|first| head.end < first))
         };
         let is_expired = |head: &Head| {
-            is_too_old(head) || (is_older(head, completed) && slowest.is_some_and(|(settled, _)| head.end <= settled))
+            is_too_old(head)
+                || (is_older(head, completed)
+                    && slowest.is_some_and(|(settled, _)| head.end <= settled)
+                    && !is_awaited(head))
         };
         let mut lacks_room = false;
         let deletable = |expired: &[Head]| {
@@ -130,6 +145,7 @@ pub fn apply(
                 }
                 if let Some(limit) = completed.filter(|&limit| kept.created_at < limit)
                     && let Some((settled, gid)) = *slowest
+                    && (settled < kept.end || !is_awaited(&kept))
                 {
                     let messages = overlap::offset_before(tables, partition.pid, limit) + 1 - kept.base;
                     let offset = kept.base.max(settled + 1);

@@ -33,13 +33,16 @@ pub fn configure(
 ) -> Result<QueueOptions> {
     // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
     queue::lock_name(tables, tenant, name);
-    let (compatibility, defaults) = (compatible_release::read(), compatible_release::queue_defaults(interface)?);
-    let Some(queue) = queue::find(tables, tenant, name)? else {
+    let found = queue::find(tables, tenant, name)?;
+    let setup = found.as_ref().map_or_else(|| Setup::new(compatible_release::defaults()), |queue| queue.setup);
+    let (compatibility, defaults) =
+        (compatible_release::read(), compatible_release::queue_defaults(name, interface, setup.defaults)?);
+    let Some(queue) = found else {
         let options = compatibility.change_options(&defaults, changes, mode, &defaults)?;
         if governance == Governance::Refused && !options.dead_letter_effect.is_empty() {
             return Err(needs_admin("setting deadLetterEffect"));
         }
-        let setup = Setup::default().after_configure(changes, mode, &defaults, &options);
+        let setup = setup.after_configure(changes, mode, &defaults, &options);
         create(tables, tenant, name, &defaults, &options, setup)?;
         return Ok(options);
     };
@@ -70,7 +73,7 @@ pub fn configure(
              the seek, a group may get all stored messages again.",
         ));
     }
-    let setup = queue::setup(tables, &queue).after_configure(changes, mode, &queue.options, &options);
+    let setup = setup.after_configure(changes, mode, &queue.options, &options);
     if options != *queue.options {
         reserve::release_if_full();
     }
@@ -88,7 +91,7 @@ pub(super) fn create(
     options: &QueueOptions,
     setup: Setup,
 ) -> Result<()> {
-    queue::create_with(tables, tenant, name, options.clone(), setup)?;
+    queue::create(tables, tenant, name, options.clone(), setup)?;
     audit(name, defaults, options);
     Ok(())
 }

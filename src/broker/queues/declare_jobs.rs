@@ -23,8 +23,11 @@ fn with_queue<T>(
 ) -> Result<T> {
     let found = queue::find(tables, tenant, name)?;
     let (options, setup) = match &found {
-        Some(queue) => (queue.options.as_ref().clone(), queue::setup(tables, queue)),
-        None => (compatible_release::queue_defaults(Interface::Sql)?, Setup::default()),
+        Some(queue) => (queue.options.as_ref().clone(), queue.setup),
+        None => {
+            let defaults = compatible_release::defaults();
+            (compatible_release::queue_defaults(name, Interface::Sql, defaults)?, Setup::new(defaults))
+        }
     };
     let groups: Vec<_> = found.iter().flat_map(|queue| subscription::of_queue(tables, queue.qid)).collect();
     let other_group = other_group(tables, tenant, name, &groups, group);
@@ -113,8 +116,7 @@ pub fn before_pop(
     // A worker changes no ordered queue that another group reads, so its pops need not try.
     let needs_worker = |(own, queue): &(Option<Subscription>, Queue)| {
         own.is_none()
-            || (queue.options.max_deliveries == 0
-                && !queue::setup(tables, queue).is_by_worker()
+            || (queue.setup.awaits_worker(&queue.options)
                 && (queue.options.parallel == Parallel::All
                     || other_group(tables, tenant, name, &subscription::of_queue(tables, queue.qid), group).is_none()))
     };

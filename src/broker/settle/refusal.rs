@@ -4,7 +4,7 @@ use crate::broker::position::Consumer;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::{rate_window, refused_job, worker_report};
+use crate::tables::{compatible_release, rate_window, refused_job, worker_report};
 use queen_core::events::ALL_TYPES;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
@@ -46,6 +46,7 @@ impl Refusal<'_> {
             transaction::wake_some_consumers(queue.qid, 1);
         }
         let is_known = |job_type| has_handler(tables, queue.tenant, &queue.name, &group.name, job_type, self.worker);
-        refusal::pause(self.wait, clock::now() - noted.first_at, self.job_type.is_some_and(is_known))
+        let wait = self.wait.or_else(|| compatible_release::defaults()?.unknown_jobs_wait());
+        refusal::pause(wait, clock::now() - noted.first_at, self.job_type.is_some_and(is_known))
     }
 }

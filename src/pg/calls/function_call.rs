@@ -125,9 +125,18 @@ impl Call {
 
     /// Starts an empty result for a SQL function that returns a set of rows.
     pub fn rows(&self) -> Rows {
+        self.set(0)
+    }
+
+    /// Like [`Self::rows`], for `SETOF text`.
+    pub fn texts(&self) -> Rows {
+        self.set(pg_sys::MAT_SRF_USE_EXPECTED_DESC)
+    }
+
+    fn set(&self, flags: u32) -> Rows {
         // SAFETY: `InitMaterializedSRF` raises an error if the calling query cannot accept a set of rows.
         unsafe {
-            pg_sys::InitMaterializedSRF(self.fcinfo, 0);
+            pg_sys::InitMaterializedSRF(self.fcinfo, flags);
             let info = (*self.fcinfo).resultinfo.cast::<pg_sys::ReturnSetInfo>();
             let (store, desc) = ((*info).setResult, (*info).setDesc);
             Rows { store, desc, columns: Columns::new((*desc).natts as usize), row_memory: TemporaryContext::new() }

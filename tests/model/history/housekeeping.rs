@@ -139,11 +139,17 @@ impl History {
             }
             is_old = is_old.and(Answer::Maybe);
         }
+        // The recommended defaults also wait for groups that have never read the partition, or are yet to find the queue.
+        let is_unwanted = match self.has_defaults {
+            true => Answer::of(places.iter().all(|place| state.position(place).is_settled(message.offset)))
+                .and(Answer::Maybe),
+            false => Answer::Yes,
+        };
         // A result lasts from its own time.
         let results = places.iter().filter_map(|place| state.ending(place, message)?.result_at);
         let is_completed = results
             .map(|at| is_older(at, options.retention("completedRetentionSeconds")))
-            .fold(state.is_settled_by_all(&places, message.offset), Answer::and);
+            .fold(state.is_settled_by_all(&places, message.offset).and(is_unwanted), Answer::and);
         is_old
             .or(is_completed.and(is_older(stored_at, options.retention("completedRetentionSeconds"))))
             .or(is_older(stored_at, options.duration("maxWaitTimeSeconds")))

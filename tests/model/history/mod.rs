@@ -77,6 +77,8 @@ pub struct History {
     /// The first count or status of a view that differed from the model.
     pub wrong_view: Option<String>,
     seed: u64,
+    /// Whether the database has the recommended defaults.
+    has_defaults: bool,
     random: Random,
     /// The steps that are left of the theme's current phrase.
     phrase: std::str::SplitWhitespace<'static>,
@@ -129,6 +131,7 @@ impl History {
             coverage: Coverage::default(),
             wrong_view: None,
             seed,
+            has_defaults: random.once_in(3),
             random: Random::new(seed),
             phrase: "".split_whitespace(),
             sessions: Vec::new(),
@@ -160,6 +163,10 @@ impl History {
     fn begin_history(&mut self, cluster: &Cluster) {
         self.sessions.resize_with(SESSIONS, || Session::new(self.observer.clone()));
         self.connect(cluster);
+        if self.has_defaults {
+            self.call("SELECT count(*) FROM queen.use_defaults('0.4')");
+            self.autocommit();
+        }
         for queue in self.theme.queues {
             self.create_queue(queue);
             self.autocommit();

@@ -22,7 +22,12 @@ impl History {
     }
 
     fn replace_queue(&mut self, queue: Name, after: &str) {
-        let given = options::draw_all(&mut self.random, self.theme);
+        let mut given = options::draw_all(&mut self.random, self.theme);
+        if self.has_defaults {
+            // `neighbours.rs` judges the replays for one group.
+            given.insert("replayTo".to_owned(), "all".into());
+            given.remove("overlappingPushes");
+        }
         let sql = format!("SELECT queen.configure('{queue}', '{}'){after}", Value::Object(given.clone()));
         let Some(result) = self.call(&sql) else { return };
         let options = self.accept_options(&given, result);

@@ -11,3 +11,6 @@ pub fn read(word: &str) -> Option<&'static str> {
         is("all").then_some("all")
     }
 }
+
+/// What the sidecar passes if nobody has chosen a start: `all` in a queue with the recommended defaults, and otherwise `new`.
+pub const UNCHOSEN: &str = "as the queue has it";

@@ -28,6 +28,8 @@ pub fn are_of_different_types(one: &str, other: &str) -> bool {
 
 /// A job that always kills its worker must end as a dead letter, but a job that was unlucky twice must not.
 const DELIVERIES_PER_ATTEMPT: i32 = 3;
+/// The same with the recommended defaults, whose 13 attempts then need the queue's own limit.
+const SPARE_DELIVERIES: i32 = 7;
 
 /// How a worker takes the jobs of a queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -79,8 +81,7 @@ impl JobQueue<'_> {
             self.setup.protect(&mut self.group, settings.attempts);
         }
         if !is_guest {
-            // An administrator who has chosen a limit has set the queue up by hand.
-            if self.setup.set_up_as.is_none() && self.options.max_deliveries == 0 {
+            if self.setup.awaits_worker(&self.options) {
                 self.set_up(settings);
             }
             notes.extend(self.raise_limit(settings.attempts));
@@ -161,7 +162,7 @@ impl JobQueue<'_> {
     fn raise_limit(&mut self, attempts: i32) -> Option<String> {
         let limit = &mut self.options.max_deliveries;
         if !self.setup.has_own_limit {
-            *limit = attempts.saturating_mul(DELIVERIES_PER_ATTEMPT).max(*limit);
+            *limit = self.setup.deliveries_for(attempts).max(*limit);
         }
         (1..attempts).contains(limit).then(|| {
             format!(

@@ -1,6 +1,7 @@
 //! Remembers who has set the options of a queue, so that workers leave an administrator's choices alone.
 
-use super::DELIVERIES_PER_ATTEMPT;
+use super::{DELIVERIES_PER_ATTEMPT, SPARE_DELIVERIES};
+use crate::defaults::Defaults;
 use crate::options::{GroupOptions, Mode, Parallel, QueueOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -30,18 +31,34 @@ pub struct Setup {
     pub(super) wants_no_copies: bool,
     #[serde(skip_serializing_if = "Not::not")]
     pub(super) wants_no_retention: bool,
+    /// The defaults with which the queue was created, or `None` for the original ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub defaults: Option<Defaults>,
 }
 
 impl Setup {
-    /// Returns whether a worker has set the queue up.
-    pub fn is_by_worker(self) -> bool {
-        self.set_up_as.is_some()
+    /// Returns the setup of a queue whose options nobody has chosen.
+    pub fn new(defaults: Option<Defaults>) -> Self {
+        Self { defaults, ..Self::default() }
+    }
+
+    /// Returns whether the next worker sets the queue up. An administrator who has chosen a limit has done that by hand.
+    pub fn awaits_worker(self, options: &QueueOptions) -> bool {
+        self.set_up_as.is_none() && (options.max_deliveries == 0 || (self.defaults.is_some() && !self.has_own_limit))
+    }
+
+    /// Returns the limit of deliveries for jobs with so many attempts.
+    pub(super) fn deliveries_for(self, attempts: i32) -> i32 {
+        match self.defaults {
+            Some(_) => attempts.saturating_add(SPARE_DELIVERIES),
+            None => attempts.saturating_mul(DELIVERIES_PER_ATTEMPT),
+        }
     }
 
     /// Gives a group the limit of deliveries and the deadlines that a worker needs, unless an administrator has decided them.
     pub(crate) fn protect(self, group: &mut GroupOptions, attempts: i32) {
         let earlier = group.declared("maxDeliveries").and_then(Value::as_i64).unwrap_or(0);
-        let limit = earlier.max(attempts.saturating_mul(DELIVERIES_PER_ATTEMPT).into());
+        let limit = earlier.max(self.deliveries_for(attempts).into());
         group.declare("maxDeliveries", (!self.has_own_limit).then_some(limit));
         group.declare("deadlines", (!self.wants_no_deadlines).then_some(true));
     }
@@ -75,8 +92,11 @@ impl Setup {
 
     /// Returns the setup after `configure` has changed the options from `before` to `after`.
     pub fn after_configure(self, changes: &str, mode: Mode, before: &QueueOptions, after: &QueueOptions) -> Self {
-        let mut setup =
-            if mode == Mode::Replace { Self { wants_order: self.wants_order, ..Self::default() } } else { self };
+        let mut setup = if mode == Mode::Replace {
+            Self { wants_order: self.wants_order, defaults: self.defaults, ..Self::default() }
+        } else {
+            self
+        };
         let changes: Map<String, Value> = serde_json::from_str(changes).unwrap_or_default();
         for (wish, name, is_against) in [
             (&mut setup.wants_order, "parallel", after.parallel != Parallel::All),
@@ -94,7 +114,9 @@ impl Setup {
         let has_their_keys = changes.len() == 4
             && ["parallel", "deadLetterTo", "deadlines"].iter().all(|key| changes.contains_key(*key));
         match Self::implied_by(after) {
-            implied if has_their_keys && before.max_deliveries == 0 && implied.set_up_as.is_some() => implied,
+            implied if has_their_keys && before.max_deliveries == 0 && implied.set_up_as.is_some() => {
+                Self { defaults: self.defaults, ..implied }
+            }
             _ => Self { has_own_limit: !limit.is_null(), ..setup },
         }
     }
