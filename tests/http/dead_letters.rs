@@ -722,3 +722,25 @@ async fn payload_chars_shortens_the_payloads_of_dead_letters() {
         http.get(&format!("/api/v1/dlq/{path}payloadChars=-1")).await.expect(400);
     }
 }
+
+#[tokio::test]
+async fn a_queue_with_the_recommended_defaults_keeps_them_over_http() {
+    let http = sidecar_with(&AUTHENTICATION).await;
+    let sql = http.sql().await;
+    sql.batch_execute("SELECT queen.push('old', '1')").await.unwrap();
+    sql.batch_execute("SELECT queen.use_defaults('0.4'); SELECT queen.push('new', '1')").await.unwrap();
+    for (queue, retries) in [("old", 3), ("new", 12)] {
+        let body = json!({"queue": queue, "mode": "replace", "options": {"leaseTime": 9}});
+        let answer = request_as(&http, GRACE, Method::POST, "/api/v1/configure", body).await.expect(200);
+        assert_eq!(answer["options"]["retryLimit"], retries, "{queue}");
+    }
+    for (queue, group, status) in [
+        ("new", "a", 200),
+        ("old", "a", 204),
+        ("new", "b&subscriptionMode=new", 204),
+        ("new", "c&subscriptionFrom=now", 204),
+    ] {
+        let path = format!("/api/v1/pop/queue/{queue}?wait=false&consumerGroup={group}");
+        request_as(&http, ADA, Method::GET, &path, Value::Null).await.expect(status);
+    }
+}
