@@ -67,7 +67,7 @@ test-sdk: install ## run the tests of the published SDKs against the sidecar; ne
 up: prerequisites ## start PostgreSQL and then the sidecar in the background, and print their URLs
 	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) scripts/up.sh
 
-shards: prerequisites ## start two shards, a router and a sidecar in the background, see docs/guides/several-servers.md
+shards: prerequisites ## start two shards, a router and a sidecar in the background, see docs/guides/shards.md
 	@scripts/prerequisites.sh plproxy
 	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) scripts/shards.sh
 

@@ -1,6 +1,6 @@
 \echo Use "CREATE EXTENSION queen_shards" to load this file. \quit
 
--- Distributes queues over several PostgreSQL servers, see docs/guides/several-servers.md. Each server (a shard) has the extension
+-- Distributes queues over several PostgreSQL servers, see docs/guides/shards.md. Each server (a shard) has the extension
 -- queen and some of the queues. A router is a database without queues, in which the functions and views of queen call
 -- the shards through PL/Proxy. Both have this extension: queen_shards.set_shard makes a database a shard, and
 -- queen_shards.set_router makes a database a router.

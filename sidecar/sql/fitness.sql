@@ -1,6 +1,6 @@
 -- Checks whether PostgreSQL can serve the sidecar: returns the version of the extension, whether its functions exist,
 -- whether this login may call them, whether this session can write, and whether the database is a router, which forwards
--- calls to several servers (docs/guides/several-servers.md). Reads only catalogs, which every login may read.
+-- calls to several servers (docs/guides/shards.md). Reads only catalogs, which every login may read.
 SELECT e.extversion,
        p.oid IS NOT NULL,
        coalesce(has_schema_privilege(e.extnamespace, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE'), false),
