@@ -27,6 +27,7 @@ mod release;
 mod released;
 mod rust_paths;
 mod schema;
+mod sql_files;
 mod update;
 
 use eyre::{Result, bail};

@@ -2,7 +2,7 @@
 
 use super::function::{Function, grantees};
 use super::read;
-use crate::schema::folder_scripts;
+use crate::sql_files::folder_scripts;
 use crate::update::statement::{Statement, split};
 use eyre::{Context, OptionExt, Result, bail, ensure};
 use std::path::Path;
