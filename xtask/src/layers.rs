@@ -157,12 +157,13 @@ struct Use {
 /// Returns a line for each broken rule: file, line and rule.
 fn problems(rules: &Rules, files: &[(String, String)]) -> Vec<String> {
     let names: Vec<String> = files.iter().map(|(file, _)| module_name(rules.folder, file)).collect();
-    let modules: BTreeMap<&str, Module<'_>> = names
-        .iter()
-        .zip(files)
-        .map(|(name, (file, text))| (name.as_str(), Module { file, uses: uses(name, &names, &used_paths(text)) }))
-        .collect();
-    let mut problems = Vec::new();
+    let (mut modules, mut problems) = (BTreeMap::new(), Vec::new());
+    for (name, (file, text)) in names.iter().zip(files) {
+        match used_paths(text) {
+            Ok(paths) => _ = modules.insert(name.as_str(), Module { file, uses: uses(name, &names, &paths) }),
+            Err(error) => return vec![format!("{file}:{}: {error}", error.span().start().line)],
+        }
+    }
     for (name, module) in &modules {
         // `lib.rs`, and a module that only declares children with layers of their own.
         if name.is_empty() || rules.layers.concat().iter().any(|member| member != name && is_within(member, name)) {
