@@ -16,7 +16,6 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::missed_count;
-use crate::tables::subscription::Start;
 use pgrx::pg_sys::Datum;
 use queen_core::events::{Route, Subscriber};
 use queen_core::headers::Headers;
@@ -69,7 +68,7 @@ pub fn pop_events(call: &Call, args: PopArguments<'_>) -> Result<Datum> {
     for _ in 0..leases {
         let mut request = ClaimRequest::new(interest.subscriber.largest_batch(), lease_seconds, false, None);
         (request.budget.caller, request.budget.events) = (caller, Some(Box::new(Selection::new(interest.clone()))));
-        let mut search = Search::new(&tables, group, request, Ok(Start::All), 0, None)?;
+        let mut search = Search::new(&tables, group, request, super::pop::wish(Some("all"), None), 0, None)?;
         search.of_known_group(tenant, queue, gid)?;
         bytes += put_lease(&mut rows, &search.found, &interest)?;
         if search.found.is_empty() || bytes >= POP_BYTES {

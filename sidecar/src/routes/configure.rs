@@ -143,7 +143,7 @@ async fn resulting_options(context: &Context, queue: &str, change: &Change) -> R
         Some(options) => serde_json::from_str(&options).map_err(|_| CallError::Lost)?,
         None => QueueOptions::configured_default(),
     };
-    let options = change.apply(&current, Compatibility::Current)?.to_json();
+    let options = change.apply(&current, &QueueOptions::default(), Compatibility::Current)?.to_json();
     Ok(serde_json::from_str(&options).map_err(|_| CallError::Lost)?)
 }
 

@@ -154,7 +154,7 @@ fn pop_request(context: &Context, target: Target, subscription_from: Option<Stri
 /// Published clients send `from_beginning`, so an unknown mode means `all`, as in Queen MQ.
 fn subscription_mode(context: &Context) -> &'static str {
     let given = context.params.get("subscriptionMode");
-    let Some(chosen) = given.or(context.app.config.default_subscription_mode.as_deref()) else {
+    let Some(chosen) = given.or(context.app.config.default_subscription_mode.as_ref()) else {
         return input::subscription_mode::UNCHOSEN;
     };
     let mode = input::subscription_mode::read(chosen);

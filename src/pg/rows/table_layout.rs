@@ -7,7 +7,7 @@ use pgrx::pg_sys::{TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-pub const TABLE_DEFINITIONS: &str = include_str!("../../sql/20-tables.sql");
+pub const TABLE_DEFINITIONS: &str = include_str!("../../../sql/20-tables.sql");
 
 /// The names of a table in `sql/20-tables.sql` and of its indexes, in the order in which index scans number them.
 pub struct Layout {
