@@ -139,12 +139,23 @@ async fn check_slips(context: &Context, queue: &str, change: &Change, ignored: &
 
 /// Returns the options that the queue will have after the change, in which one option can set another.
 async fn resulting_options(context: &Context, queue: &str, change: &Change) -> Result<Value, Problem> {
+    let defaults = defaults_of(context, queue).await?;
     let current = match context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? {
         Some(options) => serde_json::from_str(&options).map_err(|_| CallError::Lost)?,
-        None => QueueOptions::configured_default(),
+        None => defaults.clone(),
     };
-    let options = change.apply(&current, &QueueOptions::default(), Compatibility::Current)?.to_json();
+    let options = change.apply(&current, &defaults, Compatibility::Current)?.to_json();
     Ok(serde_json::from_str(&options).map_err(|_| CallError::Lost)?)
+}
+
+async fn defaults_of(context: &Context, queue: &str) -> Result<QueueOptions, Problem> {
+    let mut defaults = QueueOptions::default();
+    if let Some(version) = context.app.database.find(context.caller.tenant, DEFAULTS, &[&queue]).await? {
+        defaults = Defaults::parse(&version)
+            .and_then(|chosen| chosen.of_queue(queue, &defaults))
+            .map_err(|_| CallError::Lost)?;
+    }
+    Ok(defaults)
 }
 
 /// A requested change of queue options, as passed to `queen.configure_json`.
@@ -191,13 +202,7 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     let current: QueueOptions = serde_json::from_str(&current).map_err(|_| CallError::Lost)?;
     let release = context.app.database.find(context.caller.tenant, COMPATIBILITY, &[]).await?;
     let compatibility = Compatibility::of_release(release.as_deref()).map_err(|_| CallError::Lost)?;
-    let mut defaults = QueueOptions::default();
-    if let Some(version) = context.app.database.find(context.caller.tenant, DEFAULTS, &[&queue]).await? {
-        defaults = Defaults::parse(&version)
-            .and_then(|chosen| chosen.of_queue(queue, &defaults))
-            .map_err(|_| CallError::Lost)?;
-    }
-    let wanted = change.apply(&current, &defaults, compatibility)?;
+    let wanted = change.apply(&current, &defaults_of(context, queue).await?, compatibility)?;
     if let Some(Value::Object(changes)) = current.governance_changes(&wanted) {
         let names: Vec<&str> = changes.keys().map(String::as_str).collect();
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));
