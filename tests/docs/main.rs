@@ -4,6 +4,7 @@
 //!
 //! - Fenced blocks tagged `sql` run in one psql session per page, as superuser. Each block tagged `sh` runs in its own
 //!   shell, with the QUEEN_URL of a sidecar for the same database. `sql no-run` and `sh no-run` skip a block.
+//! - The database of a guide, and of the concepts, has the recommended defaults, unless the page chooses them itself.
 //! - A block must not fail, unless the `text` block after it contains an `ERROR`.
 //! - A `text` block directly after a block is its expected output. Only words are compared, not the layout of tables.
 //!   UUIDs and times are masked.
@@ -62,5 +63,9 @@ fn run(name: &str, document: &Path) -> Result<(), Failed> {
     }
     let cluster = shared_cluster();
     let database = cluster.fresh_database_blocking();
+    let assumes_defaults = name.starts_with("docs/guides/") || name == "docs/concepts.md";
+    if assumes_defaults && !blocks.iter().any(|block| block.code.contains("queen.use_defaults(")) {
+        cluster.psql(&database, "SELECT queen.use_defaults('0.4')");
+    }
     examples::failures(cluster, &database, name, &blocks)?.into_iter().next().map_or(Ok(()), |first| Err(first.into()))
 }
