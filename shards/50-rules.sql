@@ -80,5 +80,5 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('local', NULL, NULL, 'dlq_matches payload_filter check_shards'),
     -- A flow and its members must be in one database.
     ('refused', NULL, NULL, 'open_flow push_to_flow configure_flow seal_flow'),
-    ('refused', NULL, NULL, 'flush process_once next set_compatibility use_defaults')) r(kind, shards, detail, names)
+    ('refused', NULL, NULL, 'flush process_once next set_compatibility use_defaults checkup')) r(kind, shards, detail, names)
  CROSS JOIN regexp_split_to_table(r.names, ' ') f(name);

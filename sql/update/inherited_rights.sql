@@ -39,6 +39,7 @@ FOR item IN SELECT h.since, 'queen.' || h.heir AS heir, 'queen.' || h.source AS 
     ('0.4.0', 'defaults',         'pop_each'),
     ('0.4.0', 'defaults',         'declare_jobs'),
     ('0.4.0', 'defaults',         'configure_json'),
+    ('0.4.0', 'checkup',          'configure_json'),
     ('0.4.0', 'stalls',           'dlq_stats'),
     ('0.4.0', 'refuse_job',       'pop'),
     ('0.4.0', 'refuse_job',       'pop_each'),

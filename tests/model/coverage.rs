@@ -29,7 +29,7 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
         "only reads; the checks of outcomes and flows compare what it reads",
     ),
     ("declare_events dlq_plan_for pop_events", "is called and judged in neighbours.rs"),
-    ("job_setup problems stalls", "only reads"),
+    ("checkup job_setup problems stalls", "only reads"),
     ("cancel_after", "limits the logins of a router, and no role may call it"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
     ("dlq_export dlq_record_reveal", "reads, and at most adds to the audit log"),

@@ -249,6 +249,7 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("current_tenant", "", &ROLES.to_vec()),
         call("compatibility", "", &ROLES.to_vec()),
         call("defaults", "", &ROLES.to_vec()),
+        call("checkup", "", &admin_or_serve),
         call("use_defaults", "NULL", &admin),
         call("set_compatibility", "NULL", &admin),
         call("compatibility_changed", "", &nobody),

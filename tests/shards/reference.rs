@@ -10,8 +10,14 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 /// A router refuses these functions.
-const REFUSED: [&str; 5] =
-    ["queen.use_defaults", "queen.flush", "queen.process_once", "queen.next", "queen.set_compatibility"];
+const REFUSED: [&str; 6] = [
+    "queen.checkup",
+    "queen.use_defaults",
+    "queen.flush",
+    "queen.process_once",
+    "queen.next",
+    "queen.set_compatibility",
+];
 /// Queues that the examples use in one call, which therefore must be on the same shard.
 const TOGETHER: &str = "{orders,orders.repair,refunds,shop.orders,shop.invoices}";
 

@@ -5,6 +5,8 @@
 //! print
 //! times, process ids or sizes, because they are not masked.
 
+mod checkup;
+
 use libtest_mimic::{Arguments, Failed, Trial};
 use queen_tests::{compare, shared_cluster};
 use std::fs::File;
@@ -19,6 +21,16 @@ fn main() {
     });
     let mut trials: Vec<Trial> = trials.collect();
     trials.push(Trial::test("errors_has_every_sqlstate", has_every_sqlstate));
+    let checkups: [(&str, fn()); 2] = [
+        ("checkup::each_statement_ends_its_finding", checkup::each_statement_ends_its_finding),
+        ("checkup::a_tenant_sees_and_mends_only_its_own_queues", checkup::a_tenant_sees_and_mends_only_its_own_queues),
+    ];
+    for (name, test) in checkups {
+        trials.push(Trial::test(name, move || {
+            test();
+            Ok(())
+        }));
+    }
     libtest_mimic::run(&arguments, trials).exit()
 }
 

@@ -1,0 +1,238 @@
+-- Lists what is missing for production, each finding with its harm and the statement that mends it. Changes nothing.
+--
+-- Read the harm, and paste the statement into psql, in the same database and tenant. Those that call a function of queen need
+-- queen_admin, and the others a superuser. With shards, call it on each shard. docs/guides/production.md has what needs a person.
+--
+-- Kinds for the server and the database, which only the default tenant gets:
+--
+-- - original_defaults: nobody has called use_defaults.
+-- - not_preloaded: shared_preload_libraries does not begin with queen. Only citus may come before it.
+-- - no_worker_slot: max_worker_processes has no room for a background worker.
+-- - few_connections: over 80 % of the connections for ordinary logins are in use.
+-- - no_autovacuum: autovacuum or track_counts is off.
+-- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
+--   and only for a SECURITY DEFINER function that names the queue, and whose owner may set queen.tenant.
+-- - no_login: only superusers can push and pop.
+-- - no_lock_timeout: a login that may push has no lock_timeout.
+-- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
+-- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last three kinds, an explicit 0 counts as a decision.
+--
+-- Kinds for the queues of the current tenant:
+--
+-- - no_retention: nothing deletes its messages.
+-- - copies_kept: nothing deletes the copies in a queue QUEUE.dead that no group reads.
+-- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
+-- - short_retries: the retries are over within five minutes. Those of a library are not checked.
+-- - ineffective_max_size: maxSize is set.
+-- - no_owner: owner is not set.
+--
+-- Result: One row for each finding, in this order. subject is a setting, database, function, login or queue. With needs_restart,
+--         the row stays until PostgreSQL has restarted.
+-- Errors: None.
+-- Example: SELECT kind, subject, statement FROM queen.checkup();
+-- Tables: queen.queue, queen.subscription, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
+-- Locks: None.
+CREATE FUNCTION queen.checkup()
+    RETURNS TABLE (kind text, subject text, harm text, statement text, needs_restart boolean)
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER PARALLEL UNSAFE COST 100000 ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me constant uuid := queen.current_tenant();
+    is_default_tenant constant boolean := me = '00000000-0000-0000-0000-000000000001';
+    db constant text := current_database();
+    connections constant int := current_setting('max_connections');
+    processes constant int := current_setting('max_worker_processes');
+BEGIN
+    IF is_default_tenant THEN
+        RETURN QUERY
+        SELECT 'original_defaults', db,
+               'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
+               'settled messages after 7 days, and copies of dead letters after 30.',
+               'SELECT queen.use_defaults(''0.4'');', false
+         WHERE queen.defaults() IS NULL;
+
+        -- The configuration of the server.
+        RETURN QUERY
+        WITH list(is_loaded, names) AS (
+            SELECT true, current_setting('shared_preload_libraries')
+            UNION ALL
+            -- The statement must keep a change that waits for the next restart.
+            SELECT false, coalesce((SELECT f.setting FROM pg_file_settings f, pg_settings s
+                                     WHERE s.name = 'shared_preload_libraries' AND lower(f.name) = s.name AND s.source <> 'command line'
+                                     ORDER BY f.seqno DESC LIMIT 1), current_setting('shared_preload_libraries'))),
+        library AS (
+            -- citus refuses to start unless it is the first.
+            SELECT l.is_loaded, p.path, CASE WHEN p.path ~ '(^|/)citus([.]so)?$' THEN -1 ELSE m.n END AS place,
+                   p.path ~ '(^|/)queen([.]so)?$' AS is_queen
+              FROM list l, regexp_matches(l.names, '"((?:[^"]|"")*)"|([^",[:space:]][^,]*)', 'g') WITH ORDINALITY m(part, n),
+                   coalesce(replace(m.part[1], '""', '"'), btrim(m.part[2])) p(path)
+             WHERE p.path <> ''),
+        finding(place, kind, name, value, harm) AS (
+            SELECT 1, 'not_preloaded', 'shared_preload_libraries',
+                   (SELECT string_agg(quote_literal(w.path), ', ' ORDER BY w.place)
+                      FROM (SELECT l.path, l.place FROM library l WHERE NOT l.is_loaded AND NOT l.is_queen UNION ALL SELECT 'queen', 0) w),
+                   CASE WHEN EXISTS (SELECT FROM library l WHERE l.is_loaded AND l.is_queen)
+                        THEN 'Pushes can share commits safely only if queen is the first library.'
+                        ELSE 'Waiting consumers must poll, and housekeeping needs the sidecar or a scheduler.' END
+             WHERE (SELECT l.is_queen FROM library l WHERE l.is_loaded AND l.place > 0 ORDER BY l.place LIMIT 1) IS NOT TRUE
+            UNION ALL
+            SELECT 2, 'no_worker_slot', 'max_worker_processes', (processes + 8)::text,
+                   'No background worker can start, so housekeeping needs the sidecar or a scheduler. Change standbys first.'
+                   -- The launchers of queen and of logical replication take one process each.
+             WHERE current_setting('queen.background_worker')::boolean
+               AND (processes < 2 + least(current_setting('max_logical_replication_workers')::int, 1)
+                    OR EXISTS (SELECT FROM queen.background_problems() b WHERE b.problem ~ 'max_worker_processes'))
+            UNION ALL
+            SELECT 3, 'few_connections', 'max_connections', (connections + greatest(connections / 2, 20))::text,
+                   format('%s of %s connections are in use, so the new workers of a deployment may find none. Change standbys first.',
+                          count(*), connections)
+              FROM pg_stat_activity a WHERE a.backend_type = 'client backend'
+            HAVING count(*) > 0.8 * (connections - current_setting('superuser_reserved_connections')::int
+                                                 - coalesce(current_setting('reserved_connections', true)::int, 0))
+            UNION ALL
+            SELECT 4, 'no_autovacuum', s.name, 'on', 'Autovacuum does not run, so queen''s tables grow with every pop and ack.'
+              FROM pg_settings s
+             WHERE s.name IN ('autovacuum', 'track_counts') AND s.setting = 'off' AND s.source IN ('configuration file', 'command line'))
+        SELECT f.kind, f.name,
+               concat_ws(' ', f.harm, CASE s.source WHEN 'command line' THEN 'Also remove the setting from the server''s command line.' END,
+                         CASE WHEN r.is_needed THEN 'Restart PostgreSQL after the statement.' END),
+               concat(format('ALTER SYSTEM SET %s = %s;', f.name, f.value), CASE WHEN NOT r.is_needed THEN ' SELECT pg_reload_conf();' END),
+               r.is_needed
+          FROM finding f JOIN pg_settings s ON s.name = f.name
+         CROSS JOIN LATERAL (SELECT s.context = 'postmaster' OR s.source = 'command line') r(is_needed)
+         ORDER BY f.place, f.name;
+
+        -- This row tells of other tenants. Any other function would need more rights than it has, which a person must decide.
+        RETURN QUERY
+        SELECT 'trigger_tenant', p.oid::regprocedure::text,
+               format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
+                      'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
+               format('ALTER FUNCTION %s SET queen.tenant = %L;', p.oid::regprocedure, u.readers[1]), false
+          FROM pg_proc p
+         CROSS JOIN LATERAL (
+               SELECT array_agg(DISTINCT q.tenant) FILTER (WHERE s.gid IS NOT NULL) AS readers,
+                      count(DISTINCT q.qid) > count(DISTINCT q.name) AS has_namesakes
+                 FROM queen.queue q LEFT JOIN queen.subscription s ON s.qid = q.qid
+                WHERE strpos(p.prosrc, '''' || replace(q.name, '''', '''''') || '''') > 0 OR strpos(p.prosrc, quote_literal(q.name)) > 0) u
+         WHERE current_setting('is_superuser')::boolean
+           AND p.oid IN (SELECT t.tgfoid FROM pg_trigger t) AND p.prosrc ~* 'queen"?[.]"?push'
+           AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
+           AND p.prosecdef AND has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')
+           AND cardinality(u.readers) = 1 AND u.has_namesakes
+         ORDER BY 2;
+
+        -- Logins, and what their next sessions get. The values of this session say nothing about that.
+        RETURN QUERY
+        WITH login AS (
+            SELECT r.oid, r.rolname::text COLLATE "default" AS name, bool_or(p.proname ~ '^push') AS may_push
+              FROM pg_roles r, pg_proc p
+             WHERE r.rolcanlogin AND NOT r.rolsuper AND has_database_privilege(r.oid, db, 'CONNECT')
+               AND p.pronamespace = 'queen'::regnamespace AND p.proname ~ '^(push|pop)' AND has_function_privilege(r.oid, p.oid, 'EXECUTE')
+             GROUP BY r.oid, r.rolname),
+        chosen(login, name) AS (
+            SELECT s.setrole, lower(split_part(c, '=', 1)) FROM pg_db_role_setting s, unnest(s.setconfig) c
+             WHERE s.setdatabase IN (0, (SELECT d.oid FROM pg_database d WHERE d.datname = db))
+            UNION ALL
+            SELECT 0, lower(f.name) FROM pg_file_settings f WHERE f.applied
+            UNION ALL
+            SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
+        finding(place, kind, subject, harm, statement) AS (
+           (SELECT 1, 'no_login', db,
+                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give the new login '
+                   'a password, and let the application use it.',
+                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
+                          'ALTER ROLE %1$I SET lock_timeout = ''5s'';', free.name, db)
+              FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
+             WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL
+             ORDER BY n LIMIT 1)
+            UNION ALL
+            SELECT 2, 'no_lock_timeout', l.name,
+                   'A push of this login can wait for ever in its commit, which statement_timeout does not end. The limit '
+                   'applies to all statements of its new sessions.',
+                   format('ALTER ROLE %I IN DATABASE %I SET lock_timeout = ''5s'';', l.name, db)
+              FROM login l WHERE l.may_push AND NOT EXISTS (SELECT FROM chosen c WHERE c.name = 'lock_timeout' AND c.login IN (0, l.oid))
+            UNION ALL
+            SELECT w.place, w.kind, w.name, w.harm, format('ALTER DATABASE %I SET %s = %L;', db, w.name, w.value)
+              FROM (VALUES
+                   (3, 'no_idle_timeout', 'idle_in_transaction_session_timeout', '1h',
+                    'A forgotten transaction holds its partitions and keeps vacuum back for ever. The limit applies to new sessions.'),
+                   (4, 'kept_for_ever', 'queen.trace_days', '30',
+                    'Traces and the notes of jobs pile up. The statement DELETES them after 30 days. Restart the sidecars after it.'),
+                   (4, 'kept_for_ever', 'queen.audit_log_days', '365',
+                    'Routine entries of the audit log pile up. The statement DELETES them after a year; approvals, replays and '
+                    'discards stay. Restart the sidecars after it.')) w(place, kind, name, value, harm)
+             WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))
+        SELECT f.kind, f.subject, f.harm, f.statement, false FROM finding f ORDER BY f.place, f.subject;
+    END IF;
+
+    RETURN QUERY
+    WITH stored AS MATERIALIZED (
+        -- The queues of older releases lack newer options.
+        SELECT q.qid, q.name,
+               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "owner": ""}' || q.options::jsonb AS options
+          FROM queen.queue q WHERE q.tenant = me),
+    facts AS (
+        SELECT q.name, q.options, o.*, g.*,
+               g.readers = 0 AND q.name LIKE '%.dead' AND q.name IN (
+                   SELECT CASE WHEN target LIKE '.%' THEN s.name || target ELSE target END
+                     FROM stored s, concat(s.options ->> 'deadLetterTo') target) AS has_only_copies,
+               -- As Setup::from_stored in queen-core.
+               CASE WHEN q.options ? 'jobSetup' THEN q.options #>> '{jobSetup,setUpAs}' IS NOT NULL
+                    ELSE o."maxDeliveries" > 0 AND q.options @> '{"parallel": "all", "deadlines": true}' END AS has_jobs,
+               o."maxWaitTimeSeconds" > 0 OR (o."retentionEnabled" AND o."retentionSeconds" > 0) AS has_age_limit,
+               least(o."retryLimit", nullif(o."maxDeliveries", 0) - 1) AS retries
+          FROM stored q,
+               jsonb_to_record(q.options) o("retentionEnabled" boolean, "retentionSeconds" bigint, "completedRetentionSeconds" bigint,
+                                            "maxWaitTimeSeconds" bigint, "maxDeliveries" bigint, "retryLimit" bigint, "retryDelay" bigint,
+                                            "retryMaxDelay" bigint, "retryBackoff" text, "maxSize" bigint, owner text),
+               -- The groups of subscribers bring their own limit and retries.
+               LATERAL (SELECT count(*) AS readers, count(*) FILTER (WHERE concat(s.options) !~ '"maxDeliveries": ?[0-9]') AS plain_readers
+                          FROM queen.subscription s WHERE s.qid = q.qid) g)
+    SELECT f.kind, q.name COLLATE "default", f.harm,
+           format('SELECT queen.configure(%L, %s)%s;', q.name,
+                  CASE f.kind WHEN 'no_owner' THEN 'jsonb_build_object(''owner'', session_user)'
+                       ELSE (SELECT quote_literal(jsonb_object_agg(w.key, w.value)) FROM jsonb_each(f.wanted) w
+                              WHERE w.value IS DISTINCT FROM q.options -> w.key) END,
+                  -- In another tenant, the call would create or change another queue.
+                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END) COLLATE "default",
+           false
+      FROM facts q
+     CROSS JOIN LATERAL (VALUES
+           (1, 'no_retention', NOT q.has_only_copies AND NOT q.has_age_limit AND NOT (q."retentionEnabled" AND q."completedRetentionSeconds" > 0),
+            'The queue grows until the disk is full. The statement DELETES old messages that all groups of their partition have '
+            'settled, so a new group cannot read them.',
+            -- A retentionSeconds that is turned off must not begin to delete unread messages.
+            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', 0,
+                               'completedRetentionSeconds', greatest(q."completedRetentionSeconds", 604800))),
+           (2, 'copies_kept', q.has_only_copies AND NOT q.has_age_limit,
+            'Copies of dead letters pile up. The statement DELETES old ones, read or not; the dead letters stay.',
+            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', greatest(q."retentionSeconds", 2592000))),
+           -- A queue without groups may still get a worker, which would not set it up if it had a limit.
+           (3, 'no_max_deliveries',
+            q."maxDeliveries" = 0 AND q.plain_readers > 0 AND NOT q.options @> '{"deadLetterQueue": false, "dlqAfterMaxRetries": false}',
+            'A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter.',
+            jsonb_build_object('maxDeliveries', least(greatest(q."retryLimit" + 8, 20), 2147483647))),
+           (4, 'short_retries',
+            NOT q.has_only_copies AND NOT q.has_jobs AND (q.readers = 0 OR q.plain_readers > 0) AND q.retries > 0
+            AND least(q."retryDelay" * CASE q."retryBackoff" WHEN 'none' THEN 0 WHEN 'fixed' THEN q.retries ELSE 2 ^ least(q.retries, 30) - 1 END,
+                      nullif(q."retryMaxDelay", 0) * q.retries) < 300000,
+            'An outage of five minutes uses up all retries. After the statement, they last about an hour, during which an ordered '
+            'partition waits.',
+            '{"retryLimit": 12, "retryBackoff": "exponential", "retryDelay": 1000, "retryMaxDelay": 0}'
+            || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END)),
+           (5, 'ineffective_max_size', q."maxSize" > 0,
+            'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
+            '{"maxSize": 0}'),
+           (6, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
+            'Alerts about its dead letters name nobody. The statement names your login; a team is better.',
+            NULL)) f(place, kind, applies, harm, wanted)
+     WHERE f.applies
+     ORDER BY f.place, q.name;
+END
+$$;
+
+REVOKE ALL ON FUNCTION queen.checkup() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.checkup() TO queen_admin, queen_sidecar;

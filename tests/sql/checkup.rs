@@ -1,0 +1,102 @@
+//! The statements of `queen.checkup()` run as printed, and end their findings.
+
+use queen_tests::{Cluster, shared_cluster};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::io::{Seek, Write};
+
+const ODD: &str = r#"O'd "d" \n :x; $$ %s é"#;
+const TENANT: &str = "SET queen.tenant = '00000000-0000-4000-8000-000000000007';";
+
+/// Runs statements as if they were pasted into psql.
+fn paste(cluster: &Cluster, database: &str, text: &str) {
+    let mut input = crate::tempfile().unwrap();
+    input.write_all(text.as_bytes()).unwrap();
+    input.rewind().unwrap();
+    let output = cluster.psql_command(database).args(["-v", "ON_ERROR_STOP=1"]).stdin(input).output().unwrap();
+    assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn findings(cluster: &Cluster, database: &str, session: &str) -> Vec<Value> {
+    let query = format!("BEGIN READ ONLY; {session} SELECT to_json(c) FROM queen.checkup() c");
+    cluster.psql(database, &query).lines().map(|row| serde_json::from_str(row).unwrap()).collect()
+}
+
+fn text<'a>(finding: &'a Value, column: &str) -> &'a str {
+    finding[column].as_str().unwrap()
+}
+
+/// Runs the statement of each finding, and returns their kinds.
+fn mend_all(cluster: &Cluster) -> BTreeSet<String> {
+    let all = findings(cluster, ODD, "");
+    for finding in &all {
+        paste(cluster, ODD, text(finding, "statement"));
+        let is_same = |other: &Value| other["kind"] == finding["kind"] && other["subject"] == finding["subject"];
+        let stays = findings(cluster, ODD, "").iter().any(is_same);
+        assert_eq!(finding["needs_restart"], stays, "{finding}");
+        assert_eq!(text(finding, "harm").contains("Restart PostgreSQL"), stays, "{finding}");
+    }
+    cluster.restart();
+    assert_eq!(findings(cluster, ODD, ""), [] as [Value; 0]);
+    all.iter().map(|finding| text(finding, "kind").to_owned()).collect()
+}
+
+pub fn each_statement_ends_its_finding() {
+    let cluster = Cluster::start_with(&[
+        ("shared_preload_libraries", r#""$libdir/plpgsql" , plpgsql"#),
+        ("max_worker_processes", "2"),
+        ("max_connections", "10"),
+        ("superuser_reserved_connections", "9"),
+        ("autovacuum", "off"),
+        ("track_counts", "off"),
+    ]);
+    let (name, queue) = (format!(r#""{}""#, ODD.replace('"', r#""""#)), ODD.replace('\'', "''"));
+    cluster.psql("postgres", &format!("ALTER DATABASE {} RENAME TO {name}", cluster.fresh_database_blocking()));
+    let neglect = format!(
+        r#"SET standard_conforming_strings = on;
+           CREATE ROLE app;
+           SELECT queen.configure('{queue}', '{{"maxSize": 5, "deadLetterTo": ".dead"}}'), queen.configure('{queue}.dead');
+           SELECT queen.pop('{queue}', 'search');
+           SELECT queen.configure('dormant', '{{"retentionEnabled": false, "retentionSeconds": 1, "maxDeliveries": 2}}');
+           CREATE TABLE product (id int);
+           GRANT INSERT ON product TO app;
+           CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET standard_conforming_strings = on
+               AS $f$ BEGIN PERFORM queen.push('{queue}', '1'); RETURN NULL; END $f$;
+           CREATE TRIGGER publish AFTER INSERT ON product FOR EACH ROW EXECUTE FUNCTION {name}();"#
+    );
+    let insert = format!("{TENANT} SET ROLE app; INSERT INTO product VALUES (1);");
+    paste(&cluster, ODD, &(neglect + &insert));
+    assert!(findings(&cluster, ODD, "SET ROLE queen_admin;").iter().all(|finding| finding["kind"] != "trigger_tenant"));
+
+    let mut kinds = mend_all(&cluster);
+    assert_eq!(cluster.psql(ODD, "SHOW shared_preload_libraries"), r#"queen, "$libdir/plpgsql", plpgsql"#);
+    let dormant = "SELECT options -> 'retentionSeconds' FROM queen.queues WHERE queue = 'dormant'";
+    assert_eq!(cluster.psql(ODD, dormant), "0", "unread messages stay");
+    paste(&cluster, ODD, &insert);
+    assert_eq!(cluster.psql(ODD, "SELECT sum(messages) FROM queen.queues"), "1", "the event reaches its reader");
+
+    cluster.psql(ODD, &format!("CREATE ROLE {name} LOGIN IN ROLE queen_producer"));
+    cluster.psql(ODD, "ALTER SYSTEM SET shared_preload_libraries = plpgsql, queen");
+    cluster.restart();
+    kinds.extend(mend_all(&cluster));
+    assert_eq!(cluster.psql(ODD, "SHOW shared_preload_libraries"), "queen, plpgsql");
+
+    let header = include_str!("../../sql/functions/maintain/checkup.sql").lines();
+    let documented = header.filter_map(|line| Some(line.strip_prefix("-- - ")?.split_once(':')?.0.to_owned()));
+    assert_eq!(kinds, documented.collect());
+}
+
+pub fn a_tenant_sees_and_mends_only_its_own_queues() {
+    let cluster = shared_cluster();
+    let database = &cluster.fresh_database_blocking();
+    let admin = &format!("{TENANT} SET ROLE queen_admin;");
+    cluster.psql(database, &format!("SELECT queen.configure('ours'); {admin} SELECT queen.configure('theirs')"));
+    let theirs = findings(cluster, database, admin);
+    assert_eq!(theirs.iter().map(|finding| text(finding, "subject")).collect::<Vec<_>>(), ["theirs"; 3]);
+    let statements: String = theirs.iter().map(|finding| text(finding, "statement")).collect();
+    paste(cluster, database, &statements);
+    assert_eq!(cluster.psql(database, "SELECT queue FROM queen.queues"), "ours");
+    assert!(findings(cluster, database, "").iter().all(|finding| finding["subject"] != "theirs"));
+    paste(cluster, database, &format!("{admin} {statements}"));
+    assert_eq!(findings(cluster, database, admin), [] as [Value; 0]);
+}
