@@ -3,6 +3,7 @@
 mod connections;
 mod cron;
 mod dead_letters;
+mod defaults;
 mod deployments;
 mod enqueue;
 mod first_minutes;

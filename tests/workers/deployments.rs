@@ -1,7 +1,7 @@
-//! Old and new code side by side, with the settings of the guide "Deploy workers".
+//! Old and new code side by side, with the recommended defaults and with options of their own.
 
 use crate::process::{Worker, wait_for};
-use crate::scene::{QUEUE, Scene, job, task};
+use crate::scene::{QUEUE, Scene, job, task, with};
 use crate::{Language, random_faults};
 use queen_tests::libraries::{CURRENT, Program};
 use serde_json::{Value, json};
@@ -13,32 +13,44 @@ use std::time::{Duration, Instant};
 const CRON: [&str; 2] = ["* * * * *", "*/1 * * * *"];
 const RATE: [u32; 2] = [1000, 2000];
 
+/// Where the workers get their settings.
+#[derive(Clone, Copy, PartialEq)]
+enum Settings {
+    Options,
+    Database,
+}
+
 struct Deployment {
     scene: Scene<'static>,
     /// The programs for code 1 and 2.
     programs: [Program; 2],
     /// The seconds of `grace`, and those from SIGTERM to SIGKILL.
     limits: (u64, u64),
+    settings: Settings,
     pushed: RefCell<Vec<String>>,
 }
 
 impl Deployment {
-    async fn new(language: Language, old_library: &str) -> Self {
+    async fn new(language: Language, old_library: &str, settings: Settings) -> Self {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("workers/programs/deploy").join(language.main_file);
         let programs = [old_library, CURRENT].map(|release| Program::build(&source, release));
         let scene = Scene::new(language).await;
+        if settings == Settings::Database {
+            scene.use_defaults().await;
+        }
         // So a second run for one time would be stored.
         scene.session.run(r#"SELECT queen.configure('shop', '{"dedupWindowSeconds": 0}')"#).await;
         let limits = if random_faults::duration().is_some() { (25, 30) } else { (1, 2) };
-        Self { scene, programs, limits, pushed: RefCell::default() }
+        Self { scene, programs, limits, settings, pushed: RefCell::default() }
     }
 
     /// Starts a worker, and waits until its schedule and its rate hold.
     async fn start(&self, code: usize) -> Worker {
-        let settings = json!({
-            "code": code, "cron": CRON[code - 1], "rate": [RATE[code - 1], 1], "unknown_jobs_wait": 900,
-            "grace": self.limits.0, "lease": 15,
-        });
+        let settings = match self.settings {
+            Settings::Options => json!({"unknown_jobs_wait": 900, "grace": self.limits.0, "lease": 15}),
+            Settings::Database => json!({"grace": null, "lease": null, "concurrency": null}),
+        };
+        let settings = with(settings, json!({"code": code, "cron": CRON[code - 1], "rate": [RATE[code - 1], 1]}));
         let worker = self.scene.worker_of(self.programs[code - 1].command(), settings);
         self.until_declared(code).await;
         worker
@@ -59,11 +71,15 @@ impl Deployment {
 
     /// Stops a worker as an orchestrator does.
     async fn stop(&self, mut worker: Worker) {
+        let kill_after = if self.settings == Settings::Database { 30 } else { self.limits.1 };
         let begun = Instant::now();
         worker.signal(libc::SIGTERM);
-        wait_for("the stop", async || worker.status().is_some() || begun.elapsed().as_secs() >= self.limits.1).await;
+        wait_for("the stop", async || worker.status().is_some() || begun.elapsed().as_secs() >= kill_after).await;
         worker.signal(libc::SIGKILL);
         worker.exit().await;
+        if self.settings == Settings::Database {
+            assert!(worker.log().contains("waits up to 25 s"));
+        }
     }
 
     async fn push(&self, name: &str, id: &str, mut payload: Value) {
@@ -82,7 +98,7 @@ impl Deployment {
         self.scene.event("done", phase).await;
     }
 
-    /// Starts a job that outlasts `grace`.
+    /// Starts a job that outlasts `grace`. It outlasts that of the database only in the long tests.
     async fn start_long_job(&self, id: &str) {
         self.push("mail", id, json!({"ms": self.limits.1 * 1000 + 1000, "to": "ada"})).await;
         self.scene.event("start", id).await;
@@ -113,7 +129,14 @@ impl Deployment {
 }
 
 pub async fn a_deployment_and_its_rollback_lose_no_job_and_no_run(language: Language) {
-    let deployment = Deployment::new(language, CURRENT).await;
+    deploy_and_roll_back(Deployment::new(language, CURRENT, Settings::Options).await).await;
+}
+
+pub async fn with_the_recommended_defaults_a_deployment_needs_no_option(language: Language) {
+    deploy_and_roll_back(Deployment::new(language, CURRENT, Settings::Database).await).await;
+}
+
+async fn deploy_and_roll_back(deployment: Deployment) {
     let old = deployment.start(1).await;
     deployment.push_all("before new workers", true).await;
     let new = deployment.start(2).await;
@@ -136,7 +159,7 @@ pub async fn a_deployment_and_its_rollback_lose_no_job_and_no_run(language: Lang
 
 /// That library cannot wait for arguments, and takes a schedule back for a moment: the upgrade page says so.
 pub async fn a_deployment_from_the_library_of_0_2_0_loses_no_job_and_no_run(language: Language) {
-    let deployment = Deployment::new(language, "0.2.0").await;
+    let deployment = Deployment::new(language, "0.2.0", Settings::Options).await;
     let old = deployment.start(1).await;
     deployment.push_all("before new workers", false).await;
     let new = deployment.start(2).await;
@@ -194,6 +217,18 @@ pub async fn with_a_wait_of_0_an_unknown_job_dies_at_once(language: Language) {
     scene.settled().await;
     assert_eq!(scene.dead_letters("error_code").await, ["no_handler"]);
     worker.stop().await;
+}
+
+pub async fn options_win_over_the_recommended_defaults(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.use_defaults().await;
+    let mut worker = scene.worker(json!({"attempts": 5, "grace": 30, "timeout": 0.05, "unknown_jobs_wait": 0}));
+    scene.push([task("hangs", &["gate"]), job("export", "new", &["done"])]).await;
+    scene.settled().await;
+    assert_eq!(scene.dead_letters("error_code").await, ["retries_exhausted", "no_handler"]);
+    assert_eq!(scene.attempts("hangs"), [1, 2, 3, 4, 5]);
+    worker.stop().await;
+    assert!(worker.log().contains("waits up to 30 s"));
 }
 
 pub async fn jobs_that_no_worker_learns_die_after_the_wait(language: Language) {

@@ -154,6 +154,8 @@ fn suite(route: Route) -> Vec<Trial> {
         deployments::{
             a_deployment_and_its_rollback_lose_no_job_and_no_run,
             a_deployment_from_the_library_of_0_2_0_loses_no_job_and_no_run,
+            with_the_recommended_defaults_a_deployment_needs_no_option,
+            options_win_over_the_recommended_defaults,
             by_default_a_job_waits_only_while_another_worker_knows_it,
             with_a_wait_of_0_an_unknown_job_dies_at_once,
             jobs_that_no_worker_learns_die_after_the_wait,
@@ -167,7 +169,11 @@ fn suite(route: Route) -> Vec<Trial> {
             events_of_the_cloudevents_sdk_reach_a_handler,
         },
         flows::{a_map_reduce_and_a_chain_go_on_after_deaths_and_replays},
-        telemetry::{spans_keep_the_contract, each_dead_letter_is_one_report_with_a_trace_of_its_own},
+        telemetry::{
+            spans_keep_the_contract,
+            the_defaults_decide_whether_a_job_for_later_begins_a_new_trace,
+            each_dead_letter_is_one_report_with_a_trace_of_its_own,
+        },
         watching::{
             the_probe_fails_until_the_worker_has_reached_its_database,
             the_probe_fails_if_cancelled_jobs_hold_all_places,

@@ -106,6 +106,17 @@ impl<'a> Scene<'a> {
         }
     }
 
+    /// Chooses the recommended defaults. A router leaves that to its shards.
+    pub async fn use_defaults(&self) {
+        const CALL: &str = "SELECT queen.use_defaults('0.4')";
+        if self.shards.is_empty() {
+            self.session.run(CALL).await;
+        }
+        for number in 0..self.shards.len() {
+            self.shard(number).await.run(CALL).await;
+        }
+    }
+
     /// Opens the session again, after a restart or on another server.
     pub async fn connect_to(&mut self, cluster: &Cluster) {
         self.session = Session::open(cluster, &self.database).await;

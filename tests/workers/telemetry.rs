@@ -3,6 +3,7 @@
 use crate::Language;
 use crate::scene::{QUEUE, Scene, job, task};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 fn lines(scene: &Scene<'_>, file: &str) -> Vec<Value> {
     let text = std::fs::read_to_string(scene.folder.join(file)).unwrap();
@@ -12,7 +13,8 @@ fn lines(scene: &Scene<'_>, file: &str) -> Vec<Value> {
 pub async fn spans_keep_the_contract(language: Language) {
     let scene = Scene::new(language).await;
     scene.push([task("leaks", &["leak", "defer", "leak"]), task("repeats", &["again", "done"])]).await;
-    let mut worker = scene.worker(json!({"trace": true, "enqueue": ["stopped"], "attempts": 2, "grace": 0}));
+    let mut worker =
+        scene.worker(json!({"trace": true, "link": true, "enqueue": ["stopped"], "attempts": 2, "grace": 0}));
     scene.event("start", "stopped").await;
     crate::process::wait_for("the other jobs", async || scene.all("done").len() == 2 && scene.unsettled().await == 1)
         .await;
@@ -44,6 +46,23 @@ pub async fn spans_keep_the_contract(language: Language) {
         assert_eq!((&processed["links"], &processed["is_error"]), (&json!([created["trace"]]), &json!(false)), "{id}");
         assert_eq!(processed["trace"] == created["trace"], continues, "{id}");
     }
+}
+
+pub async fn the_defaults_decide_whether_a_job_for_later_begins_a_new_trace(language: Language) {
+    let scene = Scene::new(language).await;
+    let count_traces = async |id: &str| {
+        std::fs::write(scene.folder.join("spans"), "").unwrap();
+        let done = scene.all("done").len();
+        scene.push([task(id, &["again", "done"])]).await;
+        let mut worker = scene.worker(json!({"trace": true}));
+        crate::process::wait_for("both jobs", async || scene.all("done").len() == done + 2).await;
+        worker.stop().await;
+        let attempts = lines(&scene, "spans").into_iter().filter(|span| span["name"] == format!("process {QUEUE}"));
+        BTreeSet::from_iter(attempts.map(|span| span["trace"].to_string())).len()
+    };
+    assert_eq!(count_traces("original").await, 1);
+    scene.use_defaults().await;
+    assert_eq!(count_traces("recommended").await, 2);
 }
 
 pub async fn each_dead_letter_is_one_report_with_a_trace_of_its_own(language: Language) {

@@ -40,7 +40,7 @@ def test_example_programs_run_and_survive_a_restart(page: str, output: list[str]
 
 def test_the_example_of_hooks_runs() -> None:
     [hooks] = re.findall(r"^```python hooks\n(.*?)^```$", (ROOT / README).read_text(), re.DOTALL | re.MULTILINE)
-    program = hooks + examples(README)[0].replace("grace=25", "until_empty=True, concurrency=1")
+    program = hooks + examples(README)[0].replace("Worker(greet", "Worker(greet, until_empty=True, concurrency=1")
     lines = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120).stdout
     assert lines.startswith("for acme\nHello, Ada!\ngreet done ")
     assert "greet dead " in lines

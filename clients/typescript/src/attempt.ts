@@ -3,6 +3,7 @@
 import { AsyncResource } from "node:async_hooks";
 import type { Connection } from "./connection.js";
 import { Attempt } from "./context.js";
+import { retryOf, timeoutOf } from "./defaults.js";
 import { JobError } from "./errors.js";
 import { type AfterAttempt, callAround, hooks } from "./hooks.js";
 import { isObject } from "./input.js";
@@ -61,7 +62,7 @@ export class Run {
       control.beforeComplete ??= this.progress.finish.bind(this.progress);
       this.progress.set(json);
     };
-    const attempts = this.#job?.retry.attempts ?? 1;
+    const attempts = this.#job ? retryOf(this.#job, settings.defaults).attempts : 1;
     const delivery = { message, group: settings.group };
     this.#context = new Attempt(envelope ?? withoutJob(message), message.queue, attempts, control, delivery);
   }
@@ -89,7 +90,7 @@ export class Run {
       if (!isDecoded && error instanceof PayloadError) {
         return this.#withoutCall(await this.mismatches.ofUnfitPayload(error.message, message), error);
       }
-      const alone = afterError(error, envelope.attempt, job.retry);
+      const alone = afterError(error, envelope.attempt, retryOf(job, this.settings.defaults));
       const settlement = alone.status === "failed" && isBatch(message) ? splitBatch(summary(error)) : alone;
       this.#inScope(() => {
         if (alone.status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
@@ -138,12 +139,14 @@ export class Run {
   }
 
   #limit(job: AnyJob, running: Promise<unknown>): Promise<unknown> {
-    return job.timeoutSeconds === undefined ? running : this.#waitAtMost(job.timeoutSeconds, running);
+    const seconds = timeoutOf(job, this.settings.defaults);
+    return seconds === undefined ? running : this.#waitAtMost(seconds, running);
   }
 
   /** A function that ignores its signal is left behind, because nothing can interrupt a promise. */
   async #waitAtMost(seconds: number, running: Promise<unknown>): Promise<unknown> {
-    if (await within(seconds, running)) return running;
+    // The timer of a function that was given back must not outlast its worker.
+    if (await within(seconds, running, { keepsProcessAlive: false })) return running;
     const { control } = this.held;
     control.end(new Timeout(`the attempt took longer than ${seconds}s`));
     if (!(await within(CLEANUP_TIME, running))) {

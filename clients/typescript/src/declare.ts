@@ -2,11 +2,12 @@
 
 import { INSUFFICIENT_PRIVILEGE, throwWithAdvice } from "./advice.js";
 import { type Connection, isShardLost, sqlState, UnavailableError } from "./connection.js";
+import { type Defaults, ORIGINAL_DEFAULTS, parseDefaults, retryOf } from "./defaults.js";
 import type { Keeper } from "./keeper.js";
 import { summary } from "./policy.js";
 import { validate } from "./schema.js";
 import type { Settings } from "./settings.js";
-import { CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, SCHEDULE } from "./statements.js";
+import { CONFIGURE, DECLARE, DECLARE_EVENTS, DEFAULTS, JOB_SETUP, SCHEDULE } from "./statements.js";
 import { RETRY_PAUSE, sleep } from "./waiting.js";
 
 /** How long new queues keep finished jobs: a week. */
@@ -18,6 +19,9 @@ const KEEP_SECONDS = 604_800;
  */
 const PASSING_AT_START = ["25006", "40001", "40P01", "55P03", "57014", "57P03"];
 
+/** The login lacks the right, or an older router lacks or refuses the function. */
+const WITHOUT_DEFAULTS = [INSUFFICIENT_PRIVILEGE, "42883", "0A000"];
+
 export interface Declared {
   /** False if the login may not declare queues. */
   isChecked: boolean;
@@ -28,14 +32,25 @@ export interface Declared {
 
 function wishesOf(settings: Settings): object {
   const { ordered, events } = settings;
-  const attempts = Math.max(...[...settings.jobs.values()].map((job) => job.retry.attempts));
+  const attempts = Math.max(...[...settings.jobs.values()].map((job) => retryOf(job, settings.defaults).attempts));
   return events
     ? { ...events, attempts }
     : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
 }
 
+async function readDefaults(connection: Connection): Promise<Defaults> {
+  try {
+    return parseDefaults((await connection.fetch(DEFAULTS, [])).rows[0]?.[0]);
+  } catch (error) {
+    if (WITHOUT_DEFAULTS.includes(sqlState(error) ?? "")) return ORIGINAL_DEFAULTS;
+    throw error;
+  }
+}
+
+/** Also stores the database's defaults in `settings`, even if the login may declare nothing. */
 async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
   const { group, ordered, events, logger } = settings;
+  settings.defaults = await readDefaults(connection);
   const wishes = wishesOf(settings);
   const orderedQueues = new Set(ordered ? settings.queues : []);
   for (const queue of settings.queues) {

@@ -36,9 +36,13 @@ export interface JobOptions {
   queue: string;
   /** It is stored with each job, so keep it while jobs with it may wait. */
   name: string;
+  /** Without it, `queen.use_defaults` decides, or else the defaults of `RetryOptions` apply. */
   retry?: RetryOptions | undefined;
-  /** After this time, the context's `signal` aborts, and the attempt has failed. */
-  timeout?: Duration | undefined;
+  /**
+   * After this time, the context's `signal` aborts, and the attempt has failed. `null` means no limit. Default: an hour
+   * with `queen.use_defaults`, else no limit.
+   */
+  timeout?: Duration | null | undefined;
   /** The default for `enqueue`. */
   priority?: Priority | undefined;
   /**
@@ -114,8 +118,8 @@ export class Job<Input, Output = Input, Result = unknown> {
     this.queue = text("queue", options.queue);
     this.name = text("name", options.name);
     this.retry = new Retry(options.retry ?? {});
-    this.timeoutSeconds = optional("timeout", options.timeout, seconds);
-    if (this.timeoutSeconds === 0) throw new TypeError("`timeout` must be more than 0; leave it out for no limit");
+    this.timeoutSeconds = optional("timeout", options.timeout ?? undefined, seconds);
+    if (this.timeoutSeconds === 0) throw new TypeError("`timeout` must be more than 0, or null for no limit");
     this.priority = optional("priority", options.priority, priority) ?? "normal";
     this.rate = readRate(options.rate);
     this.schema = optional("schema", options.schema, standardSchema) as Schema<Input, Output> | undefined;

@@ -11,7 +11,7 @@ import { countByLease, type Message, readEvent, readJob } from "./message.js";
 import { Mismatches } from "./mismatch.js";
 import { GIVEN_BACK, summary } from "./policy.js";
 import type { Servers } from "./servers.js";
-import type { Settings } from "./settings.js";
+import { graceOf, type Settings } from "./settings.js";
 import { Settler } from "./settler.js";
 import { HAS_WORK, messageOf, TAKE, TAKE_EVENTS, WAIT } from "./statements.js";
 import { Turns } from "./turns.js";
@@ -106,7 +106,7 @@ export class Loop {
   /** Waits for the running jobs, gives back those that do not end in time, and settles all. */
   async #end(taker: Promise<void>): Promise<void> {
     const { changed, held, connection } = this.leases;
-    const graceEndsAt = now() + this.settings.grace;
+    const graceEndsAt = now() + graceOf(this.settings);
     const reason = new DOMException("the worker stops", "AbortError");
     let isTaking = true;
     void taker.then(() => {

@@ -18,6 +18,7 @@ import {
   afterAttempt,
   aroundAttempt,
   beforeEnqueue,
+  delayedJobs,
   type EndedAttempt,
   integrate,
   type NewJob,
@@ -34,7 +35,10 @@ const NEW_TRACE_HEADER = "x-new-trace";
 const SUPPRESS_TRACING = createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
 
 export interface OpenTelemetryOptions {
-  /** A job that this process enqueues for later begins a new trace, which links to its producer. */
+  /**
+   * A job that this process enqueues for later begins a new trace, which links to its producer. By default, it does once
+   * the process runs a worker whose database has `queen.use_defaults`.
+   */
   linkDelayedJobs?: boolean | undefined;
 }
 
@@ -68,7 +72,7 @@ function attributesOf(operation: string, { queue, name }: NewJob | AttemptContex
   };
 }
 
-function recordCreation(job: NewJob, { linkDelayedJobs }: OpenTelemetryOptions): void {
+function recordCreation(job: NewJob, { linkDelayedJobs = delayedJobs.areLinked }: OpenTelemetryOptions): void {
   const options = { kind: SpanKind.PRODUCER, attributes: attributesOf("create", job) };
   const span = tracer().startSpan(`create ${job.queue}`, options);
   const sending = sendings.get(job);

@@ -35,9 +35,10 @@ export function aborted(signal: AbortSignal): Promise<void> {
 }
 
 /** Waits until a promise is settled, at most for this time. Returns whether it is. */
-export function within(seconds: number, promise: Promise<unknown>): Promise<boolean> {
+export function within(seconds: number, promise: Promise<unknown>, { keepsProcessAlive = true } = {}): Promise<boolean> {
   return new Promise((resolve) => {
     const timer = after(seconds, () => resolve(false));
+    if (!keepsProcessAlive) timer.unref();
     const end = () => {
       clearTimeout(timer);
       resolve(true);

@@ -3,12 +3,13 @@
 import { Connection } from "./connection.js";
 import { declareAtStart, declareOnce } from "./declare.js";
 import { prepareHealth } from "./health.js";
+import { delayedJobs } from "./hooks.js";
 import { knownOptions } from "./input.js";
 import { Keeper } from "./keeper.js";
 import { Loop } from "./loop.js";
 import { newWorkerName, reportPresence } from "./presence.js";
 import { Servers } from "./servers.js";
-import { type ConnectionOptions, readSettings, type Settings, type WorkerOptions } from "./settings.js";
+import { type ConnectionOptions, graceOf, readSettings, type Settings, type WorkerOptions } from "./settings.js";
 import { untilSignal } from "./signals.js";
 import { aborted, within } from "./waiting.js";
 
@@ -51,13 +52,13 @@ export class Worker {
     const servers = new Servers(database, this.#settings.logger);
     servers.warnOfUnobeyedOptions();
     const connection = new Connection(servers, this.#settings.lease);
-    await declareOnce(connection, this.#settings).finally(() => connection.close());
+    await declareOnce(connection, { ...this.#settings }).finally(() => connection.close());
   }
 
   /** Returns the number of functions that still run after the stop. */
   async #serve(servers: Servers, signal: AbortSignal): Promise<number> {
-    const settings = this.#settings;
-    const { queues, group, concurrency, grace, jobs, logger } = settings;
+    const settings = { ...this.#settings };
+    const { queues, group, concurrency, jobs, logger } = settings;
     const names = [...jobs.keys()].join(", ");
     logger.info(
       `the worker serves the queues ${queues.join(", ")} for the group ${group}, ${concurrency} jobs at once: ${names}`,
@@ -69,7 +70,7 @@ export class Worker {
     const stop = new AbortController();
     const onSignal = () => stop.abort();
     void aborted(stop.signal).then(() => {
-      logger.info(`the worker stops, and waits up to ${grace} s for ${loop?.running.size ?? 0} jobs`);
+      logger.info(`the worker stops, and waits up to ${graceOf(settings)} s for ${loop?.running.size ?? 0} jobs`);
     });
     if (signal.aborted) onSignal();
     signal.addEventListener("abort", onSignal);
@@ -85,6 +86,7 @@ export class Worker {
       const declared = await Promise.race([starting, givingUp]);
       // A worker that is stopped by now may have declared a schedule, which its last report frees.
       if (declared) {
+        if (settings.defaults.linkDelayedJobs) delayedJobs.areLinked = true;
         loop = new Loop(settings, declared, servers, name, stop);
         health.start(() => loop?.stuckPlaces() ?? 0);
         const ending = new AbortController();

@@ -26,6 +26,7 @@ const settings: {
   health_file?: string;
   timeout?: number;
   trace?: boolean;
+  link?: boolean;
   sentry?: boolean;
   enqueue?: string[];
 } = JSON.parse(process.env.WORKER_SETTINGS ?? "");
@@ -52,7 +53,7 @@ if (settings.trace) {
   new NodeTracerProvider({
     spanProcessors: [{ onEnd, onStart: nothing, forceFlush: nothing, shutdown: nothing }],
   }).register();
-  enableOpenTelemetry({ linkDelayedJobs: true });
+  enableOpenTelemetry({ linkDelayedJobs: settings.link });
 }
 
 if (settings.sentry) {

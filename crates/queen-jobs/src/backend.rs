@@ -1,6 +1,7 @@
 //! The connection between the worker and the broker. [`crate::MemoryBackend`] implements it in memory, and
 //! `crate::sql` with SQL statements.
 
+use crate::defaults::Defaults;
 use crate::error::Error;
 use crate::headers::Headers;
 use crate::policy::{Mode, Settlement};
@@ -74,6 +75,10 @@ pub(crate) trait Backend: Send + Sync {
     fn ends_leases(&self) -> bool;
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
+    /// Returns the original defaults if the database has no others, or does not tell them to this login.
+    fn defaults(&self) -> BoxFuture<'_, Result<Defaults, Error>> {
+        Box::pin(async { Ok(Defaults::default()) })
+    }
     /// Creates the queue if it does not exist, and sets its options.
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>>;
     /// Runs a [`Statement::Push`] or a [`Statement::Schedule`].
@@ -284,17 +289,18 @@ pub(crate) struct QueueSetup<'a> {
     pub dead_letter_to: Option<String>,
     /// `None` keeps the present limit.
     pub rate: Option<Rate>,
-    /// The settings of a subscriber, which replace the others.
+    /// The settings of a subscriber, which replace all others but `attempts`.
     pub events: Option<&'a serde_json::Value>,
 }
 
 impl QueueSetup<'_> {
     /// Returns the argument of `queen.declare_jobs` or `queen.declare_events`.
     pub fn settings(&self) -> serde_json::Value {
-        if let Some(settings) = self.events {
-            return settings.clone();
-        }
         let positive = |number: u64| number.clamp(1, i32::MAX as u64);
+        if let Some(mut settings) = self.events.cloned() {
+            settings["attempts"] = positive(self.attempts.into()).into();
+            return settings;
+        }
         let mut settings = serde_json::json!({"attempts": positive(self.attempts.into()), "ordered": self.is_ordered});
         if let Some(name) = &self.dead_letter_to {
             settings["deadLetterTo"] = name.as_str().into();

@@ -38,9 +38,10 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The priority of jobs without [`Options::priority`](crate::Options::priority).
     const PRIORITY: Priority = Priority::Normal;
 
-    /// Returns how often a failing job is tried, and the pauses between the attempts.
+    /// Returns how often a failing job is tried, and the pauses between the attempts. Unless you implement it,
+    /// `queen.use_defaults` decides, or else [`Retry::default`].
     fn retry() -> Retry {
-        Retry::default()
+        Retry::unset()
     }
 }
 
@@ -77,6 +78,8 @@ pub struct Retry {
     factor: f64,
     jitter: f64,
     is_max_pause_chosen: bool,
+    /// Whether the program has made this rule, so that the database's default does not replace it.
+    is_chosen: bool,
 }
 
 /// Rules are equal if they give the same attempts and pauses.
@@ -105,6 +108,7 @@ impl Retry {
             factor: 2.0,
             jitter: 0.2,
             is_max_pause_chosen: false,
+            is_chosen: true,
         }
     }
 
@@ -117,6 +121,7 @@ impl Retry {
             factor: 1.0,
             jitter: 0.0,
             is_max_pause_chosen: false,
+            is_chosen: true,
         }
     }
 
@@ -127,22 +132,31 @@ impl Retry {
 
     /// Sets the pause after the first attempt. For more than 300 seconds, also set [`Self::max_pause`].
     pub const fn first_pause(self, pause: Duration) -> Self {
-        Self { first_pause: pause, ..self }
+        Self { first_pause: pause, is_chosen: true, ..self }
     }
 
     /// Sets the longest pause.
     pub const fn max_pause(self, pause: Duration) -> Self {
-        Self { max_pause: pause, is_max_pause_chosen: true, ..self }
+        Self { max_pause: pause, is_max_pause_chosen: true, is_chosen: true, ..self }
     }
 
     /// Sets the random part of each pause, from 0 (none) to 1.
     pub const fn jitter(self, share: f64) -> Self {
-        Self { jitter: share.clamp(0.0, 1.0), ..self }
+        Self { jitter: share.clamp(0.0, 1.0), is_chosen: true, ..self }
     }
 
     /// Returns how often a job is tried, at least once.
     pub const fn max_attempts(&self) -> u32 {
         if self.max_attempts == 0 { 1 } else { self.max_attempts }
+    }
+
+    /// Returns the rule of a job type that has none of its own.
+    pub(crate) fn unset() -> Self {
+        Self { is_chosen: false, ..Self::default() }
+    }
+
+    pub(crate) fn is_chosen(&self) -> bool {
+        self.is_chosen
     }
 
     /// Returns the longest pause if the user has not chosen it, and it cuts the first one.

@@ -10,6 +10,7 @@ mod backend;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
 mod connections;
 mod context;
+mod defaults;
 mod enqueue;
 mod envelope;
 mod error;

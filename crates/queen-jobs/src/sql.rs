@@ -11,6 +11,7 @@ mod take;
 use crate::backend::{
     Backend, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Refusal, Settling, Take, Waited, broken,
 };
+use crate::defaults::Defaults;
 use crate::error::Error;
 use crate::policy::{MAX_PAUSE, Mode};
 use crate::statement::{Claimant, Connection, Statement};
@@ -85,6 +86,11 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
                          'last', r.last_offset)::text
   FROM queen.renew_leases(ARRAY(SELECT l::uuid FROM json_array_elements_text($1::json -> 'leases') l),
                           ($1::json ->> 'lease')::int) r";
+
+const DEFAULTS: &str = "SELECT coalesce(queen.defaults() ->> ($1::json ->> 'member'), '{}')";
+
+/// The login lacks the right, or an older router lacks or refuses the function.
+const WITHOUT_DEFAULTS: [&str; 3] = ["42501", "42883", "0A000"];
 
 const DECLARE: &str =
     "SELECT queen.declare_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'settings')::jsonb)::text";
@@ -217,6 +223,17 @@ impl<D: Driver> Backend for D {
 
     fn limit_calls(&self, timeout: Duration) {
         Driver::limit_calls(self, timeout);
+    }
+
+    fn defaults(&self) -> BoxFuture<'_, Result<Defaults, Error>> {
+        Box::pin(async move {
+            match self.query(Line::Settling, DEFAULTS, r#"{"member": "worker"}"#).await {
+                Err(error) if error.sqlstate().is_some_and(|state| WITHOUT_DEFAULTS.contains(&&*state)) => {
+                    Ok(Defaults::default())
+                }
+                rows => serde_json::from_str(&rows?.concat()).map_err(broken),
+            }
+        })
     }
 
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>> {

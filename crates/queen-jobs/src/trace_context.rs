@@ -21,6 +21,7 @@ const NEW_TRACE: &str = "x-new-trace";
 static LINKS_DELAYED_JOBS: AtomicBool = AtomicBool::new(false);
 
 /// Lets each job that this process enqueues for later begin a new trace, which links to its producer (feature `opentelemetry`).
+/// A worker calls it at its start if its database has `queen.use_defaults`.
 pub fn link_delayed_jobs() {
     LINKS_DELAYED_JOBS.store(true, Relaxed);
 }

@@ -82,7 +82,7 @@ pub struct Worker {
     timeout: Option<Duration>,
     group: String,
     lease: Duration,
-    grace: Duration,
+    grace: Option<Duration>,
     unknown_jobs_wait: Option<Duration>,
     stops_when_empty: bool,
     health_file: Option<PathBuf>,
@@ -181,7 +181,7 @@ impl Worker {
             timeout: None,
             group: "__QUEUE_MODE__".to_owned(),
             lease: DEFAULT_LEASE,
-            grace: Duration::from_secs(30),
+            grace: None,
             unknown_jobs_wait: None,
             stops_when_empty: false,
             health_file: None,
@@ -297,8 +297,8 @@ impl Worker {
         }
     }
 
-    /// Sets the longest time of one attempt. By default, there is no limit. The worker drops the handler's future at its
-    /// next `await`, and tries the job again.
+    /// Sets the longest time of one attempt. The worker drops the handler's future at its next `await`, and tries the
+    /// job again. The default is an hour with `queen.use_defaults`, else [`Duration::MAX`], which means no limit.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
@@ -315,8 +315,8 @@ impl Worker {
         Self { is_ordered: true, ..self }
     }
 
-    /// Deletes finished jobs when they are this old. By default, they stay. The time is stored with the queue (option
-    /// `completedRetentionSeconds`), so it also applies to other workers.
+    /// Deletes finished jobs when they are this old. Without `queen.use_defaults`, they stay by default. The time is
+    /// stored with the queue (option `completedRetentionSeconds`), so it also applies to other workers.
     pub fn keep_finished(self, time: Duration) -> Self {
         Self { keep_finished: Some(time), ..self }
     }
@@ -329,14 +329,15 @@ impl Worker {
         Self { lease: Duration::from_secs(lease.as_secs().clamp(1, MAX_LEASE_SECONDS)), ..self }
     }
 
-    /// Sets how long running jobs may go on when the worker stops. The default is 30 seconds. Choose less than the
-    /// time after which the process is killed: Kubernetes waits 30 seconds, and Docker 10.
+    /// Sets how long running jobs may go on when the worker stops. The default is 25 seconds with `queen.use_defaults`,
+    /// else 30. Choose less than the time after which the process is killed: Kubernetes waits 30 seconds, and Docker 10.
     pub fn grace(self, grace: Duration) -> Self {
-        Self { grace, ..self }
+        Self { grace: Some(grace), ..self }
     }
 
     /// Lets jobs that this worker cannot run wait so long from their first delivery, instead of turning them into dead letters at
     /// once: jobs of unknown types, and those whose payload does not fit. Choose more than a deployment takes.
+    /// With `queen.use_defaults`, the default is 15 minutes.
     ///
     /// A job of an unknown type also waits, at any age, while another worker of the group can run it. That is so even
     /// without this option, but not if `wait` is zero.

@@ -112,7 +112,7 @@ if __name__ == "__main__":
     if SETTINGS.get("trace"):
         from telemetry import write_spans
 
-        write_spans(FOLDER / "spans")
+        write_spans(FOLDER / "spans", SETTINGS.get("link"))
     if SETTINGS.get("sentry"):
         from telemetry import write_reports
 

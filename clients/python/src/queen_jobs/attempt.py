@@ -20,7 +20,7 @@ from .job import Job
 from .kept_value import KeptResult, call_into
 from .leases import Held
 from .log import printable, warn_once
-from .policy import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Fatal, Retry, Settlement, is_expected, settle
+from .policy import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Fatal, Settlement, is_expected, settle
 from .stacks import of_task
 from .unknown import UnknownJobs
 from .worker_settings import WorkerSettings
@@ -89,7 +89,8 @@ class Attempts:
             if job:
                 settlement = job.settle_failure(context, error)
             else:
-                settlement = settle(error, context.attempt, Retry(attempts=self._worker.attempts))
+                retry = replace(self._worker.defaults.retry, attempts=self._worker.attempts)
+                settlement = settle(error, context.attempt, retry)
         if context.is_batch:
             settlement = settlement.for_batch()
         try:
@@ -109,7 +110,8 @@ class Attempts:
     async def _call(self, held: Held, job: Job[..., Any]) -> Settlement:
         """Call the function of a job, and return the result unless it raises an exception."""
         context, worker = held.context, self._worker
-        context.max_attempts, context.keeps_result = job.retry.attempts, job.keep_result
+        context.retry = worker.defaults.retry_for(job.retry)
+        context.max_attempts, context.keeps_result = context.retry.attempts, job.keep_result
         try:
             arguments = (
                 job.arguments(context.payload, convert=True) if worker.convert else job.arguments(context.payload)
@@ -119,7 +121,7 @@ class Attempts:
         for name in job.dropped_arguments(context.payload):
             warn_once("the job `%s` runs without its argument `%s`, which its function does not have", job.name, name)
         current.set(context)
-        limit = worker.timeout if job.timeout is None else job.timeout
+        limit = worker.time_limit(job)
         timer = None
         if limit is not None:
             held.overdue_at = time.monotonic() + limit

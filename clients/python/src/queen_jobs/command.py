@@ -26,6 +26,8 @@ EXIT_TIME = 5.0
 SHARED_OPTIONS = ("group", "ordered", "unknown_jobs_wait", "timeout", "until_empty", "health_file", "dead_suffix")
 """The arguments of `Worker` that `add_shared_options` describes."""
 
+GRACE_HELP = "wait so long for running jobs at a stop (default: 25 with queen.use_defaults, else 30)"
+
 DECLARE_HELP = "set up the queues and rate limits, check the schedules, and exit; needs the role queen_admin"
 
 
@@ -133,7 +135,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--concurrency", type=int, metavar="N", help="run so many jobs at once (default: 16)")
     add("--queue", dest="queues", action="append", metavar="NAME", help="ask this queue before the others; repeatable")
     add("--lease", type=int, metavar="SECONDS", help="let others have a dead worker's jobs after this (default: 60)")
-    add("--grace", type=_seconds, metavar="SECONDS", help="wait so long for running jobs at a stop (default: 30)")
+    add("--grace", type=_seconds, metavar="SECONDS", help=GRACE_HELP)
     add("--keep-finished", type=_seconds, metavar="SECONDS", help="keep finished jobs so long (new queues: 7 days)")
     add("--no-convert", dest="convert", action="store_false", help="pass arguments as plain JSON values")
     add_shared_options(parser)
@@ -153,7 +155,7 @@ def add_shared_options(parser: argparse.ArgumentParser) -> None:
         "--timeout",
         type=_seconds,
         metavar="SECONDS",
-        help="fail an attempt after this time, unless its job has a limit",
+        help="fail an attempt after this time, unless its job has a limit; inf means never",
     )
     add("--until-empty", action="store_true", help="stop when no job waits or runs")
     add("--health-file", metavar="PATH", help="touch this file every second while jobs can start")

@@ -16,7 +16,7 @@ from .encode import encode
 from .event_lease import COMPLETE_BATCH, COUNT_NEW, EventLease
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowCounts, read_counts
 from .kept_value import MAX_BYTES, KeptResult, to_json, with_result
-from .policy import DONE, JobError
+from .policy import DONE, JobError, Retry
 
 COMPLETE = """
 SELECT (a.success AND NOT a.noop)::text
@@ -117,6 +117,8 @@ class Context:
     key: str | None = None
     """In a subscriber, the key of the event. For a batch, the context describes the first event."""
     events: EventLease | None = field(default=None, repr=False)
+    retry: Retry | None = field(default=None, repr=False)
+    """The retries that the worker applies."""
 
     @property
     def is_batch(self) -> bool:

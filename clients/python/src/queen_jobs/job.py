@@ -14,7 +14,7 @@ from .convert import Parameters
 from .cron import Schedule
 from .enqueue import Options, Priority, merge, push, schedule
 from .flow import open_flow
-from .policy import Fatal, Retry, Settlement, seconds, settle
+from .policy import UNSET, UNSET_RETRY, Fatal, Retry, Settlement, Unset, seconds, settle
 from .rate import Rate, read_rate
 from .result import JobResult, Reader, Timeout
 
@@ -54,12 +54,13 @@ class Job(Generic[P, R]):
         queue: str,
         name: str,
         retry: Retry,
-        timeout: timedelta | float | None,
+        timeout: timedelta | float | Unset | None,
         convert: bool | None = None,
     ) -> None:
         functools.update_wrapper(self, function)
         self.function, self.queue, self.name, self.retry, self.convert = function, queue, name, retry, convert
-        self.timeout = None if timeout is None else seconds(timeout)
+        self.timeout = None if timeout is None or timeout is UNSET else seconds(timeout)
+        self.has_chosen_timeout = timeout is not UNSET
         self.is_async = inspect.iscoroutinefunction(function)
         self.options: Options = {}
         self.priority: Priority = "normal"
@@ -111,7 +112,7 @@ class Job(Generic[P, R]):
 
     def settle_failure(self, context: Context, error: BaseException) -> Settlement:
         """Return the result of an attempt that ended with this exception."""
-        return settle(error, context.attempt, self.retry)
+        return settle(error, context.attempt, context.retry or self.retry)
 
     def with_options(self, **options: Unpack[Options]) -> "Job[P, R]":
         """Return the same job with options for `enqueue`. Earlier options stay, unless you pass `None` for them.
@@ -290,7 +291,7 @@ def job(
     *,
     name: str | None = None,
     retry: Retry | None = None,
-    timeout: timedelta | float | None = None,
+    timeout: timedelta | float | Unset | None = UNSET,
     convert: bool | None = None,
     priority: Priority = "normal",
     rate: Rate | None = None,
@@ -302,9 +303,10 @@ def job(
 
     - `name` is stored with each job. By default, it is the function's name. If you rename the function, keep the name,
       so that workers can run the jobs that are waiting.
-    - `retry` says how often a failing job is tried. The default is `Retry()`.
+    - `retry` says how often a failing job is tried. By default, `queen.use_defaults` decides, or else `Retry()`.
     - `timeout` is the longest time of an attempt, as `timedelta` or in seconds. An async function is
       interrupted. Any other sees `should_stop`, and keeps its place until it returns, also beside the next attempt.
+      `None` turns off the limit of `queen.use_defaults`, and `math.inf` also that of the worker.
     - `convert` says whether the worker converts and checks the arguments by their annotations. By default, the worker
       decides: the commands do, and `Worker` does not.
     - `priority` applies unless `with_options` sets another one.
@@ -317,7 +319,7 @@ def job(
     rates = {} if rate is None else {queue: read_rate(rate)}
 
     def decorate(function: Callable[P, R]) -> Job[P, R]:
-        made = Job(function, queue, name or function.__name__, retry or Retry(), timeout, convert)
+        made = Job(function, queue, name or function.__name__, retry or UNSET_RETRY, timeout, convert)
         made.priority, made.rates = priority or "normal", rates
         made.skip_if_unfinished, made.keep_result = skip_if_unfinished, keep_result
         if cron is not None:

@@ -10,21 +10,23 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from . import hooks
 from .context import Context
+from .defaults import delayed_jobs_are_linked
 from .presence import LIBRARY
 
 NEW_TRACE_HEADER = "x-new-trace"
 
 _propagator = TraceContextTextMapPropagator()
 _tracer: trace.Tracer = trace.NoOpTracer()
-_links_delayed_jobs = False
+_links_delayed_jobs: bool | None = None
 _attempts: dict[int, trace.Span] = {}
 """The open spans, by the `id` of their contexts."""
 
 
-def instrument(tracer_provider: trace.TracerProvider | None = None, *, link_delayed_jobs: bool = False) -> None:
+def instrument(tracer_provider: trace.TracerProvider | None = None, *, link_delayed_jobs: bool | None = None) -> None:
     """Give each enqueue and each attempt a span. Call this in producers and in workers.
 
     With `link_delayed_jobs`, a job that this process enqueues for later begins a new trace that links to its producer.
+    By default, it does once the process runs a worker whose database has `queen.use_defaults`.
     """
     global _tracer, _links_delayed_jobs
     _links_delayed_jobs = link_delayed_jobs
@@ -57,7 +59,8 @@ def _create(job: hooks.NewJob) -> None:
     span = _tracer.start_span(f"create {job.queue}", kind=trace.SpanKind.PRODUCER, attributes=attributes)
     if "traceparent" not in job.headers:
         _propagator.inject(job.headers, trace.set_span_in_context(span))
-    if job.is_delayed and _links_delayed_jobs:
+    links = delayed_jobs_are_linked.is_set() if _links_delayed_jobs is None else _links_delayed_jobs
+    if job.is_delayed and links:
         job.headers.setdefault(NEW_TRACE_HEADER, True)
 
     def end(outcome: UUID | BaseException) -> None:

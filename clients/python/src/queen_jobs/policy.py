@@ -4,9 +4,10 @@ import logging
 import re
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from enum import Enum
 from random import random
 from traceback import format_exception, format_exception_only
-from typing import Any
+from typing import Any, Final
 
 from .database import Message
 from .kept_value import KeptResult
@@ -19,14 +20,23 @@ MAX_TEXT = 65_536
 """The most characters of an error or a traceback that the worker sends. The broker keeps fewer."""
 
 
+class Unset(Enum):
+    """Stands for an argument that is left out, where `None` is a choice."""
+
+    UNSET = "unset"
+
+
+UNSET: Final = Unset.UNSET
+
+
 def seconds(duration: float | timedelta) -> float:
     """Return a duration in seconds."""
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
-def read_timeout(timeout: float | timedelta | None) -> float | None:
+def read_timeout(timeout: float | timedelta | Unset | None) -> float | None:
     """Return a time limit in seconds. Raise `ValueError` unless it is `None` or a positive time."""
-    if timeout is None:
+    if timeout is None or timeout is UNSET:
         return None
     if isinstance(timeout, bool) or not isinstance(timeout, int | float | timedelta) or not seconds(timeout) > 0:
         raise ValueError(f"a timeout is a timedelta or a number of seconds above 0, but got {timeout!r}")
@@ -100,6 +110,10 @@ class Retry:
         # A larger power could overflow.
         pause = min(self.first_pause * self.factor ** min(attempt - 1, 64), self.max_pause)
         return min(pause * (1 + self.jitter * (random() * 2 - 1)), self.max_pause)
+
+
+UNSET_RETRY: Final = Retry()
+"""A job that has this very object gets the retries of its worker's database. An equal one is a choice."""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from .call import Around
 from .context import Context
 from .event_lease import ALL_TYPES
 from .job import Job
-from .policy import Retry, read_timeout
+from .policy import UNSET, UNSET_RETRY, Retry, Unset, read_timeout
 from .rate import Rate, read_rate
 from .worker import Worker
 
@@ -98,7 +98,7 @@ class Subscriber:
         *types: str,
         batch: int | None = None,
         retry: Retry | None = None,
-        timeout: float | timedelta | None = None,
+        timeout: float | timedelta | Unset | None = UNSET,
     ) -> Callable[[F], F]:
         """Make a function the handler of these types. `"*"` stands for all events without another handler.
 
@@ -116,8 +116,8 @@ class Subscriber:
             for name in types:
                 if name in self.handlers or name in self.ignored:
                     raise ValueError(f"the subscriber `{self.group}` handles or ignores the type `{name}` already")
-                handler = Handler(function, self.queue, name, retry or Retry(), read_timeout(timeout))
-                handler.batch = batch
+                handler = Handler(function, self.queue, name, retry or UNSET_RETRY, read_timeout(timeout))
+                handler.batch, handler.has_chosen_timeout = batch, timeout is not UNSET
                 handler.check_parameters()
                 self.handlers[name] = handler
             self._declared.append({"types": types, "batch": batch})
@@ -132,7 +132,7 @@ class Subscriber:
         chosen: WorkerOptions = {"convert": True, **self.options, **_checked(options)}
         worker = _EventWorker(*self.handlers.values(), group=self.group, **chosen)
         types = {"handlers": list(self._declared), "ignore": self.ignored, "typeAt": self.type_at}
-        worker.declaration = {**types, **self._limits, "rate": self._rate, "attempts": worker.attempts}
+        worker.declaration = {**types, **self._limits, "rate": self._rate}
         return worker
 
     def run(self, database: str, **options: Unpack[WorkerOptions]) -> None:
@@ -152,7 +152,7 @@ class _EventWorker(Worker):
         return self.jobs.get(name) or self.jobs.get(ALL_TYPES)
 
     def _settings(self, queue: str) -> dict[str, object]:
-        return self.declaration
+        return {**self.declaration, "attempts": self.attempts}
 
 
 def _texts(given: str | Iterable[str]) -> list[str]:

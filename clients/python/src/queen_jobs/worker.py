@@ -18,11 +18,12 @@ from .call import Around
 from .context import Context
 from .cron import Schedule
 from .database import CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, KEEP_RATE, RETRY_PAUSE, START_RATE
+from .defaults import Defaults, delayed_jobs_are_linked, read_defaults
 from .health import HealthFile
 from .job import Job
 from .keep import Kept
 from .loop import Loop, logger
-from .policy import MAX_PAUSE, read_timeout, seconds
+from .policy import MAX_PAUSE, UNSET, Unset, read_timeout, seconds
 from .presence import new_name
 from .process import run_until_signal
 from .rate import Rate, combine
@@ -41,6 +42,7 @@ PASSING_AT_START = (
     errors.CannotConnectNow,
     errors.ConnectionTimeout,
     errors.DeadlockDetected,
+    errors.LockNotAvailable,
     errors.QueryCanceled,
     errors.ReadOnlySqlTransaction,
     errors.SerializationFailure,
@@ -51,7 +53,8 @@ PASSING_AT_START = (
 class JobLookup(Protocol):
     """Finds jobs by name when their messages arrive, for a worker that cannot list them at its start.
 
-    If it has the attribute `names`, the worker tells the others that it can run these jobs.
+    If it has the attribute `names`, the worker tells the others that it can run these jobs. If it has
+    `retry_of_each_job`, a list, that replaces `attempts`.
     """
 
     @property
@@ -69,6 +72,9 @@ class JobLookup(Protocol):
 class Worker:
     """Takes jobs from queues, and runs their functions. All times are seconds or a `timedelta`.
 
+    Unless you pass them, `grace`, `unknown_jobs_wait` and `timeout` are those that `queen.use_defaults` has given the
+    database. Without that call, `grace` is 30 seconds, and the others are off.
+
     - `concurrency`: how many jobs run at once in this process.
     - `queues`: the queues that the worker asks first, in this order, so that an urgent queue can come first. The other
       queues of the jobs follow, and take turns.
@@ -79,7 +85,7 @@ class Worker:
     - `unknown_jobs_wait`: jobs of unknown types, and those whose arguments do not fit, wait so long from their first
       delivery before they become dead letters. Set it to more than a deployment takes. Unless it is 0, a job also waits
       while another worker knows its type.
-    - `timeout`: the longest time of an attempt, for the jobs that have none. See `job`.
+    - `timeout`: the longest time of an attempt, for the jobs that have none. `None` means no limit. See `job`.
     - `until_empty`: stop when no job waits or runs. Jobs for later do not count.
     - `health_file`: touch this file every second while the worker can start jobs, for the probe of a container.
     - `dead_suffix`: dead letters are copied to the queue with this suffix, which is `.dead` in new queues. An empty
@@ -109,7 +115,7 @@ class Worker:
         queues: Sequence[str] = (),
         group: str = "__QUEUE_MODE__",
         lease: int | timedelta = 60,
-        grace: float | timedelta = 30.0,
+        grace: float | timedelta | None = None,
         unknown_jobs_wait: float | timedelta | None = None,
         dead_suffix: str | None = None,
         on_dead_letter: Callable[[Context, str], object] | None = None,
@@ -121,7 +127,7 @@ class Worker:
         lookup: JobLookup | None = None,
         schedules: Sequence[Schedule] = (),
         command_defaults: bool = False,
-        timeout: float | timedelta | None = None,
+        timeout: float | timedelta | Unset | None = UNSET,
         until_empty: bool = False,
         health_file: str | os.PathLike[str] | None = None,
     ) -> None:
@@ -147,7 +153,8 @@ class Worker:
             if count > 1:
                 raise ValueError(f"the queue `{queue}` has two schedules with the name `{name}`")
         self.concurrency, self.group, self.ordered = concurrency, group, ordered
-        self.lease, self.grace = math.ceil(seconds(lease)), seconds(grace)
+        self.lease, self._grace = math.ceil(seconds(lease)), None if grace is None else seconds(grace)
+        self.defaults, self._has_chosen_timeout = Defaults(), timeout is not UNSET
         self.unknown_jobs_wait = None if unknown_jobs_wait is None else seconds(unknown_jobs_wait)
         self.timeout, self.until_empty, self.health_file = read_timeout(timeout), until_empty, health_file
         self.keep_finished = None if keep_finished is None else math.ceil(seconds(keep_finished))
@@ -160,8 +167,26 @@ class Worker:
     @property
     def attempts(self) -> int:
         """The highest number of attempts that a job has."""
-        looked_up = 1 if self.lookup is None else self.lookup.attempts
-        return max([looked_up, *(job.retry.attempts for job in self.jobs.values())])
+        listed = getattr(self.lookup, "retry_of_each_job", ())
+        looked_up = 1 if self.lookup is None or listed else self.lookup.attempts
+        retries = [*listed, *(job.retry for job in self.jobs.values())]
+        return max([looked_up, *(self.defaults.retry_for(retry).attempts for retry in retries)])
+
+    @property
+    def grace(self) -> float:
+        """The seconds for running jobs at a stop. The database's default is known only after the start."""
+        return self.defaults.grace if self._grace is None else self._grace
+
+    @grace.setter
+    def grace(self, grace: float) -> None:
+        self._grace = grace
+
+    def time_limit(self, job: Job[..., Any]) -> float | None:
+        """Return the seconds that an attempt of this job may take."""
+        limit = self.timeout if job.timeout is None else job.timeout
+        if limit is None and not (job.has_chosen_timeout or self._has_chosen_timeout):
+            return self.defaults.timeout
+        return None if limit == math.inf else limit
 
     @property
     def job_types(self) -> list[str]:
@@ -181,7 +206,7 @@ class Worker:
 
         Raises `StuckError` if threads that have passed their time limit hold all places.
         """
-        run_until_signal(partial(self.run_until, database), self.grace)
+        run_until_signal(partial(self.run_until, database), lambda: self.grace)
 
     async def run_until(self, database: str, stop: Awaitable[object]) -> None:
         """Run jobs until `stop` is done, in an event loop of yours. Otherwise as `run`."""
@@ -225,6 +250,8 @@ class Worker:
         """Return whether the login may declare the queues, and what the worker must keep."""
         rates = {queue: _kept_rate(name, queue, *rate) for queue, rate in self.rates.items() if queue in self.queues}
         has_checked_queues = await self._declare_at_start(database, rates)
+        if self.defaults.links_delayed_jobs:
+            delayed_jobs_are_linked.set()
         connection = WorkerConnection(database, self.lease)
         try:
             schedules = [await _start_schedule(connection, one, name) for one in self.schedules]
@@ -288,6 +315,7 @@ class Worker:
         connection, ordered = WorkerConnection(database, self.lease), set()
         statement, role = (DECLARE_EVENTS, "queen_consumer") if self.reads_events else (DECLARE, "queen_admin")
         try:
+            self.defaults = await read_defaults(connection)
             for queue in self.queues:
                 settings = json.dumps(self._settings(queue))
                 arguments = {"queue": queue, "group": self.group, "settings": settings}
@@ -356,7 +384,7 @@ async def _start_schedule(connection: WorkerConnection, schedule: Schedule, work
     try:
         with schedule.explaining_refusals():
             await kept.declare(connection)
-    except (errors.LockNotAvailable, *PASSING_AT_START):
+    except PASSING_AT_START:
         # Jobs need not wait for this.
         kept.pause = RETRY_PAUSE
     return kept

@@ -5,6 +5,7 @@ from typing import Any, Protocol
 
 from .call import Around
 from .context import Context
+from .defaults import Defaults
 from .job import Job
 
 
@@ -20,7 +21,7 @@ class WorkerSettings(Protocol):
     concurrency: int
     lease: int
     grace: float
-    timeout: float | None
+    defaults: Defaults
     unknown_jobs_wait: float | None
     until_empty: bool
     convert: bool
@@ -34,6 +35,9 @@ class WorkerSettings(Protocol):
     @property
     def job_types(self) -> list[str]:
         """The names of the jobs that the worker is known to have."""
+
+    def time_limit(self, job: Job[..., Any]) -> float | None:
+        """Return the seconds that an attempt of this job may take."""
 
     def find_job(self, name: str) -> Job[..., Any] | None:
         """Return the job with this name, if the worker knows it."""

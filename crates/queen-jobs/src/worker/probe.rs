@@ -19,21 +19,20 @@ pub(super) struct Probe {
     file: Option<HealthFile>,
     leases: Leases,
     places: usize,
-    timeout: Option<Duration>,
 }
 
 impl Probe {
     /// Checks that the worker's file can be written, if it has one.
     pub fn prepare(worker: &Worker, leases: Leases) -> Result<Self, Error> {
         let file = worker.health_file.clone().map(HealthFile::prepare).transpose()?;
-        Ok(Self { file, leases, places: worker.concurrency, timeout: worker.timeout })
+        Ok(Self { file, leases, places: worker.concurrency })
     }
 
     /// Creates and touches the file, unless all places are stuck.
-    pub async fn watch(self) -> Infallible {
+    pub async fn watch(self, timeout: Option<Duration>) -> Infallible {
         let (mut was_stuck, mut has_warned) = (false, false);
         loop {
-            let is_stuck = self.leases.stuck(self.timeout) >= self.places;
+            let is_stuck = self.leases.stuck(timeout) >= self.places;
             if is_stuck && !was_stuck {
                 error!(
                     "all {} places are stuck: their handlers block their threads after their time limit or their \

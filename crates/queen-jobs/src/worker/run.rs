@@ -14,6 +14,7 @@ use super::settle::Settler;
 use super::setup::Queue;
 use super::turns::Turns;
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, Delivered, MAX_WAIT, Take, Waited, call_timeout};
+use crate::defaults::ORIGINAL_GRACE;
 use crate::panic::Panic;
 use crate::policy::{MAX_PAUSE, Mode};
 use futures_util::FutureExt;
@@ -63,7 +64,7 @@ pub(super) async fn run(
     leases: Leases,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) {
-    let (broker, grace) = (database.0.clone(), worker.grace.min(MAX_PAUSE));
+    let (broker, grace) = (database.0.clone(), worker.grace.unwrap_or(ORIGINAL_GRACE).min(MAX_PAUSE));
     // Dropping a set ends its tasks.
     let mut background = JoinSet::new();
     background.spawn(leases.clone().keep_renewing(broker.clone(), worker.lease));

@@ -5,16 +5,22 @@ use super::attempt::Shared;
 use super::setup::{Queue, declare_on};
 use crate::attempt_result::Attempt;
 use crate::backend::{Backend, Delivered, Settling, Take};
+use crate::defaults::Defaults;
 use crate::error::Error;
 use crate::policy::{Mode, Settlement};
 use crate::sql::{Borrowed, Driver, Line};
 use crate::statement::Connection;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// The number of jobs that one statement takes.
 const BATCH: usize = 1000;
+
+/// A refused call would abort the transaction of the test.
+const MAY_READ_DEFAULTS: &str =
+    "SELECT (has_function_privilege(to_regprocedure('queen.defaults(text)'), 'EXECUTE') IS TRUE)::text";
 
 /// Runs all jobs that are due, once each, and returns their attempts in order. Use it with a transaction that you roll
 /// back at the end of the test, so that tests can share a database:
@@ -48,7 +54,11 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
     let broker = Borrowed(tokio::sync::Mutex::new(connection));
     worker.check()?;
     crate::panic::remember_locations();
-    let mut queues = declare_on(&broker, &worker, &BTreeMap::new()).await?;
+    let may_read = broker.query(Line::Taking, MAY_READ_DEFAULTS, "").await? == ["true"];
+    let defaults = if may_read { broker.defaults().await? } else { Defaults::default() };
+    worker.take_defaults(&defaults);
+    worker.unknown_jobs_wait = worker.unknown_jobs_wait.or(defaults.unknown_jobs_wait.map(Duration::from_secs));
+    let mut queues = declare_on(&broker, &worker, &defaults, &BTreeMap::new()).await?;
     // Jobs are otherwise stored when the transaction commits.
     broker.query(Line::Taking, "SELECT queen.flush()::text", "").await?;
 
@@ -91,14 +101,14 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
 
 async fn take_all(broker: &dyn Backend, worker: &Worker, queues: &[Queue]) -> Result<Vec<(Delivered, Mode)>, Error> {
     let mut jobs = Vec::new();
-    for Queue { name, mode, .. } in queues {
+    for Queue { name, mode, settings } in queues {
         let request = Take {
             queue: name,
             group: &worker.group,
             places: BATCH,
             lease: worker.lease,
             has_own_leases: false,
-            settings: worker.events.as_ref(),
+            settings: settings.as_ref().filter(|_| worker.events.is_some()),
             reads_events: worker.events.is_some(),
         };
         loop {

@@ -2,9 +2,22 @@
 
 use super::{DeadLetterCopies, Worker};
 use crate::backend::{Backend, Database, QueueSetup, Rate};
+use crate::defaults::Defaults;
 use crate::error::Error;
 use crate::policy::Mode;
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+impl Worker {
+    /// Fills in what the program has not chosen.
+    pub(super) fn take_defaults(&mut self, defaults: &Defaults) {
+        self.timeout = self.timeout.or(defaults.timeout.map(Duration::from_secs));
+        self.grace = self.grace.or(defaults.grace.map(Duration::from_secs));
+        for job_type in self.handlers.values_mut() {
+            job_type.retry = defaults.retry_for(job_type.retry);
+        }
+    }
+}
 
 /// A queue that a worker serves.
 pub(super) struct Queue {
@@ -24,29 +37,36 @@ pub(super) struct Queue {
 /// Returns an error if the worker is configured wrongly, or if the login lacks the role `queen_admin`.
 pub async fn declare(database: impl Into<Database>, worker: &Worker) -> Result<(), Error> {
     worker.check()?;
-    declare_on(&*database.into().0, worker, &worker.rates).await.map(drop)
+    let broker = database.into().0;
+    declare_on(&*broker, worker, &broker.defaults().await?, &worker.rates).await.map(drop)
 }
 
 /// Returns the queues in the order of [`Worker::all_queues`]. Sets only the rate limits in `rates`.
 pub(super) async fn declare_on(
     broker: &dyn Backend,
     worker: &Worker,
+    defaults: &Defaults,
     rates: &BTreeMap<String, Rate>,
 ) -> Result<Vec<Queue>, Error> {
     let mut queues = Vec::new();
     for name in worker.all_queues() {
-        let setup = wanted(worker, &name, rates);
+        let setup = wanted(worker, defaults, &name, rates);
         let mode = broker.declare(&setup).await?;
         queues.push(Queue { settings: Some(setup.settings()), name, mode });
     }
     Ok(queues)
 }
 
-fn wanted<'a>(worker: &'a Worker, queue: &'a str, rates: &BTreeMap<String, Rate>) -> QueueSetup<'a> {
+fn wanted<'a>(
+    worker: &'a Worker,
+    defaults: &Defaults,
+    queue: &'a str,
+    rates: &BTreeMap<String, Rate>,
+) -> QueueSetup<'a> {
     QueueSetup {
         queue,
         group: &worker.group,
-        attempts: worker.handlers.values().map(|one| one.retry.max_attempts()).max().unwrap_or(5),
+        attempts: worker.handlers.values().map(|one| defaults.retry_for(one.retry).max_attempts()).max().unwrap_or(5),
         is_ordered: worker.is_ordered,
         dead_letter_to: match &worker.dead_letter_copies {
             DeadLetterCopies::Unchanged => None,
@@ -64,15 +84,18 @@ pub(super) struct Setup {
     pub queues: Vec<Queue>,
     /// Whether the login has the role `queen_admin`.
     pub is_admin: bool,
+    pub defaults: Defaults,
 }
 
 /// As [`declare_on`] without rate limits, but a login without `queen_admin` takes the queues as they are.
 pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
-    match declare_on(broker, worker, &BTreeMap::new()).await {
+    let defaults = broker.defaults().await?;
+    match declare_on(broker, worker, &defaults, &BTreeMap::new()).await {
         Err(error) if error.is_permission_denied() && worker.events.is_none() => {
             let (mut queues, mut others) = (Vec::new(), Vec::new());
             for name in worker.all_queues() {
-                let (mode, is_declared) = match broker.read_setup(&wanted(worker, &name, &worker.rates)).await {
+                let setup = wanted(worker, &defaults, &name, &worker.rates);
+                let (mode, is_declared) = match broker.read_setup(&setup).await {
                     // Its pops say which role it lacks.
                     Err(error) if error.is_permission_denied() => {
                         (if worker.is_ordered { Mode::Ordered } else { Mode::Unchecked }, false)
@@ -85,9 +108,9 @@ pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) ->
             if !others.is_empty() {
                 warn_of_unchecked_queues(&others);
             }
-            Ok(Setup { queues, is_admin: false })
+            Ok(Setup { queues, is_admin: false, defaults })
         }
-        queues => Ok(Setup { queues: queues?, is_admin: true }),
+        queues => Ok(Setup { queues: queues?, is_admin: true, defaults }),
     }
 }
 

@@ -32,6 +32,11 @@ async fn serve(
     let Some(setup) = wait_for_primary(stop.as_mut(), || declare_if_allowed(&*broker, &worker)).await? else {
         return Ok(());
     };
+    worker.take_defaults(&setup.defaults);
+    #[cfg(feature = "opentelemetry")]
+    if setup.defaults.link_delayed_jobs {
+        crate::trace_context::link_delayed_jobs();
+    }
     let name = new_name();
     let reporter = Reporter::start(&worker, name.clone(), broker.clone(), leases.clone());
     let mut keepers = Keepers::new(broker, name.clone());
@@ -40,7 +45,7 @@ async fn serve(
         // The probe has no task of its own, so that it fails if the worker's task is held up.
         tokio::select! {
             biased;
-            never = probe.watch() => match never {},
+            never = probe.watch(worker.timeout) => match never {},
             () = run::run(worker, name, database, setup.queues, leases, stop) => {}
         }
     }

@@ -65,7 +65,7 @@ impl Subscriber {
     /// Returns a subscriber without handlers.
     pub fn new(queue: impl Into<String>, group: impl Into<String>) -> Self {
         let worker = Worker::new().queue(queue).group(group);
-        Self { worker, handlers: Vec::new(), ignored: Vec::new(), retry: Retry::default(), settings: json!({}) }
+        Self { worker, handlers: Vec::new(), ignored: Vec::new(), retry: Retry::unset(), settings: json!({}) }
     }
 
     /// Adds a handler, which gets the whole event. One that does not decode becomes a dead letter.
@@ -141,10 +141,9 @@ impl Subscriber {
 
     /// Returns the worker that runs the handlers. Give it states, hooks, a concurrency and the like.
     pub fn worker(self) -> Worker {
-        let Self { worker, handlers, ignored, retry, mut settings } = self;
+        let Self { worker, handlers, ignored, mut settings, .. } = self;
         settings["handlers"] = handlers.into();
         settings["ignore"] = ignored.into();
-        settings["attempts"] = retry.max_attempts().clamp(1, i32::MAX as u32).into();
         Worker { events: Some(settings), ..worker }
     }
 }

@@ -39,9 +39,8 @@ async def tick(code: int) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
-    options = {
-        name: SETTINGS[name] for name in ("lease", "grace", "concurrency", "unknown_jobs_wait") if name in SETTINGS
-    }
+    names = ("lease", "grace", "concurrency", "unknown_jobs_wait")
+    options = {name: SETTINGS[name] for name in names if SETTINGS.get(name) is not None}
     if "rate" in SETTINGS:
         options["rates"] = {"shop": tuple(SETTINGS["rate"])}
     if "cron" in SETTINGS:

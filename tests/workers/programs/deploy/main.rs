@@ -15,9 +15,9 @@ const QUEUE: &str = "shop";
 #[derive(Deserialize)]
 struct Settings {
     database: String,
-    lease: u64,
-    grace: f64,
-    concurrency: usize,
+    lease: Option<u64>,
+    grace: Option<f64>,
+    concurrency: Option<usize>,
     code: u32,
     unknown_jobs_wait: Option<f64>,
     rate: Option<(u32, u64)>,
@@ -69,11 +69,16 @@ fn worker(settings: &Settings) -> Worker {
     if let Some(cron) = &settings.cron {
         worker = worker.cron("tick", cron, move || Tick { code });
     }
-    worker
-        .handle(|job: Tick, context: Context| perform(format!("tick {}", job.code), 0, context))
-        .lease(Duration::from_secs(settings.lease))
-        .grace(Duration::from_secs_f64(settings.grace))
-        .concurrency(settings.concurrency)
+    if let Some(seconds) = settings.lease {
+        worker = worker.lease(Duration::from_secs(seconds));
+    }
+    if let Some(seconds) = settings.grace {
+        worker = worker.grace(Duration::from_secs_f64(seconds));
+    }
+    if let Some(jobs) = settings.concurrency {
+        worker = worker.concurrency(jobs);
+    }
+    worker.handle(|job: Tick, context: Context| perform(format!("tick {}", job.code), 0, context))
 }
 
 /// Writes events to stderr, from the level INFO.

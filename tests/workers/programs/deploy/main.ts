@@ -7,9 +7,9 @@ import { z } from "zod";
 
 const settings: {
   database: string;
-  lease: number;
-  grace: number;
-  concurrency: number;
+  lease: number | null;
+  grace: number | null;
+  concurrency: number | null;
   code: 1 | 2;
   unknown_jobs_wait?: number;
   rate?: [limit: number, seconds: number];
@@ -43,8 +43,8 @@ const tick = job({ queue, name: "tick", schema: z.object({ code: z.number() }) }
 await new Worker({
   jobs: code === 1 ? [mail, tick] : [mail, tick, exporting],
   cron: cron === undefined ? [] : [tick.cron(cron, { code })],
-  lease: `${settings.lease}s`,
-  grace: `${settings.grace}s`,
-  concurrency: settings.concurrency,
+  lease: settings.lease === null ? undefined : `${settings.lease}s`,
+  grace: settings.grace === null ? undefined : `${settings.grace}s`,
+  concurrency: settings.concurrency ?? undefined,
   unknownJobsWait: wait === undefined ? undefined : `${wait}s`,
 }).run(settings.database);

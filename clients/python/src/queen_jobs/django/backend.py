@@ -13,7 +13,7 @@ from django.utils import timezone
 
 from ..encode import encode
 from ..job import is_generator
-from ..policy import Retry, read_timeout
+from ..policy import UNSET_RETRY, Retry, read_timeout
 from ..rate import read_rate
 from . import api, results
 from .options import flow_options_of, options_of
@@ -27,7 +27,7 @@ class Backend(api.BaseTaskBackend):
 
     - `DATABASE`: the alias in `DATABASES`.
     - `RETRY`: the arguments of `Retry`, for example `{"attempts": 3}`.
-    - `TIMEOUT`: the longest time of an attempt, in seconds.
+    - `TIMEOUT`: the longest time of an attempt, in seconds. `None` turns off the limit of `queen.use_defaults`.
     - `FAILED_MEANS_DEAD`: true if `task_finished` must have the status READY for a task that will be tried again.
     - `CONVERT`: false if the worker must not convert and check arguments by their annotations.
     - `CRON`: cron expressions by the path of a task, or by any name a dict with `cron`, `task`, `args`, `kwargs` and
@@ -50,13 +50,14 @@ class Backend(api.BaseTaskBackend):
             raise ImproperlyConfigured(f"{where} names the database `{self.database}`, which is not in DATABASES")
         self.convert = bool(self.options.get("CONVERT", True))
         try:
-            self.retry = Retry(**self.options.get("RETRY", {}))
+            self.retry = Retry(**self.options["RETRY"]) if "RETRY" in self.options else UNSET_RETRY
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f'{where}["RETRY"] must be a dict of arguments of Retry: {error}') from None
         try:
             self.timeout = read_timeout(self.options.get("TIMEOUT"))
         except ValueError as error:
             raise ImproperlyConfigured(f'{where}["TIMEOUT"]: {error}') from None
+        self.has_chosen_timeout = "TIMEOUT" in self.options
         self.failed_means_dead = bool(self.options.get("FAILED_MEANS_DEAD"))
         self.supports_get_result = bool(self.options.get("KEEP_RESULTS"))
         if self.supports_get_result and not self.queues:

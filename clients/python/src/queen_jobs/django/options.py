@@ -7,7 +7,7 @@ from functools import cache, partial
 from typing import Any, TypeVar, Unpack
 
 from ..enqueue import Options, merge
-from ..policy import Retry, read_timeout
+from ..policy import UNSET, Retry, Unset, read_timeout
 
 T = TypeVar("T")
 
@@ -20,13 +20,14 @@ class Limits:
 
     timeout: float | None = None
     retry: Retry | None = None
+    has_chosen_timeout: bool = False
 
 
-def limits(*, timeout: timedelta | float | None = None, retry: Retry | None = None) -> Callable[[T], T]:
+def limits(*, timeout: timedelta | float | Unset | None = UNSET, retry: Retry | None = None) -> Callable[[T], T]:
     """Give one task another `TIMEOUT` or `RETRY` than its backend has. Write it above or below `@task`."""
     if not isinstance(retry, Retry | None):
         raise TypeError("`retry` must be a Retry, such as Retry(attempts=1)")
-    chosen = Limits(read_timeout(timeout), retry)
+    chosen = Limits(read_timeout(timeout), retry, has_chosen_timeout=timeout is not UNSET)
 
     def decorate(task: T) -> T:
         function: Any = getattr(task, "func", task)

@@ -33,6 +33,7 @@ class TaskBackend(Protocol):
     database: str
     retry: Retry
     timeout: float | None
+    has_chosen_timeout: bool
     convert: bool
     failed_means_dead: bool
     supports_get_result: bool
@@ -57,6 +58,7 @@ class TaskJob(Job[..., Any]):
         own = limits_of(task)
         retry, timeout = own.retry or backend.retry, own.timeout or backend.timeout
         super().__init__(run, task.queue_name, task.module_path, retry, timeout, backend.convert)
+        self.has_chosen_timeout = own.has_chosen_timeout or backend.has_chosen_timeout
         self.is_async = inspect.iscoroutinefunction(task.func)
         self.keep_result = self.shows_payload = backend.supports_get_result
         priority = task.priority
@@ -204,7 +206,7 @@ class TaskJob(Job[..., Any]):
             "_return_value": value,
         }
         if error is not None:
-            settlement = settle(error, context.attempt, self.retry)
+            settlement = settle(error, context.attempt, context.retry or self.retry)
             if settlement.status != "failed":
                 return
             if settlement.dead or not self._backend.failed_means_dead:

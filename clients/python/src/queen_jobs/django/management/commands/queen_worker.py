@@ -10,7 +10,7 @@ import psycopg
 from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
-from ....command import DECLARE_HELP, SHARED_OPTIONS, add_shared_options, exit_soon, serve
+from ....command import DECLARE_HELP, GRACE_HELP, SHARED_OPTIONS, add_shared_options, exit_soon, serve
 from ....job import Job
 from ....places import StuckError
 from ....process import obey_sigterm_as_init
@@ -36,7 +36,7 @@ class Command(BaseCommand):
         add("--queue", action="append", default=[], help="serve only the named queues, the first one first")
         add("--concurrency", type=int, help="run this many tasks at once (default: 16)")
         add("--lease", type=int, help="let others take a dead worker's tasks after these seconds (60)")
-        add("--grace", type=float, help="let running tasks go on for these seconds at a stop (30)")
+        add("--grace", type=float, metavar="SECONDS", help=GRACE_HELP)
         add("--keep-finished", type=float, metavar="SECONDS", help="keep finished tasks this long (new queues: 7 days)")
         add_shared_options(parser)
         add("--reload", action="store_true", help="start again when a source file changes")

@@ -1,0 +1,41 @@
+"""The settings that a worker takes from its database, where `queen.use_defaults` has chosen them."""
+
+import json
+from dataclasses import dataclass
+from threading import Event
+
+from psycopg import errors
+
+from .database import DEFAULTS
+from .policy import UNSET_RETRY, Retry
+from .worker_connection import WorkerConnection
+
+delayed_jobs_are_linked = Event()
+"""Is set once a worker of this process has read `linkDelayedJobs`."""
+
+
+@dataclass(frozen=True)
+class Defaults:
+    """What applies where the program has chosen nothing. Times are seconds."""
+
+    retry: Retry = UNSET_RETRY
+    timeout: float | None = None
+    grace: float = 30.0
+    links_delayed_jobs: bool = False
+
+    def retry_for(self, own: Retry) -> Retry:
+        """Return the retries of a job that has these."""
+        return self.retry if own is UNSET_RETRY else own
+
+
+async def read_defaults(connection: WorkerConnection) -> Defaults:
+    """Return the original defaults if the database has no others, or does not tell them to this login."""
+    try:
+        [(answer,)] = await connection.fetch(DEFAULTS, {})
+    except (errors.InsufficientPrivilege, errors.UndefinedFunction, errors.FeatureNotSupported):
+        answer = None
+    if answer is None:
+        return Defaults()
+    found = json.loads(answer)
+    retry = Retry(attempts=found["attempts"], max_pause=found["maxPause"])
+    return Defaults(retry, found["timeout"], found["grace"], found["linkDelayedJobs"])

@@ -1,0 +1,64 @@
+// Workers and subscribers take from `queen.use_defaults` what their program has not chosen.
+
+import assert from "node:assert/strict";
+import { before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Context, JobError, job, publish, Subscriber } from "queen-jobs";
+import { column, newQueue, pool, settled, url, withLogin, withWorker } from "./support.js";
+
+const OLD_QUEUE = newQueue();
+
+before(() => pool.query(`SELECT queen.configure('${OLD_QUEUE}'); SELECT queen.use_defaults('0.4')`));
+
+/** Returns a function that always fails, and notes its last attempt. */
+function failing(attempts: Record<string, number>) {
+  return (_: unknown, { name, attempt, isLastAttempt }: Context) => {
+    if (isLastAttempt) attempts[name] = attempt;
+    throw new JobError("no", { delay: "0s" });
+  };
+}
+
+test("only jobs without retries get those of the database, if the login may read them", async () => {
+  const attempts = {};
+  const jobs = [
+    job({ queue: OLD_QUEUE, name: "plain" }, failing(attempts)),
+    job({ queue: OLD_QUEUE, name: "own", retry: { attempts: 5 } }, failing(attempts)),
+  ];
+  const check = async (login: string, plain: number) => {
+    for (const one of jobs) await one.enqueue(pool, {});
+    await withWorker({ jobs }, () => settled(OLD_QUEUE), login);
+    assert.deepEqual(attempts, { plain, own: 5 });
+  };
+  await check(url, 13);
+  assert.deepEqual(await column("SELECT queen.configure($1) -> 'maxDeliveries' >= '20'", OLD_QUEUE), [true]);
+  await withLogin(["queen_consumer"], async (login) => {
+    await check(login, 13);
+    await pool.query("REVOKE ALL ON FUNCTION queen.defaults FROM queen_consumer");
+    await check(login, 5);
+  });
+});
+
+test("only handlers without retries get those of the database", async () => {
+  const [queue, attempts, quiet] = [newQueue(), {}, () => {}];
+  for (const type of ["plain", "own"]) await publish(pool, queue, { type });
+  await new Subscriber({ queue, group: "g", untilEmpty: true, logger: { info: quiet, warn: quiet, error: quiet } })
+    .on("plain", failing(attempts))
+    .on({ type: "own", retry: { attempts: 5 } }, failing(attempts))
+    .run(url, { signal: new AbortController().signal });
+  assert.deepEqual(attempts, { plain: 13, own: 5 });
+});
+
+test("the time limit of the database applies unless the job has its own, or null", async () => {
+  await pool.query(`ALTER FUNCTION queen.defaults RENAME TO real_defaults;
+    CREATE FUNCTION queen.defaults() RETURNS jsonb RETURN jsonb_set(queen.real_defaults(), '{worker,timeout}', '0.001')`);
+  const queue = newQueue();
+  const slow = async () => {
+    for (let n = 0; n < 10; n++) await sleep(5);
+  };
+  const jobs = ([undefined, null, "1h"] as const).map((timeout) =>
+    job({ queue, name: `${timeout}`, timeout, retry: { attempts: 1 } }, slow),
+  );
+  for (const one of jobs) await one.enqueue(pool, undefined);
+  await withWorker({ jobs }, () => settled(queue));
+  assert.deepEqual(await column("SELECT payload ->> 'job_type' FROM queen.dlq($1)", queue), ["undefined"]);
+});
