@@ -1,8 +1,11 @@
--- Each run starts anew. It touches only this schema and this queue.
+-- This holds for all new queues and all workers of the database.
+SELECT queen.use_defaults('0.4');
+
+-- Each run starts anew. It drops only this schema and this queue.
 DROP SCHEMA IF EXISTS orders_example CASCADE;
 CREATE SCHEMA orders_example;
 SELECT queen.drop_queue('orders_example');
-SELECT queen.configure('orders_example', '{"replayTo": "group", "requireApproval": true}');
+SELECT queen.configure('orders_example', '{"requireApproval": true}');
 
 CREATE TABLE orders (id int PRIMARY KEY, address text NOT NULL);
 

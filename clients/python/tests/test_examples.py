@@ -142,9 +142,10 @@ def copy(installed: Path, login: str, tmp_path: Path, database: psycopg.Connecti
 
 @pytest.fixture
 def shop(copy: Callable[..., Project]) -> Project:
-    """Return the Django project after its migrations."""
+    """Return the Django project after its migrations, but with the original defaults."""
     project = copy("django")
     project.run("manage.py", "migrate")
+    project.database.execute("SELECT queen.use_defaults(NULL)")
     return project
 
 
@@ -179,6 +180,7 @@ def test_the_fastapi_project_works(copy: Callable[..., Project]) -> None:
     assert value(project.database, "SELECT credit FROM customer WHERE id = %s", response.json()) == 600
     assert summary == {"customers": customers, "cents": 100 * customers}
     project.check_defaults_of_commands("welcomes")
+    assert "waits up to 25 s" in project.log
 
 
 REMINDERS = """
@@ -192,7 +194,9 @@ print(client.get(f"/reminders/{flow_id}").json())
 """
 
 
-def test_the_django_project_works_and_reloads(shop: Project, login: str) -> None:
+def test_the_django_project_works_and_reloads(copy: Callable[..., Project], login: str) -> None:
+    shop = copy("django")
+    shop.run("manage.py", "migrate")
     shop.append("config/settings.py", f"DATABASES['default']['TEST'] = {{'TEMPLATE': '{login}'}}")
     assert "Ran 2 tests" in shop.run("manage.py", "test")
     order = (
@@ -212,6 +216,39 @@ def test_the_django_project_works_and_reloads(shop: Project, login: str) -> None
         shop.wait_for(lambda: value(shop.database, "SELECT bool_and(is_confirmed) FROM shop_order"))
     shop.check_defaults_of_commands("default")
     assert "a secret" not in shop.log
+    assert "waits up to 25 s" in shop.log
+
+
+TASKS_THAT_REPORT = """
+from queen_jobs import JobError, Retry
+from queen_jobs.django import limits
+
+def fail():
+    if (job := current_job()).is_last_attempt:
+        Order.objects.create(email=f"{job.job_type} {job.attempt}")
+    raise JobError("no", after=0)
+
+@task
+def plain(): fail()
+
+@task
+@limits(retry=Retry())
+def own(): fail()
+
+@task(backend="five")
+def of_backend(): fail()
+"""
+
+
+def test_only_tasks_without_retries_get_those_of_the_database(shop: Project) -> None:
+    shop.append("shop/tasks.py", TASKS_THAT_REPORT)
+    shop.append("config/settings.py", "TASKS['five'] = TASKS['default'] | {'OPTIONS': {'RETRY': {'attempts': 5}}}")
+    shop.shell("from shop.tasks import *; plain.enqueue(); own.enqueue(); of_backend.enqueue()")
+    shop.database.execute("SELECT queen.use_defaults('0.4')")
+    shop.run("manage.py", "queen_worker", "--until-empty", "--timeout=inf")
+    attempts = sorted(value(shop.database, "SELECT array_agg(email) FROM shop_order"))
+    assert attempts == ["shop.tasks.of_backend 5", "shop.tasks.own 5", "shop.tasks.plain 13"]
+    assert value(shop.database, "SELECT queen.configure('default') -> 'maxDeliveries'") >= 20
 
 
 def test_the_migration_creates_the_extension_or_says_who_can(copy: Callable[..., Project]) -> None:

@@ -85,6 +85,7 @@ before(() => {
 
 test("the example signs a customer up once, and its worker welcomes her and survives a restart", async () => {
   run("npm", "run", "migrate");
+  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), ["0.4"]);
   run("npm", "run", "sign-up", "ada@example.com");
   assert.throws(() => run("npm", "run", "sign-up", "ada@example.com"), /duplicate key/);
   await withProgram("worker", async ({ prints, signal }) => {
@@ -105,6 +106,7 @@ test("the example signs a customer up once, and its worker welcomes her and surv
 });
 
 test("the README's first program survives a restart, and ends with its worker", async () => {
+  await pool.query("SELECT queen.use_defaults('0.4')");
   const output = await withProgram("readme-first", async ({ prints, signal }) => {
     await prints("welcome, ada@example.com");
     await cutConnections();

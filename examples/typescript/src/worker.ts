@@ -5,7 +5,5 @@ import { countCustomers, sendNews, sumUpNews, welcome } from "./jobs.js";
 await new Worker({
   jobs: [welcome, sendNews, sumUpNews],
   cron: [countCustomers.cron("0 7 * * 1 Europe/Berlin", undefined, { skipIfUnfinished: true })],
-  grace: "25s",
-  unknownJobsWait: "15m",
 }).run(url);
 await db.destroy();
