@@ -6,7 +6,8 @@ from typing import Any
 from database import QUEUE, handling
 from queen_jobs import Retry, Subscriber, current_job, publish
 
-inventory = Subscriber(QUEUE, "inventory")
+# The story sends an event that does not fit, which would wait 15 minutes for newer code.
+inventory = Subscriber(QUEUE, "inventory", unknown_jobs_wait=1)
 
 
 @dataclass
