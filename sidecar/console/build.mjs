@@ -6,6 +6,15 @@ import { basename } from "node:path"
 import { fileURLToPath } from "node:url"
 import { minify } from "terser"
 
+// esbuild's `inject` would also reach uPlot, and so move Preact into a file of its own.
+const importJsx = {
+    name: "import-jsx",
+    setup: ({ onLoad }) => onLoad({ filter: /\.tsx$/ }, ({ path }) => ({
+        loader: "tsx",
+        contents: `import { Fragment as JsxFragment, h as jsxElement } from "preact";${readFileSync(path, "utf8")}`,
+    })),
+}
+
 const folder = fileURLToPath(new URL(".", import.meta.url))
 process.chdir(folder)
 const result = process.argv[2] ?? "dist"
@@ -18,6 +27,9 @@ const { metafile } = await build({
     assetNames: "[name]-[hash]",
     chunkNames: "[name]-[hash]",
     loader: { ".woff2": "file", ".svg": "copy" },
+    // Calls of `h` are shorter than those of the automatic runtime, with which tsc checks the types.
+    tsconfigRaw: { compilerOptions: { jsx: "react", jsxFactory: "jsxElement", jsxFragmentFactory: "JsxFragment" } },
+    plugins: [importJsx],
     bundle: true,
     splitting: true,
     minify: true,

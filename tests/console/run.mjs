@@ -529,6 +529,16 @@ const scenarios = {
         await ada.leave()
     },
 
+    async "the checkup shows an admin each harm and its statement"(browser) {
+        const admin = await person(browser, APPROVER_TOKEN)
+        await admin.page.goto(address("server"))
+        const finding = admin.page.locator("li", { hasText: "A forgotten transaction" })
+        await admin.click(finding.locator("summary"))
+        await finding.getByText("SET idle_in_transaction_session_timeout").waitFor()
+        await admin.check("checkup")
+        await admin.leave()
+    },
+
     async "maintenance can be turned on and off"(browser) {
         const admin = await person(browser, APPROVER_TOKEN)
         await admin.page.goto(address("server"))

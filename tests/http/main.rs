@@ -5,6 +5,7 @@
 mod ack;
 mod admin_routes;
 mod batching;
+mod checkup;
 mod cli;
 mod cli_input;
 mod cli_messages;

@@ -36,6 +36,8 @@ async fn http_clients_see_the_queues_of_all_shards() {
     let router = setup.session().await;
     let http = Sidecar::start(setup.router, DATABASE);
     let queues = [queue_of(&router, 0, "q").await, queue_of(&router, 1, "q").await];
+    let checkup = http.get("/api/v1/system/checkup").await.expect(200);
+    assert_eq!(checkup["findings"].as_array().unwrap().last().unwrap()["kind"], "shards_not_checked");
 
     let items: Vec<_> =
         queues.iter().cycle().take(4).map(|queue| json!({ "queue": queue, "payload": queue })).collect();

@@ -15,7 +15,7 @@ pub const TOKEN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhZGEiLCJyb2xlIjoiYWRtaW
 /// Operations that show or change only the sidecar.
 const LOCAL: &str = "ping metrics openapi index console consoleIndex consolePage me login logout systemMetrics \
     workerMetrics queueLag queueOps queueParked retention statusAnalytics statusBuffers getMaintenance \
-    setMaintenance getPopMaintenance setPopMaintenance sharedState notify sharedStateStats interInstanceStats";
+    setMaintenance getPopMaintenance setPopMaintenance sharedState notify sharedStateStats interInstanceStats checkup";
 /// Operations that cover all queues, unless they get the parameter `queue`.
 const LISTS: &str = "health prometheus statusNow getStatus statusQueues refreshStats workload partitionLiveness history \
     listQueues findNames overview namespaces tasks listGroups laggingPartitions getGroup listMessages findMessages \

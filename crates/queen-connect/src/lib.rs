@@ -18,6 +18,7 @@ mod channel_binding;
 mod connector;
 mod encryption;
 mod error;
+mod exposure;
 mod option_names;
 mod options;
 mod outcome;

@@ -1242,6 +1242,16 @@ export interface Api {
             popMaintenanceMode: boolean
             message: string
         }
+        checkup: {
+            findings: {
+                kind: string
+                subject: string
+                harm: string
+                statement: string | null
+                needsRestart: boolean
+            }[]
+            more: number
+        }
         sharedState: {
             enabled: false
             reason: string
@@ -2663,6 +2673,7 @@ export interface LiveStatus {
             | "deleted_unread"
             | "dated_ahead"
             | "commits_queue_up"
+            | "outside_namespace"
             | "retention_behind"
             | "retention_held"
             | "partitions_held"

@@ -295,6 +295,7 @@ export const getServer = async (): Promise<ServerStatus> => {
 }
 export type DatabaseStatus = Responses["postgresStats"]
 export const getDatabase = () => get<"postgresStats">("api/v1/analytics/postgres-stats")
+export const getCheckup = () => get<"checkup">("api/v1/system/checkup")
 /** Turns push or pop maintenance of this server on or off. */
 export const setMaintenance = (kind: "push" | "pop", enabled: boolean) =>
     post(`api/v1/system/maintenance${kind === "pop" ? "/pop" : ""}`, JSON.stringify({ enabled }))

@@ -58,6 +58,10 @@ impl Target {
         self.0.settings().address()
     }
 
+    pub fn crosses_network_unverified(&self) -> bool {
+        self.0.settings().crosses_network_unverified()
+    }
+
     pub fn allows_prepared_statements(&self) -> bool {
         !self.0.settings().is_pooled()
     }

@@ -3,6 +3,7 @@
 mod ack;
 mod activity;
 mod analytics;
+mod checkup;
 mod configure;
 mod console;
 mod consumer_groups;
@@ -178,6 +179,7 @@ fn operation() -> Router<Shared> {
         .route("/status", get(health::status))
         .route("/api/v1/system/maintenance", get(system::maintenance).post(system::turn_pushes))
         .route("/api/v1/system/maintenance/pop", get(system::pop_maintenance).post(system::turn_pops))
+        .route("/api/v1/system/checkup", get(checkup::checkup))
         .route("/api/v1/system/shared-state", get(|app| system::shared_state(app, "single_node_segments_broker")))
         .route("/internal/api/notify", post(system::notify))
         .route("/internal/api/shared-state/stats", get(|app| system::shared_state(app, "no_peers")))

@@ -44,9 +44,10 @@ export function Audit() {
 /** A name hides most of the id, which the filter needs, so it is a link to the person's entries. */
 const Actor = ({ id }: { id: string }) => names.value.has(id) ? <Link to={{ page: "audit", params: { actor: id } }}>{person(id)}</Link> : <>{person(id)}</>
 
-/** Names the schedule of an event, or the jobs that it has changed. */
+/** Names the schedule or the defaults of an event, or the jobs that it has changed. */
 function subjectOf({ action, detail }: AuditEvent): unknown[] {
     if (action.startsWith("schedule_")) return [detail?.name, detail?.from !== detail?.to && `${detail?.from} → ${detail?.to}`]
+    if (action === "defaults_chosen") return [`${detail?.from ?? "original"} → ${detail?.to ?? "original"}`]
     if (action !== "jobs_cancelled" && action !== "jobs_run_now") return []
     const conditions = Object.entries(detail?.filter ?? {}).filter(([name]) => name !== "queue" && name !== "consumerGroup")
     return [count(Number(detail?.changed), "job"), ...conditions.map(([name, value]) => `${name}: ${value}`)]

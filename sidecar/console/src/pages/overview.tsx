@@ -151,6 +151,7 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
         case "no_reader": return { title: `No consumer group reads ${queue}`, detail: <>{waiting}</>, action: look }
         case "no_retention": return { title: `Nothing deletes the processed messages of ${queue}`, detail: text, action: look }
         case "partitions_held": return { title: `Empty partitions of ${queue} cannot be removed`, detail: text, action: look }
+        case "outside_namespace": return { title: `The readers of a namespace miss ${queue}`, detail: text, action: look }
         case "dated_ahead": return { title: `Messages of ${queue} are dated in the future`, detail: text, action: look }
         case "deleted_unread": return { title: `Messages of ${queue} were deleted unread`, detail: text, action: look }
         case "undecrypted": return { title: `Messages of ${queue} were delivered without their key`, detail: text, action: look }

@@ -1,12 +1,13 @@
 import type { ComponentChildren } from "preact"
 import { useState } from "preact/hooks"
-import { type DatabaseStatus, type ServerStatus, getDatabase, getServer, setMaintenance } from "../api.ts"
-import { count, duration, number, size, visible } from "../format.ts"
+import { type DatabaseStatus, type ServerStatus, getCheckup, getDatabase, getServer, setMaintenance } from "../api.ts"
+import { count, duration, number, size, visible, visibleName, words } from "../format.ts"
 import { useLoaded } from "../load.ts"
 import { me } from "../me.ts"
 import { sample, sampleNow } from "../sample.ts"
 import { Facts, Show } from "../parts/basics.tsx"
 import { Confirm } from "../parts/confirm.tsx"
+import { CopyAs } from "../parts/copy-as.tsx"
 
 const SHOWN_TABLES = 8
 /** An older snapshot, in seconds, makes tables grow. */
@@ -36,7 +37,26 @@ export function Server() {
                 <Show loaded={database}>{status => <DatabaseFacts status={status} />}</Show>
             </section>
         </div>
+        <section>
+            <h2>Checkup</h2>
+            {me.value?.levels.includes("admin") ? <Checkup /> : <p>Only an admin can see this.</p>}
+        </section>
     </>
+}
+
+/** Lists what this server and its database lack for production. */
+function Checkup() {
+    const checkup = useLoaded("checkup", getCheckup, 30)
+    return <Show loaded={checkup}>{({ findings, more }) => <>
+        {findings.length === 0 && <p>Nothing is missing.</p>}
+        <ul class="attention">{findings.map(({ kind, subject, harm, statement }) => <li key={`${kind} ${subject}`}>
+            <div>
+                <p><b>{visibleName(subject)}: {words(kind)}.</b> {harm}</p>
+                {statement && <CopyAs title="Statement" commands={[["SQL", statement]]} />}
+            </div>
+        </li>)}</ul>
+        {more > 0 && <p><code>queen.checkup()</code> lists {number(more)} more.</p>}
+    </>}</Show>
 }
 
 function DatabaseFacts({ status: { database, databaseBytes, oldestSnapshotSeconds, databaseCache, tableSizes } }: { status: DatabaseStatus }) {

@@ -89,6 +89,7 @@ pub const ROUTES: &[(&str, &str, Level)] = &[
     ("POST", "/api/v1/system/maintenance", Admin),
     ("GET", "/api/v1/system/maintenance/pop", Admin),
     ("POST", "/api/v1/system/maintenance/pop", Admin),
+    ("GET", "/api/v1/system/checkup", Admin),
     ("GET", "/api/v1/system/shared-state", Admin),
     ("GET", "/api/v1/system/kv-timers", Admin),
     ("POST", "/api/v1/system/kv-timers", Admin),
