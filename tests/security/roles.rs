@@ -530,7 +530,7 @@ async fn a_standby_answers_functions_that_only_read_and_refuses_the_others() {
         let only_reads = allowed_roles.contains(&VIEWER)
             || ["wait", "wait_any", "wait_changes", "due_json", "decode_segment", "dlq_effect", "dlq_selected"]
                 .contains(&name)
-            || name == "job_setup"
+            || ["job_setup", "checkup"].contains(&name)
             || name.starts_with("has_");
         let response = try_rows(&client, &sql).await;
         if only_reads {
