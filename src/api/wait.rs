@@ -66,12 +66,15 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     let end = end_after(timeout_ms)?;
     let wait = Wait { tenant: settings::tenant()?, queues, group, end, gather_ms: 0, client_pops: true };
     thread_local! {
-    /// The queues of the last wait, and their ids. Knowing them saves one of the two checks before the sleep.
-    static LAST: Cell<(Vec<String>, Vec<i64>)> = const { Cell::new((Vec::new(), Vec::new())) };
+    /// Tenant and queues of the last wait, and their ids. Knowing them saves one of the two checks before the sleep.
+    static LAST: Cell<(u128, Vec<String>, Vec<i64>)> = const { Cell::new((0, Vec::new(), Vec::new())) };
     }
-    let mut qids = Some(LAST.take()).filter(|(names, _)| *names == wait.queues).unwrap_or_default().1;
+    let mut qids = Some(LAST.take())
+        .filter(|(tenant, names, _)| (tenant, names) == (&wait.tenant, &wait.queues))
+        .unwrap_or_default()
+        .2;
     let ready = procedure::with_commits(|commits| wait.until_ready(commits, &mut qids))?;
-    LAST.set((wait.queues, qids));
+    LAST.set((wait.tenant, wait.queues, qids));
     Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 

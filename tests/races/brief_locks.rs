@@ -1,6 +1,5 @@
 //! The wait for a brief lock behaves like any other wait for a lock.
 
-use crate::first_contact::sessions;
 use queen_tests::frozen::Frozen;
 use queen_tests::session::{Session, sqlstate};
 use queen_tests::stopped_commit::StoppedCommit;
@@ -41,17 +40,45 @@ async fn a_release_wakes_only_the_oldest_waiter_and_leaves_the_lock_free() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sleeping_pop_holds_up_no_other() {
-    let s = sessions(4).await;
-    let duplicate = "SELECT queen.push('q', '1', transaction_id => 'a', unique_until => 'started')";
-    s[0].pop("'q'").await;
-    s[0].run(duplicate).await;
-    let holder = StoppedCommit::of(&s[1], &s[2], duplicate).await;
-    let (call, frozen) = Frozen::offering(&s[0], &s[3], "SELECT * FROM queen.pop('q')").await;
-    holder.succeed().await;
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let [observer, keeper, holder, waiter] = open(&cluster, &cluster.fresh_database().await).await;
+    let pop = "SELECT * FROM queen.pop('q')";
+    observer.run(pop).await;
+    observer.append("q", "Default", &["a", "b"]).await;
+    // The first pop stops while it has locked the position.
+    keeper.run("BEGIN; LOCK queen.delivery").await;
+    let (first, _) = holder.start_and_watch(&observer, pop).await;
+    let (call, frozen) = Frozen::offering(&observer, &waiter, pop).await;
+    keeper.run("ROLLBACK").await;
+    first.result().await;
     assert!(frozen.is_woken());
-    assert_eq!(s[0].pop("'q'").await.len(), 1);
+    assert_eq!(observer.rows(pop).await.len(), 1);
     drop(frozen);
     assert!(call.result().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_sleeps_at_a_bell_behind_sharers_or_a_prepared_transaction() {
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER, ("max_prepared_transactions", "1")]);
+    // Only a sleep advances this clock by as much as a millisecond.
+    let [observer, keeper, holder, waiter] = open(&cluster, &cluster.database_with_stopped_clock()).await;
+    let has_queued_at_once = "SELECT waitstart < query_start + '15 ms' FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE NOT granted AND pid =";
+    let duplicate = "SELECT queen.push('q', '1', transaction_id => 'a', unique_until => 'started')";
+    let push = "SELECT queen.push('ordered', '1', 'one')";
+    observer.pop("'q'").await;
+    observer.run(&format!("{duplicate}; {push}")).await;
+
+    let sharer = StoppedCommit::of(&holder, &keeper, duplicate).await;
+    let call = waiter.start("SELECT queen.pop('q')");
+    observer.wait_for(&format!("{has_queued_at_once} {}", waiter.pid)).await;
+    sharer.succeed().await;
+    call.result().await;
+
+    holder.run(&format!("BEGIN; {push}; PREPARE TRANSACTION 'a'")).await;
+    let call = waiter.start(push);
+    observer.wait_for(&format!("{has_queued_at_once} {}", waiter.pid)).await;
+    holder.run("COMMIT PREPARED 'a'").await;
+    call.result().await;
 }
 
 #[queen_tests::on_both_engines(flavor = "multi_thread")]

@@ -47,13 +47,14 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
     }
     let if_locked = if matches!(if_busy, IfBusy::GiveUp) { IfLocked::Skip } else { IfLocked::Wait };
     let mut lone = if let IfBusy::Offer(lone) = if_busy { Some(lone) } else { None };
+    let wait = Wait::begin();
     if queue.options.appends_overlap(&partition.name) {
-        let role = lone.take().map_or(Role::Alone, |mut lone| lone.join_crowd(tables, partition));
+        let role = lone.take().map_or(Role::Alone, |mut lone| lone.join_crowd(tables, partition, &wait));
         if role == Role::Stored {
             return Hold::Stored;
         }
         tables.open_for_append();
-        match partition::take_turn(tables, partition, if_locked) {
+        match wait.queue(|| partition::take_turn(tables, partition, if_locked)) {
             Some(Lock::Held) if role == Role::Leader => return Hold::ForOffers,
             Some(Lock::Held) => return Hold::Held,
             Some(Lock::Busy) => return Hold::Busy,
@@ -73,7 +74,6 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
         transaction::note_contention();
     }
     if lock == Lock::Busy && if_locked == IfLocked::Wait {
-        let wait = Wait::begin();
         if let Some(lone) = &mut lone
             && let Some(messages) = lone.messages()
         {

@@ -47,7 +47,7 @@ pub enum Role {
 
 impl LonePushes<'_, '_> {
     /// In a crowd, waits until this push leads a shared append, or is stored by one. Waits for a standby had better overlap.
-    pub fn join_crowd(&mut self, tables: &Tables, partition: &Partition) -> Role {
+    pub fn join_crowd(&mut self, tables: &Tables, partition: &Partition, wait: &Wait) -> Role {
         let is_crowded = CROWDED_PUSHES.replace(CROWDED_PUSHES.get().saturating_sub(1)) > 0;
         if !is_crowded || commit_durability::waits_for_standby() {
             return Role::Alone;
@@ -62,7 +62,7 @@ impl LonePushes<'_, '_> {
             Lock::Held
         };
         let lock = match try_lead() {
-            Lock::Busy => self.offer(partition, &messages, &Wait::begin(), lead.bell(), try_lead),
+            Lock::Busy => self.offer(partition, &messages, wait, lead.bell(), try_lead),
             lock => Some(lock),
         };
         match lock {

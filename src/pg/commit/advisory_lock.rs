@@ -121,9 +121,18 @@ pub fn lock(what: Resource, if_locked: IfLocked) -> bool {
     }
     take(IfLocked::Skip) || {
         let wait = Wait::begin();
-        wait.listen(what.bell(), SILENCE_MS, || take(IfLocked::Skip).then_some(())).is_some()
-            || wait.queue(|| take(IfLocked::Wait))
+        let attempt = || if take(IfLocked::Skip) { Some(true) } else { has_only_sharers(what).then_some(false) };
+        wait.listen(what.bell(), SILENCE_MS, attempt) == Some(true) || wait.queue(|| take(IfLocked::Wait))
     }
+}
+
+/// Sharers keep a lock until they commit, and only a place in PostgreSQL's queue keeps further ones from overtaking.
+fn has_only_sharers(what: Resource) -> bool {
+    let can_share = matches!(what, Resource::ParallelCursor(..)) && acquire(what, pg_sys::ShareLock, IfLocked::Skip);
+    if can_share {
+        unlock_shared(what);
+    }
+    can_share
 }
 
 /// Takes a shared lock. Returns `false` if another session has the exclusive lock and `if_locked` says not to wait.

@@ -335,6 +335,9 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
             append_offers::finish(false);
             early_release::end();
             turn::end_transaction(false);
+            if event == XACT_EVENT_PREPARE {
+                bell::note_prepare();
+            }
             with(|s| {
                 restore(s);
                 s.flush_later = false;

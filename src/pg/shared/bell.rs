@@ -18,6 +18,8 @@ pub const SILENCE_MS: i64 = 20;
 const MAX_LOST_RACES: u32 = 16;
 /// Rings for other waiters and other locks can break the silence for ever.
 const MAX_WAIT_MS: i64 = 500;
+/// For so long after a `PREPARE`, waiters behave as without shared memory.
+const AFTER_PREPARE_MS: i64 = 1000;
 /// Without shared memory, a waiter that polls makes so many pauses, which double from 0.05 ms. Later ones take 1 ms.
 const SHORT_PAUSES: u32 = 5;
 
@@ -26,6 +28,8 @@ const SHORT_PAUSES: u32 = 5;
 pub(in crate::pg) struct Counts {
     sleepers: AtomicU32,
     rings: AtomicU32,
+    /// When a prepared transaction has last kept such a lock. `COMMIT PREPARED` rings no bell.
+    prepared_at: AtomicI64,
 }
 
 #[derive(Default)]
@@ -71,7 +75,7 @@ impl Bell {
         let Some(counts) = COUNTS.by_hash(hash).filter(|counts| counts.sleepers.load(SeqCst) > 0) else { return };
         counts.rings.fetch_add(1, Relaxed);
         let waiters = || SLEEPERS.all().iter().enumerate().filter(|(_, sleeper)| sleeper.bell.load(SeqCst) == hash);
-        if matches!(self, Self::End(_)) {
+        if matches!(self, Self::End(_)) || counts.may_be_prepared() {
             return waiters().filter(|(_, sleeper)| sleeper.leave(hash)).for_each(|(slot, _)| set_latch(slot));
         }
         while let Some((slot, oldest)) = waiters().min_by_key(|(_, sleeper)| sleeper.since.load(Relaxed)) {
@@ -89,6 +93,22 @@ impl Bell {
             }
         });
     }
+}
+
+impl Counts {
+    fn may_be_prepared(&self) -> bool {
+        let at = self.prepared_at.load(SeqCst);
+        at != 0 && (0..AFTER_PREPARE_MS * 1000).contains(&(clock::steady() - at))
+    }
+}
+
+/// Records that the locks of this transaction outlast it.
+pub(in crate::pg) fn note_prepare() {
+    AT_END.with_borrow(|bells| {
+        let kept = bells.iter().filter(|bell| !matches!(bell, Bell::End(_)));
+        kept.filter_map(|bell| COUNTS.by_hash(bell.hash()))
+            .for_each(|counts| counts.prepared_at.store(clock::steady(), SeqCst));
+    });
 }
 
 pub(in crate::pg) fn after_locks() {
@@ -136,7 +156,7 @@ impl Wait {
     pub fn listen<T>(&self, bell: Bell, silence_ms: i64, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
         let hash = bell.hash();
         let Some((counts, own)) = COUNTS.by_hash(hash).zip(SLEEPERS.get(my_slot())) else {
-            return matches!(bell, Bell::Turn(_) | Bell::End(_)).then(|| self.poll(attempt))?;
+            return self.poll(bell, attempt);
         };
         pass_over(my_slot());
         own.since.store(self.began, Relaxed);
@@ -151,6 +171,9 @@ impl Wait {
             }
             if let Some(result) = attempt() {
                 break Some(result);
+            }
+            if counts.may_be_prepared() {
+                break self.poll(bell, attempt);
             }
             let (rings, now) = (counts.rings.load(Relaxed), clock::steady());
             if rings != last_ring.0 {
@@ -167,7 +190,10 @@ impl Wait {
         result
     }
 
-    fn poll<T>(&self, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    fn poll<T>(&self, bell: Bell, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+        if !matches!(bell, Bell::Turn(_) | Bell::End(_)) {
+            return None;
+        }
         let goes_on = |_: &u32| !latch::is_interrupted() && self.left_ms().is_none_or(|left| left > 0);
         (0..2 * SHORT_PAUSES).take_while(goes_on).find_map(|round| {
             if round < SHORT_PAUSES {
