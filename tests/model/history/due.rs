@@ -155,8 +155,14 @@ impl History {
             if (!offsets.is_empty() && may_end_early) || is_at_limit || is_too_slow {
                 continue;
             }
-            let left =
-                due.iter().find(|&&offset| !offsets.contains(&offset) && !after.position(place).is_settled(offset));
+            // The batch may have reached a hole through messages of which the model was not sure that they are due.
+            let is_end = |pair: &&[std::rc::Rc<Message>]| {
+                pair[0].offset + 1 < pair[1].offset && offsets.contains(&pair[0].offset)
+            };
+            let end = partition.stored().windows(2).rfind(is_end).map_or(i64::MAX, |pair| pair[0].offset);
+            let left = due.iter().find(|&&offset| {
+                offset <= end && !offsets.contains(&offset) && !after.position(place).is_settled(offset)
+            });
             if let Some(offset) = left {
                 violation!("{rule}: the pop has left offset {offset} of {place}, which is due");
             }
