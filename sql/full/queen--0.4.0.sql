@@ -1540,7 +1540,7 @@ BEGIN
 END $installed$;
 
 -- The release whose behaviour this database keeps. Without a row, it has today's. A restore or a subscription may add the
--- same row again.
+-- same row again. A row such as 'defaults 0.4' has the choice of queen.use_defaults.
 CREATE TABLE queen.compatible_release (
     release text NOT NULL
 ) USING heap;
@@ -1553,7 +1553,7 @@ CREATE TABLE queen.restored_table (
 ) USING heap;
 ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
 
--- Room that queen gives up when the disk is full (src/pg/reserve.rs). Its rows mean nothing, and a dump does not contain them.
+-- Room that queen gives up when the disk is full (src/pg/rows/reserve.rs). Its rows mean nothing, and a dump does not contain them.
 CREATE TABLE queen.reserve (
     filler text NOT NULL
 ) USING heap WITH (autovacuum_enabled = off, vacuum_truncate = off, fillfactor = 10);
@@ -2586,8 +2586,8 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 --   lease_seconds      Duration of the lease in seconds, 1 to 604800. NULL means the queue's leaseTime.
 --   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
 --                      the messages are lost.
---   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
---                      by default.
+--   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode. If nobody has set
+--                      that, it is all in a queue with the recommended defaults, and otherwise new.
 --   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode. If the one that
 --                      counts is invalid, a pop that would create a group fails, and others give a WARNING.
 --   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
@@ -2598,7 +2598,8 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is
---         encrypted and the keys are invalid; the call takes no lease and counts no delivery); QN011, QN012 (the named
+--         encrypted and the keys are invalid, or with the recommended defaults lack its key;
+--         the call takes no lease and counts no delivery); QN011, QN012 (the named
 --         partition has a damaged segment or one of an unknown format; a pop without partition skips the damaged
 --         partition for a minute, with a WARNING).
 -- Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop('orders', 'billing', subscription_mode => 'all');
@@ -2875,7 +2876,8 @@ REVOKE ALL ON FUNCTION queen.process_once(text, uuid, text) FROM PUBLIC;
 --   transaction_id  Transaction id of the message.
 --   worker          Name of the asking worker.
 --   job_type        The unknown type. NULL if only the arguments do not fit.
---   wait            With NULL, the job waits only for another worker. With 0, not even for that.
+--   wait            NULL means unknownJobsWait of queen.defaults; without that, the job waits only for another worker. With 0,
+--                   it does not wait at all.
 -- Result: The seconds for which the worker gives the job back, with the status release. NULL if it becomes a dead letter. 0 if the
 --         lease has ended.
 -- Errors: QN017 (the lease has this transaction id in several partitions).
@@ -4094,6 +4096,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
 -- - commits_queue_up (info): for at least 10 seconds, pushes have kept waiting for each other's commits in a partition
 --   without overlap. Also partition; count is the number of waits, and text has the remedy.
+-- - outside_namespace: a group reads the namespace that the queue's name suggests, but the queue has none; text has the remedy.
 -- - deleted_unread: within the last day, retention has deleted messages that a group had not settled.
 -- - undecrypted (critical): within the last day, a group has got messages whose key is not configured.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
@@ -4250,6 +4253,19 @@ BEGIN
                                    'failed one can leave its offset unused: SELECT queen.configure(%L, %L);',
                                    c.partition, c.queue, c.queue, '{"overlappingPushes": "all"}'))
            FROM queen.queued_commits() c ORDER BY c.waits DESC LIMIT 10)
+         UNION ALL
+        (SELECT warning, 0, 7, NULL, json_build_object(
+                    'kind', 'outside_namespace', 'queue', q.name, 'group', min(p.consumer_group),
+                    'text', format('Group %s reads the namespace %s, but misses queue %s, which has none. To add it, run: '
+                                   'SELECT queen.configure(%L, %L);', min(p.consumer_group), p.namespace, q.name, q.name,
+                                   json_build_object('namespace', p.namespace, 'task', coalesce(nullif(o.task, ''), split_part(q.name, '.', 2)))))
+           FROM queen.first_poll p
+           JOIN queen.queue q ON q.tenant = me AND split_part(q.name, '.', 1) = p.namespace AND q.name <> p.namespace
+          CROSS JOIN LATERAL json_to_record(q.options::json) o(namespace text, task text)
+          WHERE p.tenant = me AND p.namespace <> '' AND o.namespace = '' AND coalesce(p.task = split_part(q.name, '.', 2), true)
+            AND q.name NOT LIKE '%.dead' AND q.name NOT IN (SELECT c.queue FROM copies c)
+            AND NOT EXISTS (SELECT FROM queen.subscription s WHERE s.qid = q.qid AND s.name = p.consumer_group)
+          GROUP BY q.name, p.namespace, o.task ORDER BY q.name LIMIT 10)
          UNION ALL
         SELECT warning, 0, 6, m.next_at, json_build_object(
                    'kind', 'retention_behind', 'since', m.next_at,
@@ -4610,7 +4626,8 @@ REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLI
 --   administrator has chosen a maxDeliveries above 0 counts as set up. No default overwrites what somebody has chosen with
 --   queen.configure. Under a chosen parallel, the worker keeps the order.
 -- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
--- - Every worker raises maxDeliveries to three times its attempts. A value from queen.configure stays, also 0, until
+-- - Every worker raises maxDeliveries to three times its attempts, or with the recommended defaults to seven more.
+--   A value from queen.configure stays, also 0, until
 --   it is set to null.
 -- - If another group reads an ordered queue that no worker has set up, no default applies to the queue. The worker's
 --   group gets maxDeliveries and deadlines for itself.
@@ -6962,6 +6979,249 @@ COMMENT ON FUNCTION queen.traces_by_name(text, int, int) IS
 Example: SELECT created_at, queue, transaction_id, event_type, data FROM queen.traces_by_name(''order-1'');';
 REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 
+-- functions/maintain/checkup.sql
+
+-- Lists what is missing for production, each finding with its harm and the statement that mends it. Changes nothing.
+--
+-- Read the harm, and paste the statement into psql, in the same database and tenant. Those that call a function of queen need
+-- queen_admin, and the others a superuser. With shards, call it on each shard. docs/guides/production.md has what needs a person.
+--
+-- Kinds for the server and the database, which only the default tenant gets:
+--
+-- - original_defaults: nobody has called use_defaults.
+-- - not_preloaded: shared_preload_libraries does not begin with queen. Only citus may come before it.
+-- - no_worker_slot: max_worker_processes has no room for a background worker.
+-- - few_connections: over 80 % of the connections for ordinary logins are in use.
+-- - no_autovacuum: autovacuum or track_counts is off.
+-- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
+--   and only for a SECURITY DEFINER function that names the queue, and whose owner may set queen.tenant.
+-- - no_login: only superusers can push and pop.
+-- - no_lock_timeout: a login that may push has no lock_timeout.
+-- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
+-- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last three kinds, an explicit 0 counts as a decision.
+--
+-- Kinds for the queues of the current tenant:
+--
+-- - no_retention: nothing deletes its messages.
+-- - copies_kept: nothing deletes the copies in a queue QUEUE.dead that no group reads.
+-- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
+-- - short_retries: the retries are over within five minutes. Those of a library are not checked.
+-- - ineffective_max_size: maxSize is set.
+-- - no_owner: owner is not set.
+--
+-- Result: One row for each finding, in this order. subject is a setting, database, function, login or queue. With needs_restart,
+--         the row stays until PostgreSQL has restarted.
+-- Errors: None.
+-- Example: SELECT kind, subject, statement FROM queen.checkup();
+-- Tables: queen.queue, queen.subscription, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
+-- Locks: None.
+CREATE FUNCTION queen.checkup()
+    RETURNS TABLE (kind text, subject text, harm text, statement text, needs_restart boolean)
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER PARALLEL UNSAFE COST 100000 ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me constant uuid := queen.current_tenant();
+    is_default_tenant constant boolean := me = '00000000-0000-0000-0000-000000000001';
+    db constant text := current_database();
+    connections constant int := current_setting('max_connections');
+    processes constant int := current_setting('max_worker_processes');
+BEGIN
+    IF is_default_tenant THEN
+        RETURN QUERY
+        SELECT 'original_defaults', db,
+               'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
+               'settled messages after 7 days, and copies of dead letters after 30.',
+               'SELECT queen.use_defaults(''0.4'');', false
+         WHERE queen.defaults() IS NULL;
+
+        -- The configuration of the server.
+        RETURN QUERY
+        WITH list(is_loaded, names) AS (
+            SELECT true, current_setting('shared_preload_libraries')
+            UNION ALL
+            -- The statement must keep a change that waits for the next restart.
+            SELECT false, coalesce((SELECT f.setting FROM pg_file_settings f, pg_settings s
+                                     WHERE s.name = 'shared_preload_libraries' AND lower(f.name) = s.name AND s.source <> 'command line'
+                                     ORDER BY f.seqno DESC LIMIT 1), current_setting('shared_preload_libraries'))),
+        library AS (
+            -- citus refuses to start unless it is the first.
+            SELECT l.is_loaded, p.path, CASE WHEN p.path ~ '(^|/)citus([.]so)?$' THEN -1 ELSE m.n END AS place,
+                   p.path ~ '(^|/)queen([.]so)?$' AS is_queen
+              FROM list l, regexp_matches(l.names, '"((?:[^"]|"")*)"|([^",[:space:]][^,]*)', 'g') WITH ORDINALITY m(part, n),
+                   coalesce(replace(m.part[1], '""', '"'), btrim(m.part[2])) p(path)
+             WHERE p.path <> ''),
+        finding(place, kind, name, value, harm) AS (
+            SELECT 1, 'not_preloaded', 'shared_preload_libraries',
+                   (SELECT string_agg(quote_literal(w.path), ', ' ORDER BY w.place)
+                      FROM (SELECT l.path, l.place FROM library l WHERE NOT l.is_loaded AND NOT l.is_queen UNION ALL SELECT 'queen', 0) w),
+                   CASE WHEN EXISTS (SELECT FROM library l WHERE l.is_loaded AND l.is_queen)
+                        THEN 'Pushes can share commits safely only if queen is the first library.'
+                        ELSE 'Waiting consumers must poll, and housekeeping needs the sidecar or a scheduler.' END
+             WHERE (SELECT l.is_queen FROM library l WHERE l.is_loaded AND l.place > 0 ORDER BY l.place LIMIT 1) IS NOT TRUE
+            UNION ALL
+            SELECT 2, 'no_worker_slot', 'max_worker_processes', (processes + 8)::text,
+                   'No background worker can start, so housekeeping needs the sidecar or a scheduler. Change standbys first.'
+                   -- The launchers of queen and of logical replication take one process each.
+             WHERE current_setting('queen.background_worker')::boolean
+               AND (processes < 2 + least(current_setting('max_logical_replication_workers')::int, 1)
+                    OR EXISTS (SELECT FROM queen.background_problems() b WHERE b.problem ~ 'max_worker_processes'))
+            UNION ALL
+            SELECT 3, 'few_connections', 'max_connections', (connections + greatest(connections / 2, 20))::text,
+                   format('%s of %s connections are in use, so the new workers of a deployment may find none. Change standbys first.',
+                          count(*), connections)
+              FROM pg_stat_activity a WHERE a.backend_type = 'client backend'
+            HAVING count(*) > 0.8 * (connections - current_setting('superuser_reserved_connections')::int
+                                                 - coalesce(current_setting('reserved_connections', true)::int, 0))
+            UNION ALL
+            SELECT 4, 'no_autovacuum', s.name, 'on', 'Autovacuum does not run, so queen''s tables grow with every pop and ack.'
+              FROM pg_settings s
+             WHERE s.name IN ('autovacuum', 'track_counts') AND s.setting = 'off' AND s.source IN ('configuration file', 'command line'))
+        SELECT f.kind, f.name,
+               concat_ws(' ', f.harm, CASE s.source WHEN 'command line' THEN 'Also remove the setting from the server''s command line.' END,
+                         CASE WHEN r.is_needed THEN 'Restart PostgreSQL after the statement.' END),
+               concat(format('ALTER SYSTEM SET %s = %s;', f.name, f.value), CASE WHEN NOT r.is_needed THEN ' SELECT pg_reload_conf();' END),
+               r.is_needed
+          FROM finding f JOIN pg_settings s ON s.name = f.name
+         CROSS JOIN LATERAL (SELECT s.context = 'postmaster' OR s.source = 'command line') r(is_needed)
+         ORDER BY f.place, f.name;
+
+        -- This row tells of other tenants. Any other function would need more rights than it has, which a person must decide.
+        RETURN QUERY
+        SELECT 'trigger_tenant', p.oid::regprocedure::text,
+               format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
+                      'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
+               format('ALTER FUNCTION %s SET queen.tenant = %L;', p.oid::regprocedure, u.readers[1]), false
+          FROM pg_proc p
+         CROSS JOIN LATERAL (
+               SELECT array_agg(DISTINCT q.tenant) FILTER (WHERE s.gid IS NOT NULL) AS readers,
+                      count(DISTINCT q.qid) > count(DISTINCT q.name) AS has_namesakes
+                 FROM queen.queue q LEFT JOIN queen.subscription s ON s.qid = q.qid
+                WHERE strpos(p.prosrc, '''' || replace(q.name, '''', '''''') || '''') > 0 OR strpos(p.prosrc, quote_literal(q.name)) > 0) u
+         WHERE current_setting('is_superuser')::boolean
+           AND p.oid IN (SELECT t.tgfoid FROM pg_trigger t) AND p.prosrc ~* 'queen"?[.]"?push'
+           AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
+           AND p.prosecdef AND has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')
+           AND cardinality(u.readers) = 1 AND u.has_namesakes
+         ORDER BY 2;
+
+        -- Logins, and what their next sessions get. The values of this session say nothing about that.
+        RETURN QUERY
+        WITH login AS (
+            SELECT r.oid, r.rolname::text COLLATE "default" AS name, bool_or(p.proname ~ '^push') AS may_push
+              FROM pg_roles r, pg_proc p
+             WHERE r.rolcanlogin AND NOT r.rolsuper AND has_database_privilege(r.oid, db, 'CONNECT')
+               AND p.pronamespace = 'queen'::regnamespace AND p.proname ~ '^(push|pop)' AND has_function_privilege(r.oid, p.oid, 'EXECUTE')
+             GROUP BY r.oid, r.rolname),
+        chosen(login, name) AS (
+            SELECT s.setrole, lower(split_part(c, '=', 1)) FROM pg_db_role_setting s, unnest(s.setconfig) c
+             WHERE s.setdatabase IN (0, (SELECT d.oid FROM pg_database d WHERE d.datname = db))
+            UNION ALL
+            SELECT 0, lower(f.name) FROM pg_file_settings f WHERE f.applied
+            UNION ALL
+            SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
+        finding(place, kind, subject, harm, statement) AS (
+           (SELECT 1, 'no_login', db,
+                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give the new login '
+                   'a password, and let the application use it.',
+                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
+                          'ALTER ROLE %1$I SET lock_timeout = ''5s'';', free.name, db)
+              FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
+             WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL
+             ORDER BY n LIMIT 1)
+            UNION ALL
+            SELECT 2, 'no_lock_timeout', l.name,
+                   'A push of this login can wait for ever in its commit, which statement_timeout does not end. The limit '
+                   'applies to all statements of its new sessions.',
+                   format('ALTER ROLE %I IN DATABASE %I SET lock_timeout = ''5s'';', l.name, db)
+              FROM login l WHERE l.may_push AND NOT EXISTS (SELECT FROM chosen c WHERE c.name = 'lock_timeout' AND c.login IN (0, l.oid))
+            UNION ALL
+            SELECT w.place, w.kind, w.name, w.harm, format('ALTER DATABASE %I SET %s = %L;', db, w.name, w.value)
+              FROM (VALUES
+                   (3, 'no_idle_timeout', 'idle_in_transaction_session_timeout', '1h',
+                    'A forgotten transaction holds its partitions and keeps vacuum back for ever. The limit applies to new sessions.'),
+                   (4, 'kept_for_ever', 'queen.trace_days', '30',
+                    'Traces and the notes of jobs pile up. The statement DELETES them after 30 days. Restart the sidecars after it.'),
+                   (4, 'kept_for_ever', 'queen.audit_log_days', '365',
+                    'Routine entries of the audit log pile up. The statement DELETES them after a year; approvals, replays and '
+                    'discards stay. Restart the sidecars after it.')) w(place, kind, name, value, harm)
+             WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))
+        SELECT f.kind, f.subject, f.harm, f.statement, false FROM finding f ORDER BY f.place, f.subject;
+    END IF;
+
+    RETURN QUERY
+    WITH stored AS MATERIALIZED (
+        -- The queues of older releases lack newer options.
+        SELECT q.qid, q.name,
+               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "owner": ""}' || q.options::jsonb AS options
+          FROM queen.queue q WHERE q.tenant = me),
+    facts AS (
+        SELECT q.name, q.options, o.*, g.*,
+               g.readers = 0 AND q.name LIKE '%.dead' AND q.name IN (
+                   SELECT CASE WHEN target LIKE '.%' THEN s.name || target ELSE target END
+                     FROM stored s, concat(s.options ->> 'deadLetterTo') target) AS has_only_copies,
+               -- As Setup::from_stored in queen-core.
+               CASE WHEN q.options ? 'jobSetup' THEN q.options #>> '{jobSetup,setUpAs}' IS NOT NULL
+                    ELSE o."maxDeliveries" > 0 AND q.options @> '{"parallel": "all", "deadlines": true}' END AS has_jobs,
+               o."maxWaitTimeSeconds" > 0 OR (o."retentionEnabled" AND o."retentionSeconds" > 0) AS has_age_limit,
+               least(o."retryLimit", nullif(o."maxDeliveries", 0) - 1) AS retries
+          FROM stored q,
+               jsonb_to_record(q.options) o("retentionEnabled" boolean, "retentionSeconds" bigint, "completedRetentionSeconds" bigint,
+                                            "maxWaitTimeSeconds" bigint, "maxDeliveries" bigint, "retryLimit" bigint, "retryDelay" bigint,
+                                            "retryMaxDelay" bigint, "retryBackoff" text, "maxSize" bigint, owner text),
+               -- The groups of subscribers bring their own limit and retries.
+               LATERAL (SELECT count(*) AS readers, count(*) FILTER (WHERE concat(s.options) !~ '"maxDeliveries": ?[0-9]') AS plain_readers
+                          FROM queen.subscription s WHERE s.qid = q.qid) g)
+    SELECT f.kind, q.name COLLATE "default", f.harm,
+           format('SELECT queen.configure(%L, %s)%s;', q.name,
+                  CASE f.kind WHEN 'no_owner' THEN 'jsonb_build_object(''owner'', session_user)'
+                       ELSE (SELECT quote_literal(jsonb_object_agg(w.key, w.value)) FROM jsonb_each(f.wanted) w
+                              WHERE w.value IS DISTINCT FROM q.options -> w.key) END,
+                  -- In another tenant, the call would create or change another queue.
+                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END) COLLATE "default",
+           false
+      FROM facts q
+     CROSS JOIN LATERAL (VALUES
+           (1, 'no_retention', NOT q.has_only_copies AND NOT q.has_age_limit AND NOT (q."retentionEnabled" AND q."completedRetentionSeconds" > 0),
+            'The queue grows until the disk is full. The statement DELETES old messages that all groups of their partition have '
+            'settled, so a new group cannot read them.',
+            -- A retentionSeconds that is turned off must not begin to delete unread messages.
+            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', 0,
+                               'completedRetentionSeconds', greatest(q."completedRetentionSeconds", 604800))),
+           (2, 'copies_kept', q.has_only_copies AND NOT q.has_age_limit,
+            'Copies of dead letters pile up. The statement DELETES old ones, read or not; the dead letters stay.',
+            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', greatest(q."retentionSeconds", 2592000))),
+           -- A queue without groups may still get a worker, which would not set it up if it had a limit.
+           (3, 'no_max_deliveries',
+            q."maxDeliveries" = 0 AND q.plain_readers > 0 AND NOT q.options @> '{"deadLetterQueue": false, "dlqAfterMaxRetries": false}',
+            'A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter.',
+            jsonb_build_object('maxDeliveries', least(greatest(q."retryLimit" + 8, 20), 2147483647))),
+           (4, 'short_retries',
+            NOT q.has_only_copies AND NOT q.has_jobs AND (q.readers = 0 OR q.plain_readers > 0) AND q.retries > 0
+            AND least(q."retryDelay" * CASE q."retryBackoff" WHEN 'none' THEN 0 WHEN 'fixed' THEN q.retries ELSE 2 ^ least(q.retries, 30) - 1 END,
+                      nullif(q."retryMaxDelay", 0) * q.retries) < 300000,
+            'An outage of five minutes uses up all retries. After the statement, they last about an hour, during which an ordered '
+            'partition waits.',
+            '{"retryLimit": 12, "retryBackoff": "exponential", "retryDelay": 1000, "retryMaxDelay": 0}'
+            || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END)),
+           (5, 'ineffective_max_size', q."maxSize" > 0,
+            'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
+            '{"maxSize": 0}'),
+           (6, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
+            'Alerts about its dead letters name nobody. The statement names your login; a team is better.',
+            NULL)) f(place, kind, applies, harm, wanted)
+     WHERE f.applies
+     ORDER BY f.place, q.name;
+END
+$$;
+
+COMMENT ON FUNCTION queen.checkup() IS
+'Lists what is missing for production, each finding with its harm and the statement that mends it. Changes nothing.
+Example: SELECT kind, subject, statement FROM queen.checkup();';
+REVOKE ALL ON FUNCTION queen.checkup() FROM PUBLIC;
+
 -- functions/maintain/compatibility.sql
 
 -- Returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
@@ -7027,6 +7287,28 @@ COMMENT ON FUNCTION queen.decode_segment(bytea) IS
 'Decodes the bytes of one stored segment. A damaged segment raises an error that names the place of the damage.
 Example: SELECT f.* FROM queen.segment s, queen.decode_segment(s.data) f LIMIT 10;  -- as the owner of the tables';
 REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
+
+-- functions/maintain/defaults.sql
+
+-- Returns the defaults that queen.use_defaults has chosen, or those with which a queue was created.
+--
+-- Arguments:
+--   queue  Queue name. NULL, or a queue that does not exist, gives the choice of the database.
+-- Result: {"version", "queue", "worker"}, with the options of new queues and the settings of workers. NULL for the original
+--         defaults.
+-- Errors: None.
+-- Example: SELECT queen.defaults() ->> 'version';
+-- Tables: queen.compatible_release, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.defaults(queue text DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_defaults';
+
+COMMENT ON FUNCTION queen.defaults(text) IS
+'Returns the defaults that queen.use_defaults has chosen, or those with which a queue was created.
+Example: SELECT queen.defaults() ->> ''version'';';
+REVOKE ALL ON FUNCTION queen.defaults(text) FROM PUBLIC;
 
 -- functions/maintain/finish_restore.sql
 
@@ -7123,7 +7405,7 @@ BEGIN
         (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
-        (9, 'Check and maintain', 'verify maintain run_maintenance maintenance compatibility current_tenant decode_segment help key_problems oldest_transaction set_compatibility'),
+        (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
         (10, 'For the console', 'find_jobs find_names group_lag history message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
         (11, 'For the sidecar', 'shorten_texts')),
     listed(n, title, place, name) AS (
@@ -7337,6 +7619,32 @@ COMMENT ON FUNCTION queen.set_compatibility(text) IS
 'Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
 Example: SELECT queen.set_compatibility(NULL);';
 REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
+
+-- functions/maintain/use_defaults.sql
+
+-- Gives this database the settings that we recommend, and says what they change. Affects all tenants.
+--
+-- New queues then retry for about an hour, and delete messages after 7 days if every group has settled them. Existing queues
+-- and explicit values stay. The page Defaults of the reference lists all settings. Dumps keep the choice.
+--
+-- With shards, call it on each shard. On a router, the value new of queen.default_subscription_mode counts as not set.
+--
+-- Arguments:
+--   version  '0.4', or NULL for the original defaults.
+-- Result: A line for each setting.
+-- Errors: 22023 (unknown version); 42501 (the login is bound to another tenant than the default one).
+-- Example: SELECT queen.use_defaults('0.4');
+-- Tables: queen.compatible_release (inserted, deleted); queen.dlq_event (inserted).
+-- Locks: May wait for another transaction that has called this function.
+CREATE FUNCTION queen.use_defaults(version text)
+    RETURNS SETOF text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 20
+    AS 'MODULE_PATHNAME', 'queen_use_defaults';
+
+COMMENT ON FUNCTION queen.use_defaults(text) IS
+'Gives this database the settings that we recommend, and says what they change. Affects all tenants.
+Example: SELECT queen.use_defaults(''0.4'');';
+REVOKE ALL ON FUNCTION queen.use_defaults(text) FROM PUBLIC;
 
 -- functions/maintain/verify.sql
 
@@ -11226,15 +11534,18 @@ GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[
 GRANT EXECUTE ON FUNCTION queen.trace_names(int, int, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.traces(uuid, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.traces_by_name(text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.checkup() TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.decode_segment(bytea) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.defaults(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.key_problems() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.maintain() TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.oldest_transaction() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_maintenance(int, jsonb) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.use_defaults(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
 GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
