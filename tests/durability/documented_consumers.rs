@@ -28,6 +28,7 @@ fn code_block(document: &'static str, language: &str, word: &str) -> &'static st
 async fn create_bank() -> (String, Session) {
     let db = shared_cluster().fresh_database().await;
     let session = Session::open(shared_cluster(), &db).await;
+    session.run(code_block(TUTORIAL, "sql", "use_defaults")).await;
     let sql = code_block(CONSUMERS, "sql", "CREATE FUNCTION book_one");
     let end = sql.find("SELECT status FROM queen.push").expect("the example's payment");
     session.run(&sql[..end]).await;
@@ -54,14 +55,14 @@ async fn pay_with_errors(session: &Session) {
     pay(session, 1).await;
 }
 
-/// Returns the error of each dead letter, oldest first. Fails unless each has used the default of three retries.
+/// Returns the error of each dead letter, oldest first. Fails unless each has used the recommended twelve retries.
 async fn dead_letter_errors(session: &Session, queue: &str) -> Vec<String> {
     let sql = format!("SELECT error, retry_count FROM queen.dlq('{queue}') ORDER BY failed_at");
     let dead_letters = session.rows(&sql).await;
     dead_letters
         .into_iter()
         .map(|row| {
-            assert_eq!(row[1].as_deref(), Some("3"));
+            assert_eq!(row[1].as_deref(), Some("12"));
             row[0].clone().expect("an error")
         })
         .collect()
@@ -322,6 +323,7 @@ async fn payment_that_kills_its_consumer_becomes_a_dead_letter_if_the_pop_commit
 async fn create_shop() -> (String, Session) {
     let db = shared_cluster().fresh_database().await;
     let session = Session::open(shared_cluster(), &db).await;
+    session.run(code_block(TUTORIAL, "sql", "use_defaults")).await;
     session.run(code_block(TUTORIAL, "sql", "CREATE TABLE shop_order")).await;
     let sql = code_block(TUTORIAL, "sql", "CREATE FUNCTION bill_one");
     session.run(&sql[..sql.find("SELECT bill_one()").expect("the example's call")]).await;
