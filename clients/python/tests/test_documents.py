@@ -117,8 +117,8 @@ def test_all_packages_have_the_same_version() -> None:
 
 
 def test_the_subscribers_of_the_documents_run() -> None:
-    first, second = examples("README.md")
-    readme = first[: first.index("with psycopg")] + second.replace("run(database)", "run(database, until_empty=True)")
+    _, second = examples("README.md")
+    readme = second.replace("run(database)", "run(database, until_empty=True)")
     guide = "".join(examples("docs/guides/events.md"))
     guide += "analytics.run(database, until_empty=True); test_an_order_is_reserved()"
     for program, output in (

@@ -34,7 +34,7 @@ impl Payloads {
                     names::cut(&batch.queue, 64)
                 );
                 return Err(error(ErrorKind::InvalidKey, message).with_hint(
-                    "queen.needed_keys() names the key. Add it, then repeat the call. No message is lost.",
+                    "Put the key back, then repeat the call. No message is lost. queen.needed_keys() shows what waits for it, with the key_id NULL.",
                 ));
             }
             self.undecrypted.entry(batch.gid).or_insert_with(|| (batch.queue.clone(), 0)).1 += 1;
