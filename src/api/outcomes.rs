@@ -132,7 +132,7 @@ pub fn message_outcomes(call: &Call, args: PlaceArguments) -> Result<Datum> {
     };
     let head = || segment::at_or_before(tables, partition.pid, offset).filter(|head| head.end >= offset);
     let Some(place) = head().map(|head| Place { offset, stored_at: head.created_at }) else { return rows.done() };
-    for reader in Readers::of(tables, &queue, &partition, &subscription::of_queue(tables, queue.qid)).all {
+    for reader in Readers::of(tables, &queue, &partition, &subscription::one_per_name(tables, queue.qid)).all {
         // A damaged message, or one that retention has deleted meanwhile, has no outcome.
         if matches!(reader.delivery_state_of(offset), State::Settled)
             && let Ok(ending) = Judge::default().ending(&reader, place)

@@ -44,7 +44,7 @@ pub fn stalls(call: &Call, args: StallArguments<'_>) -> Result<Datum> {
         None => queue::of_tenant(tables, tenant),
     };
     for queue in queues? {
-        for group in subscription::of_queue(tables, queue.qid) {
+        for group in subscription::one_per_name(tables, queue.qid) {
             stalls::of_group(tables, &queue, &group)?
                 .into_iter()
                 .for_each(|stall| put("group", stall, None, None, None));

@@ -147,6 +147,20 @@ pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted, Visibility::LatestSnapshot])
 }
 
+/// Like [`of_queue`], for a report that has a row for each name. Of a group that an open transaction has dropped and created
+/// again, returns the committed one.
+pub fn one_per_name(tables: &Tables, qid: i64) -> Vec<Subscription> {
+    let mut groups = of_queue(tables, qid);
+    let mut chosen: HashMap<String, i64> = HashMap::default();
+    for group in &groups {
+        if !chosen.contains_key(&group.name) || by_gid(tables, group.gid).is_some() {
+            chosen.insert(group.name.clone(), group.gid);
+        }
+    }
+    groups.retain(|group| chosen[&group.name] == group.gid);
+    groups
+}
+
 /// Returns the consumer groups that a push must notify of its new messages. The result includes uncommitted groups,
 /// which could otherwise miss the pushed messages, because the transactions that create these groups cannot see the
 /// messages yet.

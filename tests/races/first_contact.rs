@@ -480,3 +480,19 @@ async fn new_group_gets_messages_of_a_batch_that_waits_for_an_append() {
 async fn new_group_gets_messages_of_a_batch_that_waits_for_a_duplicate() {
     register_while_a_batch_waits("b0").await;
 }
+
+#[queen_tests::on_both_engines]
+async fn reports_show_a_group_once_while_it_is_dropped_and_created_again() {
+    let (cluster, pop) = (shared_cluster(), "queen.pop('q', 'g', auto_ack => true, subscription_mode => 'all')");
+    let database = cluster.database_with_stopped_clock();
+    let (operator, viewer) = (Session::open(cluster, &database).await, Session::open(cluster, &database).await);
+    operator.run("SELECT queen.push('q', '1')").await;
+    operator.run(&format!("SELECT {pop}")).await;
+    operator.run("BEGIN; SELECT queen.drop_consumer_group('g', 'q', true); SELECT queen.seek('q', 'g', to_timestamp => 'infinity')").await;
+    for report in
+        ["queen.partition p, queen.message_outcomes(p.partition_id, 0)", "queen.depths()", "queen.group_lag('q')"]
+    {
+        let rows = viewer.number(&format!("SELECT count(*) FROM {report} WHERE consumer_group = 'g'")).await;
+        assert_eq!(rows, 1, "{report}");
+    }
+}

@@ -69,7 +69,8 @@ fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> 
     // A group that has come since then takes no result away.
     let groups = if counted == Some(Outcome::Completed) { Groups::Completed } else { Groups::All };
     let job = Job::new(member.tenant, &member.queue, message_id, flow.group.as_deref());
-    let report = job_outcome::of(tables, &job, Question { groups, is_redacted, ..Question::OF_FLOW })?;
+    let ask = if counted.is_some_and(Outcome::is_death) { since_death } else { job_outcome::of };
+    let report = ask(tables, &job, Question { groups, is_redacted, ..Question::OF_FLOW })?;
     Ok(match (&report.stage, counted) {
         (Stage::Unknown, Some(outcome)) => {
             let result_error = (outcome == Outcome::Completed).then(|| "its queue or its group was dropped".to_owned());
@@ -79,13 +80,20 @@ fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> 
     })
 }
 
+/// Reports a member that is known to have died. One group's cancellation outlives a dropped queue, and another group's dead
+/// letter does not, so the former alone proves nothing.
+fn since_death(tables: &Tables, job: &Job, question: Question) -> Result<Report> {
+    let report = job_outcome::of(tables, job, question)?;
+    Ok(if report.is_only_logged && job.group.is_none() { Report::default() } else { report })
+}
+
 /// Returns how far a member is whose own message has this outcome.
 pub(super) fn after_replays(tables: &Tables, job: &Watched, own: Outcome) -> Fate {
     if !own.is_death() {
         return Fate::Ended(own);
     }
     let job = Job::new(job.tenant, &job.queue, job.message_id, job.group.as_deref());
-    match job_outcome::of(tables, &job, Question::OF_FLOW).map(|report| report.stage) {
+    match since_death(tables, &job, Question::OF_FLOW).map(|report| report.stage) {
         Ok(Stage::Unknown) => Fate::Ended(own),
         Ok(Stage::Ended(ending)) => Fate::Ended(ending.outcome),
         Ok(Stage::Running) => Fate::Running,
@@ -146,7 +154,7 @@ pub(super) fn judge_end(tables: &Tables, flow: &mut Counting) -> Verdict {
     failed.rotate_left(first);
     for (tid, member) in failed.into_iter().take(MAX_FAILED) {
         let job = Job::new(member.tenant, &member.queue, member.message_id, flow.group.as_deref());
-        let Ok(report) = job_outcome::of(tables, &job, Question::OF_FLOW) else { continue };
+        let Ok(report) = since_death(tables, &job, Question::OF_FLOW) else { continue };
         if !matches!(report.stage, Stage::Unknown) && !report.outcome().is_some_and(Outcome::is_death) {
             // A seek has given it another chance.
             uncount(tables, flow, (tid, member));

@@ -197,7 +197,7 @@ fn readers<'t>(tables: &'t Tables, tenant: u128, filter: &MessageFilter<'_>) -> 
             continue;
         }
         let qid = queue.qid;
-        let groups: Rc<[Subscription]> = subscription::of_queue(tables, qid).into();
+        let groups: Rc<[Subscription]> = subscription::one_per_name(tables, qid).into();
         let queue = Rc::new(queue);
         let add = |partition: Partition| {
             let Some(segment) = last_segment(tables, &partition, filter) else { return };
@@ -273,7 +273,7 @@ pub fn one<T>(
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(None) };
     let Some(found) = find_message::find(tables, partition.pid, transaction_id)?.pop() else { return Ok(None) };
     let Some(segment) = segment::holding(tables, partition.pid, found.offset) else { return Ok(None) };
-    let progress = PartitionProgress::read(tables, &queue, &subscription::of_queue(tables, queue.qid), &partition);
+    let progress = PartitionProgress::read(tables, &queue, &subscription::one_per_name(tables, queue.qid), &partition);
     let source = Source { queue: &queue, partition: &partition, progress: &progress };
     let frame = segment.frame(found.offset)?;
     Ok(Some(source.visit(&segment, found.offset, &frame.as_frame(), visit)))
@@ -291,7 +291,7 @@ pub fn in_order(
 ) -> Result<()> {
     let caller = StatementSnapshot::of_caller();
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(()) };
-    let progress = PartitionProgress::read(tables, &queue, &subscription::of_queue(tables, queue.qid), &partition);
+    let progress = PartitionProgress::read(tables, &queue, &subscription::one_per_name(tables, queue.qid), &partition);
     let source = Source { queue: &queue, partition: &partition, progress: &progress };
     let from = from_offset.max(segment::trimmed(tables, partition.pid) + 1);
     let mut left = max_rows;
@@ -328,7 +328,7 @@ pub fn at(
     addresses.sort_unstable();
     for in_partition in addresses.chunk_by(|one, next| one.0 == next.0) {
         let Some((partition, queue)) = partition_of(tables, tenant, in_partition[0].0)? else { continue };
-        let groups = subscription::of_queue(tables, queue.qid);
+        let groups = subscription::one_per_name(tables, queue.qid);
         let stored = |ids| delivery::leased_and_holding(tables, ids, in_partition.iter().map(|&(_, offset)| offset));
         let progress = PartitionProgress::read_with(tables, &queue, &groups, &partition, stored);
         let source = Source { queue: &queue, partition: &partition, progress: &progress };

@@ -69,12 +69,12 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<
 /// Counts the messages of a queue by state, using in each partition the progress of the consumer group that is furthest
 /// behind there ([`SlowestGroup`]).
 pub fn of_queue(tables: &Tables, queue: &Queue) -> Result<Depth> {
-    Ok(count(tables, queue, &subscription::of_queue(tables, queue.qid), Wanted::Queue)?.0)
+    Ok(count(tables, queue, &subscription::one_per_name(tables, queue.qid), Wanted::Queue)?.0)
 }
 
 /// Counts the messages of a queue, both for the queue as a whole and for each of its consumer groups.
 pub fn of_queue_and_groups(tables: &Tables, queue: &Queue) -> Result<(Depth, Vec<(Subscription, Depth)>)> {
-    let groups = subscription::of_queue(tables, queue.qid);
+    let groups = subscription::one_per_name(tables, queue.qid);
     let (whole, depths) = count(tables, queue, &groups, Wanted::All)?;
     Ok((whole, groups.into_iter().zip(depths).collect()))
 }

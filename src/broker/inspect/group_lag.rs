@@ -57,7 +57,7 @@ pub struct WorstFilter<'a> {
 
 /// Returns how far each consumer group of the queue is behind.
 pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Result<Vec<GroupLag>> {
-    let groups = subscription::of_queue(tables, queue.qid);
+    let groups = subscription::one_per_name(tables, queue.qid);
     let mut lags: Vec<GroupLag> = groups.into_iter().map(|group| GroupLag::new(Some(group))).collect();
     if lags.is_empty() {
         lags.push(GroupLag::new(None));

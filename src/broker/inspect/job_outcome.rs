@@ -58,6 +58,8 @@ pub struct Report {
     pub traceback: Option<String>,
     /// Whether it has a dead letter that can still be replayed.
     pub is_replayable: bool,
+    /// Whether nothing is left but a cancellation in the audit log.
+    pub is_only_logged: bool,
     /// Whether the group does not read its partition.
     pub is_unread: bool,
 }
@@ -242,7 +244,7 @@ impl Job {
         } else if report.outcome().is_none()
             && let Some(Event::Cancelled(ending)) = message_fate::last_event(tenant, queue, group, message_id)
         {
-            report.stage = Stage::Ended(ending);
+            (report.stage, report.is_only_logged) = (Stage::Ended(ending), true);
         }
         report
     }

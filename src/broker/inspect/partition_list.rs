@@ -51,7 +51,7 @@ impl<'t> PartitionList<'t> {
     pub fn new(tables: &'t Tables, queue: &'t Queue, group: Option<&str>) -> PartitionList<'t> {
         let groups = match group {
             Some(group) => subscription::find(tables, queue.qid, group).into_iter().collect(),
-            None => subscription::of_queue(tables, queue.qid),
+            None => subscription::one_per_name(tables, queue.qid),
         };
         PartitionList { tables, queue, groups, is_of_group: group.is_some(), now: clock::now() }
     }

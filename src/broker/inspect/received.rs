@@ -122,7 +122,7 @@ impl Page<'_> {
     pub fn read<'q>(&self, tables: &Tables, queues: &'q [Queue]) -> Vec<Received<'q>> {
         let mut found = Vec::new();
         for queue in queues {
-            let groups = subscription::of_queue(tables, queue.qid).into_iter();
+            let groups = subscription::one_per_name(tables, queue.qid).into_iter();
             for group in groups.filter(|group| self.group.is_none_or(|name| name == group.name)).map(Rc::new) {
                 for partition in self.partitions(tables, &group).into_iter().map(Rc::new) {
                     pgrx::check_for_interrupts!();

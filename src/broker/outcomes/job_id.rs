@@ -34,7 +34,7 @@ impl Job {
         let (None, Some(queue)) = (&self.group, queue::find(tables, self.tenant, &self.queue)?) else {
             return Ok(self.group.iter().cloned().collect());
         };
-        Ok(subscription::of_queue(tables, queue.qid).into_iter().map(|group| group.name).collect())
+        Ok(subscription::one_per_name(tables, queue.qid).into_iter().map(|group| group.name).collect())
     }
 
     /// Returns the named group, the queue's only one, or else the default group.
