@@ -82,6 +82,7 @@ async fn db_with_messages() -> (Db, String) {
 fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
     vec![
         ("queue", "'shop.eu', NULL, 1000".to_owned()),
+        ("checkup", String::new()),
         ("depth", "'shop.eu', NULL, NULL, 1000".to_owned()),
         ("messages", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, 200, 0, NULL, NULL, false, NULL, NULL".to_owned()),
         ("message", format!("'{partition}', 'a', false")),
