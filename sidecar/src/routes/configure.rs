@@ -17,7 +17,7 @@ const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
 /// The queue's id needs its own query, because the statement that creates a queue cannot see the new row.
 const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1 /* of queue $1 */";
 const COMPATIBILITY: Statement = "SELECT release FROM queen.compatibility() release WHERE release IS NOT NULL";
-const DEFAULTS: Statement = "SELECT queen.defaults($1) ->> 'version'";
+const DEFAULTS: Statement = "SELECT d ->> 'version' FROM queen.defaults($1) d WHERE d ->> 'version' IS NOT NULL";
 const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1 /* of queue $1 */";
 
 /// Maximum size of a configure request in bytes, kept low because parsed JSON needs 12 times the memory of its text.
