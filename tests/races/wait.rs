@@ -161,17 +161,27 @@ async fn consumer_that_finds_a_message_after_its_sleep_wakes_another_one() {
     let pop = "'q', 'g', auto_ack => true";
     // The first pop after this change searches all partitions of the queue. Until then, waiting consumers do not sleep.
     assert_eq!(s[0].pop(pop).await.len(), 0);
-    s[0].run("SELECT queen.push('q', '{}')").await;
+    // This commit wakes one of two consumers, which is returned last. The other one sleeps on.
+    let push_to = async |consumers: [usize; 2]| {
+        let mut waiting = Vec::new();
+        for i in consumers {
+            waiting.push((i, s[i].start(&call(LONG_TIMEOUT)), Frozen::asleep(&s[3], s[i].pid).await));
+        }
+        s[3].run("SELECT queen.push('q', '{}')").await;
+        waiting.sort_by_key(|(_, _, frozen)| frozen.is_woken());
+        waiting
+    };
+    // PostgreSQL's version decides which. It must not be the first to wait, which watches the clock, and hands that over.
+    let mut order = Vec::new();
+    for (i, waiter, frozen) in push_to([1, 2]).await {
+        drop(frozen);
+        waiter.result().await;
+        order.push(i);
+    }
     s[0].run("BEGIN").await;
     assert_eq!(s[0].pop(pop).await.len(), 1);
-    let mut waiting = Vec::new();
-    for session in &s[1..3] {
-        waiting.push((session, session.start(&call(LONG_TIMEOUT)), Frozen::asleep(&s[3], session.pid).await));
-    }
-    // This commit wakes one of the two consumers. The other one sleeps on.
-    s[3].run("SELECT queen.push('q', '{}')").await;
-    waiting.sort_by_key(|(_, _, frozen)| frozen.is_woken());
-    let (session, woken, frozen) = waiting.pop().expect("two consumers");
+    let (session, mut waiting) = (&s[order[1]], push_to([order[0], order[1]]).await);
+    let (_, woken, frozen) = waiting.pop().expect("two consumers");
     assert!(frozen.is_woken());
     drop(frozen);
     woken.result().await;
