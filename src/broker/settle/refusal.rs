@@ -47,6 +47,11 @@ impl Refusal<'_> {
         }
         let is_known = |job_type| has_handler(tables, queue.tenant, &queue.name, &group.name, job_type, self.worker);
         let wait = self.wait.or_else(|| compatible_release::defaults()?.unknown_jobs_wait());
-        refusal::pause(wait, clock::now() - noted.first_at, self.job_type.is_some_and(is_known))
+        refusal::pause(
+            wait,
+            clock::now() - noted.first_at,
+            self.job_type.is_some_and(is_known),
+            consumer.partition.pid + offset,
+        )
     }
 }
