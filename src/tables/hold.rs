@@ -27,6 +27,8 @@ pub enum Hold {
     MissingTables(String),
     /// The named sequence would return an id that is in use.
     SequenceBehind(String),
+    /// The session with this process id runs a restore.
+    Session(String),
     /// The named logical subscription writes to queen's tables.
     Subscription(String),
 }
@@ -45,6 +47,7 @@ impl fmt::Display for Hold {
                 "the sequence queen.{sequence} is behind the stored ids, as during a restore or after a logical \
                  subscription. If no restore is running, call SELECT queen.finish_restore()"
             ),
+            Hold::Session(pid) => write!(f, "the session with process id {pid} runs a restore"),
             Hold::Subscription(name) => write!(f, "the logical subscription {name:?} writes to queen's tables"),
         }
     }
@@ -78,6 +81,7 @@ fn stored_sign() -> Option<Hold> {
         let subject = row[2].value()?.unwrap_or_default();
         Ok(match row[1].value::<&str>()? {
             Some("subscription") => Hold::Subscription(subject),
+            Some("session") => Hold::Session(subject),
             Some("tables") => Hold::MissingTables(subject),
             _ => Hold::SequenceBehind(subject),
         })

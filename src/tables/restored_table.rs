@@ -41,3 +41,9 @@ pub fn advance_sequences() {
         }
     }
 }
+
+/// Returns whether this database has ever created a queue, or a restore has set the sequence of their ids.
+pub fn has_had_queue() -> bool {
+    let statement = "SELECT FROM queen.queue_qid_seq WHERE is_called";
+    !spi::select("reading a sequence", statement, &[], |_| Ok(())).is_empty()
+}

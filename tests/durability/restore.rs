@@ -256,6 +256,122 @@ async fn restore_with_insert_statements_is_left_alone() {
     assert_complete(&session).await;
 }
 
+/// Makes each insert into a table wait, also with disabled triggers, until the returned session commits.
+async fn block_inserts(cluster: &Cluster, database: &str, table: &str) -> Session {
+    let blocker = Session::open(cluster, database).await;
+    blocker.run(&format!("BEGIN; LOCK queen.{table} IN SHARE MODE")).await;
+    blocker
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parallel_restore_without_triggers_is_left_alone_after_it_has_set_the_sequences() {
+    let cluster = shared_cluster();
+    let source = source(cluster).await;
+    for (dump, restore) in [(&["--inserts"][..], &[][..]), (&[], &["--disable-triggers"])] {
+        let (file, copy) = (cluster.pg_dump(&source, dump), cluster.empty_database());
+        cluster.pg_restore(&file, &copy, &["--section=pre-data"]);
+        let session = Session::open(cluster, &copy).await;
+        let blocker = block_inserts(cluster, &copy, "transaction_id").await;
+        let (target, options) = (copy.clone(), [&["--jobs=3", "--data-only"], restore].concat());
+        let restore = tokio::task::spawn_blocking(move || cluster.pg_restore(&file, &target, &options));
+        session.wait_for("SELECT count(last_value) = 4 FROM pg_sequences WHERE schemaname = 'queen'").await;
+        session
+            .wait_for(
+                "SELECT count(*) FILTER (WHERE state <> 'idle') = 1 AND bool_or(wait_event = 'relation')
+                   FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore'",
+            )
+            .await;
+        assert_held(&session, "the last table").await;
+        force_background_work(&session).await;
+        assert_eq!(session.number("SELECT count(*) FROM queen.timer").await, 1);
+
+        blocker.run("COMMIT").await;
+        restore.await.expect("pg_restore");
+        session.wait_for(&format!("SELECT NOT EXISTS ({HOLD})")).await;
+        assert_complete(&session).await;
+    }
+}
+
+/// Sends the statements of a script up to the first that begins with `last`, and waits until that has run.
+async fn load_until<'a>(psql: &mut Psql, script: &'a str, last: &str, observer: &Session) -> &'a str {
+    let (before, rest) = split_before(script, last);
+    let (statement, rest) = rest.split_at(rest.find("\n\n").expect("the end of the table's rows") + 1);
+    psql.send(&format!("{before}{statement}"));
+    let has_run = format!(
+        "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle' AND query LIKE '{last}%'"
+    );
+    observer.wait_for(&has_run).await;
+    rest
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_without_triggers_is_left_alone_in_a_database_without_queues() {
+    let cluster = shared_cluster();
+    let source = cluster.fresh_database().await;
+    cluster.psql(&source, "SELECT queen.push('later', '1', delay => '0')");
+    for (settings, options, last) in [
+        ("", &["--inserts"][..], "INSERT INTO queen.timer "),
+        ("SET session_replication_role = replica;", &[], "COPY queen.timer "),
+    ] {
+        let (script, copy) = (script(cluster, &source, options), cluster.empty_database());
+        let (session, mut psql) = (Session::open(cluster, &copy).await, Psql::start(cluster, &copy));
+        psql.send(settings);
+        let rest = load_until(&mut psql, &script, last, &session).await;
+        force_background_work(&session).await;
+        assert_held(&session, last).await;
+        assert_eq!(session.number("SELECT count(*) FROM queen.timer").await, 1);
+
+        psql.finish(rest);
+        session.wait_for(&format!("SELECT NOT EXISTS ({HOLD})")).await;
+        let session = Session::open(cluster, &copy).await;
+        force_background_work(&session).await;
+        assert_eq!(session.number("SELECT count(*) FROM queen.messages('later')").await, 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_without_triggers_may_begin_during_housekeeping() {
+    let cluster = shared_cluster();
+    let script = script(cluster, &source(cluster).await, &["--inserts"]);
+    for housekeeping in ["SELECT queen.maintain()", "CALL queen.run_maintenance()"] {
+        let copy = cluster.empty_database();
+        let (session, worker) = (Session::open(cluster, &copy).await, Session::open(cluster, &copy).await);
+        let mut psql = Psql::start(cluster, &copy);
+        let (schema, rows) = split_before(&script, "INSERT INTO queen.");
+        psql.run(schema, &session).await;
+        let blocker = Session::open(cluster, &copy).await;
+        blocker.run("BEGIN; LOCK queen.processed_message").await;
+        let (work, waits) = worker.start_and_watch(&session, housekeeping).await;
+        assert!(waits, "{housekeeping}");
+
+        let rest = load_until(&mut psql, rows, "INSERT INTO queen.delivery ", &session).await;
+        blocker.run("COMMIT").await;
+        work.result().await;
+        psql.finish(rest);
+        assert_complete(&session).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sessions_that_only_resemble_a_restore_hold_nothing_back() {
+    let cluster = shared_cluster();
+    let database = cluster.fresh_database().await;
+    let (session, other) = (Session::open(cluster, &database).await, Session::open(cluster, &database).await);
+    session.run("CREATE ROLE no_restorer LOGIN IN ROLE queen_admin").await;
+    let without_rights = cluster.client_as(&database, "no_restorer").await;
+    without_rights.batch_execute("SET application_name = pg_restore").await.expect("a name");
+    without_rights.batch_execute("INSERT INTO queen.timer DEFAULT VALUES").await.expect_err("no right");
+    for statement in ["COPY queen.segment TO '/dev/null'", "ALTER TABLE queen.segment SET (fillfactor = 90)"] {
+        other.run(statement).await;
+        assert_eq!(session.one(HOLD).await, "", "{statement}");
+    }
+
+    other.run("SET application_name = pg_restore").await;
+    assert!(session.one(HOLD).await.contains("runs a restore"));
+    session.run("SELECT queen.configure('q')").await;
+    assert_eq!(session.one(HOLD).await, "", "a restore of other tables");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_waits_for_running_background_work() {
     let cluster = shared_cluster();

@@ -3,10 +3,10 @@
 -- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
 --
 -- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
---         loaded yet) or sequence (subject is one that is behind the stored ids).
+--         loaded yet), sequence (subject is one that is behind the stored ids) or session (subject is its process id).
 -- Example: SELECT * FROM queen.hold_reason();
 -- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
---         queen.parallel_cursor, queen.delivery (read).
+--         queen.parallel_cursor, queen.delivery, pg_stat_activity (read).
 -- Locks: None.
 CREATE FUNCTION queen.hold_reason()
     RETURNS TABLE (sign text, subject text)
@@ -47,8 +47,7 @@ BEGIN
         RETURN;
     END IF;
 
-    -- A restore sets the sequences last. This sign also shows restores that fire no trigger (--inserts, --disable-triggers).
-    -- They load the positions of groups before any table that has a sequence.
+    -- A restore sets the sequences last, and loads the positions of groups before any table that has a sequence.
     RETURN QUERY
     SELECT 'sequence', 'queue_qid_seq' FROM queen.queue_qid_seq s
      WHERE s.last_value + s.is_called::int <= (SELECT max(t.qid) FROM queen.queue t)
@@ -65,6 +64,24 @@ BEGIN
                   OR EXISTS (SELECT FROM queen.cursor t WHERE t.gid >= s.last_value)
                   OR EXISTS (SELECT FROM queen.parallel_cursor t WHERE t.gid >= s.last_value)
                   OR EXISTS (SELECT FROM queen.delivery t WHERE t.gid >= s.last_value) END
+     LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A restore that fires no trigger shows in its session, by two of three facts: the session is pg_restore's, its last
+    -- statement loads one of queen's tables, and the database has never had a queue. One of them alone is ordinary.
+    PERFORM pg_stat_clear_snapshot();
+    RETURN QUERY
+    SELECT 'session', a.pid::text
+      FROM pg_stat_get_activity(NULL) a, queen.queue_qid_seq s
+     WHERE CASE WHEN a.application_name <> 'pg_restore' AND s.is_called THEN false
+                WHEN a.application_name = 'pg_restore' AND NOT s.is_called THEN true
+                ELSE a.query ~ '^(INSERT INTO |COPY (?!.* TO )|ALTER TABLE (?=.* TRIGGER ALL)|SELECT pg_catalog[.]setval[(]'')"?queen"?[.]' END
+       AND a.pid <> pg_backend_pid() AND a.datid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
+       -- Any login can choose its name, or send a statement that fails.
+       AND (has_table_privilege(a.usesysid, 'queen.segment', 'INSERT')
+            OR pg_has_role(a.usesysid, (SELECT e.extowner FROM pg_extension e WHERE e.extname = 'queen'), 'MEMBER'))
      LIMIT 1;
 END
 $$;

@@ -23,12 +23,12 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::settings;
 use crate::tables::early_loss;
-use crate::tables::hold;
+use crate::tables::hold::{self, Hold};
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
-    group_offsets, group_replay, missed_count, queue, rate_window, refused_job, stored_time, worker_claim,
-    worker_report,
+    group_offsets, group_replay, missed_count, queue, rate_window, refused_job, restored_table, stored_time,
+    worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -53,6 +53,31 @@ fn micros(duration: Duration) -> i64 {
     duration.as_micros() as i64
 }
 
+/// What one transaction of maintenance looks at.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    All,
+    /// The database has never had a queue. Rows that appear meanwhile may be the first of a restore that fires no trigger.
+    NoQueues,
+}
+
+impl Scope {
+    fn begin() -> std::result::Result<Scope, Hold> {
+        let scope = if restored_table::has_had_queue() { Scope::All } else { Scope::NoQueues };
+        hold::begin_work().map(|()| scope)
+    }
+
+    fn tidy_parts(self) -> &'static [fn() -> i64] {
+        match self {
+            Scope::All => &TIDY,
+            Scope::NoQueues => &[|| {
+                reserve::refill();
+                0
+            }],
+        }
+    }
+}
+
 /// Runs the next step of automatic maintenance in the caller's transaction, if the step is due. Returns how long the
 /// caller should wait before the next call, which is zero if more maintenance is due now. Does nothing if another
 /// session is running maintenance, if `queen.automatic_maintenance` is off, or during a [`hold`].
@@ -74,12 +99,11 @@ pub fn step_of(length: Duration) -> Duration {
     if progress.due_at > began_at {
         return Duration::from_micros((progress.due_at - began_at) as u64).min(ROUND_INTERVAL);
     }
-    if hold::begin_work().is_err() {
-        return hold::RETRY_INTERVAL;
-    }
+    let Ok(scope) = Scope::begin() else { return hold::RETRY_INTERVAL };
     let until = began + micros(length);
     let tidies = began_at - progress.tidied_at >= micros(TIDY_INTERVAL);
-    let has_passed_all = apply_retention(&mut progress, until) && (!tidies || tidy_until(&mut progress, until));
+    let has_passed_all = (scope == Scope::NoQueues || apply_retention(&mut progress, until))
+        && (!tidies || tidy_until(&mut progress, scope, until));
     if has_passed_all {
         (progress.qid, progress.pid) = (0, 0);
         progress.held = std::mem::take(&mut progress.held_so_far);
@@ -108,10 +132,9 @@ pub fn step_of(length: Duration) -> Duration {
 /// Runs all maintenance for a tenant's queues in the caller's transaction, even if it is not due yet. Returns `None` if
 /// another session is running maintenance, or during a [`hold`].
 pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)>> {
-    if let Err(hold) = hold::begin_work() {
-        pgrx::warning!("maintenance is skipped, because {hold}");
+    let Ok(scope) = Scope::begin().inspect_err(|hold| pgrx::warning!("maintenance is skipped, because {hold}")) else {
         return Ok(None);
-    }
+    };
     if !lock(Resource::Housekeeping, IfLocked::Skip) {
         return Ok(None);
     }
@@ -119,7 +142,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     clock_steps::notice(None);
     let mut removed = Removed::default();
     let mut visited = HashSet::new();
-    for queue in queue::of_tenant(tables, tenant)? {
+    for queue in if scope == Scope::All { queue::of_tenant(tables, tenant)? } else { Vec::new() } {
         visited.insert(queue.qid);
         idle::drop_idle(tables, &queue)?;
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
@@ -137,7 +160,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     record_held(tables, &visited, &removed.held);
     lost_hints::heal(tables, Some(tenant));
     let [processed, ..] = old_records::KINDS.map(old_records::delete_all);
-    Ok(Some((removed, Tidied { orphans: TIDY.iter().map(|part| part()).sum(), processed })))
+    Ok(Some((removed, Tidied { orphans: scope.tidy_parts().iter().map(|part| part()).sum(), processed })))
 }
 
 /// Replaces the stored counts of held messages for the visited queues. Only a round counts empty partitions.
@@ -197,10 +220,11 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
 }
 
 /// Deletes old records, and then does the parts of [`TIDY`]. Returns `false` if it has to stop at the time `until`.
-fn tidy_until(progress: &mut Progress, until: i64) -> bool {
+fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
+    let parts = scope.tidy_parts();
     loop {
         let (part, began) = (progress.tidied_parts as usize, clock::steady());
-        let is_finished = match (old_records::KINDS.get(part), TIDY.get(part.wrapping_sub(old_records::KINDS.len()))) {
+        let is_finished = match (old_records::KINDS.get(part), parts.get(part.wrapping_sub(old_records::KINDS.len()))) {
             (Some(delete_some), _) => !delete_some().has_more,
             (_, Some(tidy)) => {
                 tidy();
