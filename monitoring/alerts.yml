@@ -149,7 +149,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}The encryption keys in the database of {{ $labels.instance }} cannot be used"
-          description: "Encrypted queues refuse pushes and pops. SELECT * FROM queen.key_problems() says why."
+          description: "Encrypted queues refuse pushes or pops. SELECT * FROM queen.key_problems() says why."
 
       - alert: DeadLettersUnknown
         # The second part finds one silent database among several, in the scrape jobs that have had a sidecar.

@@ -1,6 +1,7 @@
 //! SQL functions that give functions written in SQL, and the sidecar, the rules of the library.
 
 use crate::broker::produce::cron;
+use crate::broker::storage::encryption;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
@@ -8,17 +9,30 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::replay::actor_name;
-use queen_core::{limits, similar_names};
+use queen_core::secrets::envelope::KeyRing;
+use queen_core::{limits, names, similar_names};
 
 pub fn key_problems(call: &Call, _: NoArguments) -> Result<Datum> {
     let mut rows = call.rows();
-    if let Err(e) = settings::key_ring() {
-        let problem = format!("encrypted messages can be neither pushed nor delivered until this is corrected: {e}");
+    let problem = match settings::key_ring() {
+        Ok(ring) => missing_key(settings::tenant()?, &ring),
+        Err(e) => Some(format!("encrypted messages can be neither pushed nor delivered until this is corrected: {e}")),
+    };
+    if let Some(problem) = problem {
         rows.put(&[Value::Text("invalid_keys"), Value::Text(&problem)]);
-    } else if let Some((_, problem)) = cron::missing_keys(settings::tenant()?).first() {
-        rows.put(&[Value::Text("invalid_keys"), Value::Text(problem)]);
     }
     rows.done()
+}
+
+fn missing_key(tenant: u128, ring: &KeyRing) -> Option<String> {
+    if let Some((_, problem)) = cron::missing_keys(tenant).into_iter().next() {
+        return Some(problem);
+    }
+    let queue = encryption::queues_that_wait_for_a_key(tenant, ring).into_iter().min()?;
+    Some(format!(
+        "messages of queue \"{}\" wait, because they are encrypted with a key that is not configured",
+        names::cut(&queue, 64)
+    ))
 }
 
 arguments! {

@@ -6,8 +6,8 @@
 use crate::pg::commit::{append_offers, early_release};
 use crate::pg::shared::area::Area;
 use crate::pg::shared::{
-    bell, change_log, commit_waits, consumer_times, group_changes, hint_times, retry_counts, rollback_times, waiters,
-    worker_times,
+    bell, change_log, commit_waits, consumer_times, group_changes, hint_times, missing_keys, retry_counts,
+    rollback_times, waiters, worker_times,
 };
 use pgrx::pg_sys;
 
@@ -25,6 +25,7 @@ static AREAS: &[&dyn Area] = &[
     &group_changes::GROUPS,
     &group_changes::MOVES,
     &hint_times::TIMES,
+    &missing_keys::REFUSALS,
     &retry_counts::BUCKETS,
     &rollback_times::SLOTS,
     &waiters::COUNTS,

@@ -133,6 +133,35 @@ async fn a_message_waits_for_its_key() {
 }
 
 #[tokio::test]
+async fn problems_name_a_queue_that_waits_for_a_key_until_it_is_back() {
+    let key = |id: &str| format!("SET queen.encryption_keys = '{id}:{}'", id.repeat(64));
+    let problem = "SELECT severity, description FROM queen.problems() WHERE kind = 'invalid_keys'";
+    let waits = r#"critical|messages of queue "q" wait, because they are encrypted with a key that is not configured"#;
+    for is_scheduled in [false, true] {
+        let db = with_defaults().await;
+        db.run(&key("a")).await;
+        db.configure("q", r#"{"encryptionEnabled": true}"#).await;
+        db.run(&format!("SELECT queen.push('q', '1', delay => {})", if is_scheduled { "'1 s'" } else { "NULL" })).await;
+        db.run(&format!("{}; SELECT pg_sleep(2)", key("b"))).await;
+        let need_the_key = async || match is_scheduled {
+            true => db.run("CALL queen.run_timers()").await,
+            false => assert_eq!(db.sqlstate("SELECT queen.pop('q')").await, "QN010"),
+        };
+        need_the_key().await;
+        assert_eq!(db.rows(problem).await, waits);
+        let other_tenant = "SET LOCAL queen.tenant = '00000000-0000-4000-8000-000000000007'";
+        assert_eq!(db.rows(&format!("BEGIN; {other_tenant}; {problem}; COMMIT")).await, "");
+
+        db.run("SELECT pg_sleep(301)").await;
+        assert_eq!(db.rows(problem).await, "", "nothing has asked for the key");
+        need_the_key().await;
+        assert_eq!(db.rows(problem).await, waits);
+        db.run(&key("a")).await;
+        assert_eq!(db.rows(problem).await, "");
+    }
+}
+
+#[tokio::test]
 async fn copies_of_dead_letters_expire_and_are_in_no_namespace() {
     let db = with_defaults().await;
     db.run("SELECT queen.declare_jobs('shop.q'), queen.push('shop.q', '1')").await;

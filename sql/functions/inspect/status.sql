@@ -9,7 +9,7 @@
 -- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
 -- - no_worker_slot: no background worker can start, because all max_worker_processes are in use, or the database
 --   is a template.
--- - invalid_keys: the encryption keys cannot be used; text has the cause.
+-- - invalid_keys: the encryption keys cannot be used, or messages wait for one that is missing; text has the cause.
 -- - shard_unreachable: a router cannot reach the shard with the number `shard`; the rest of the result leaves it out.
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.

@@ -1,10 +1,13 @@
--- Returns why the encryption keys cannot be used, for example because the key file is malformed, or lacks the key of a schedule.
+-- Returns why the encryption keys cannot be used: the key file is malformed, or lacks a key that something waits for.
+--
+-- That is the key of a schedule, or one for which a pop or a scheduled message has failed within five minutes. A server that has not
+-- preloaded queen knows only the first.
 --
 -- Result: One row with the kind invalid_keys and the cause, which never contains a key. No row if the keys are valid,
 --         or none are configured.
 -- Errors: None.
 -- Example: SELECT * FROM queen.key_problems();
--- Tables: queen.timer (read).
+-- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.key_problems()
     RETURNS TABLE (kind text, problem text)

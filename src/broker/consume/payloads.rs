@@ -1,7 +1,7 @@
 //! Decrypts the payloads of a pop, and reports those that it has to deliver encrypted.
 
 use crate::broker::consume::claim::Batch;
-use crate::broker::storage::encryption::Opener;
+use crate::broker::storage::encryption::{self, Opener};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
 use crate::tables::missed_count::{self, Cause};
@@ -29,6 +29,7 @@ impl Payloads {
             if queue::by_qid(&Tables::default(), batch.partition.qid)?
                 .is_some_and(|queue| queue.setup.defaults.is_some())
             {
+                encryption::note_missing_key(batch.partition.qid);
                 let message = format!(
                     "a message of queue \"{}\" is encrypted with a key that is not configured",
                     names::cut(&batch.queue, 64)

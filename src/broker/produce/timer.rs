@@ -420,6 +420,9 @@ fn as_push<'a>(timer: &'a Timer, opener: &Opener) -> Result<Push<'a>> {
     if timer.is_encrypted {
         let (payload, is_still_encrypted) = opener.open(timer.payload.as_bytes(), true)?;
         if is_still_encrypted {
+            if let Some(queue) = queue::find(&Tables::default(), timer.tenant, &timer.queue)? {
+                encryption::note_missing_key(queue.qid);
+            }
             return Err(error(
                 ErrorKind::EncryptionUnavailable,
                 "the message is encrypted with a key that is not configured",

@@ -1,7 +1,10 @@
 //! Encryption at rest: encrypts payloads when they are pushed and decrypts them when they are read.
 
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::missing_keys;
 use crate::settings;
+use crate::tables::queue;
 use queen_core::options::QueueOptions;
 use queen_core::payload::check_json;
 use queen_core::secrets::envelope::{KeyRing, is_envelope};
@@ -72,4 +75,18 @@ impl Opener {
 pub fn required_keys() -> Result<Rc<KeyRing>> {
     settings::key_ring()
         .map_err(|e| e.with_hint("Correct the encryption keys, then repeat the call. No message is lost."))
+}
+
+/// Lets [`queues_that_wait_for_a_key`] name a queue, until the keys change or nothing has needed that key for some minutes.
+pub fn note_missing_key(qid: i64) {
+    if let Ok(ring) = settings::key_ring() {
+        missing_keys::note(qid, ring.fingerprint());
+    }
+}
+
+/// Returns the tenant's queues in which a pop or a timer has failed because `ring` lacks a key.
+pub fn queues_that_wait_for_a_key(tenant: u128, ring: &KeyRing) -> Vec<String> {
+    let tables = Tables::default();
+    let queues = missing_keys::recent(ring.fingerprint()).filter_map(|qid| queue::name_of(&tables, qid));
+    queues.filter(|(owner, _)| *owner == tenant).map(|(_, name)| name).collect()
 }

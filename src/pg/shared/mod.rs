@@ -7,6 +7,7 @@ pub mod commit_waits;
 pub mod consumer_times;
 pub mod group_changes;
 pub mod hint_times;
+pub mod missing_keys;
 pub mod retry_counts;
 pub mod rollback_times;
 pub mod waiters;

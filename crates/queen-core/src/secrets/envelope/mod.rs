@@ -154,6 +154,12 @@ impl KeyRing {
         Some(hex(&hmac(&key.hash_key, payload)))
     }
 
+    /// Returns a number that changes with the keys, and tells nothing about them.
+    pub fn fingerprint(&self) -> u64 {
+        let of_key = |key: &NamedKey| xxhash_rust::xxh3::xxh3_64(&hmac(&key.hash_key, b"fingerprint"));
+        self.keys.iter().map(of_key).fold(0, u64::wrapping_add)
+    }
+
     /// Returns a ring with only the key that encrypts.
     pub fn first_only(&self) -> Self {
         Self { keys: self.keys.iter().take(1).cloned().collect() }
