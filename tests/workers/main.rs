@@ -172,6 +172,7 @@ fn suite(route: Route) -> Vec<Trial> {
         telemetry::{
             spans_keep_the_contract,
             the_defaults_decide_whether_a_job_for_later_begins_a_new_trace,
+            the_defaults_also_hold_for_a_producer_without_a_worker,
             each_dead_letter_is_one_report_with_a_trace_of_its_own,
         },
         watching::{

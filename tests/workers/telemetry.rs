@@ -65,6 +65,22 @@ pub async fn the_defaults_decide_whether_a_job_for_later_begins_a_new_trace(lang
     assert_eq!(count_traces("recommended").await, 2);
 }
 
+pub async fn the_defaults_also_hold_for_a_producer_without_a_worker(language: Language) {
+    let scene = Scene::new(language).await;
+    let count_traces = async |id: &str| {
+        std::fs::write(scene.folder.join("spans"), "").unwrap();
+        let mut worker = scene.worker(json!({"trace": true, "enqueue_for_later": id}));
+        scene.event("done", id).await;
+        worker.stop().await;
+        let is_of_job = |span: &Value| span["attributes"]["messaging.message.id"].is_string();
+        let spans = Vec::from_iter(lines(&scene, "spans").into_iter().filter(is_of_job));
+        (spans.len(), BTreeSet::from_iter(spans.iter().map(|span| span["trace"].to_string())).len())
+    };
+    assert_eq!(count_traces("original").await, (2, 1));
+    scene.use_defaults().await;
+    assert_eq!(count_traces("recommended").await, (2, 2));
+}
+
 pub async fn each_dead_letter_is_one_report_with_a_trace_of_its_own(language: Language) {
     let scene = Scene::new(language).await;
     scene.push([task("a", &["fail"]), job("thread", "b", &["fail"]), task("c", &["fail", "done"])]).await;

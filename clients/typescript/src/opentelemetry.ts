@@ -30,14 +30,16 @@ import {
 const TRACEPARENT = /^(?!ff|00.{53}-)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(?:-|$)/;
 
 const NEW_TRACE_HEADER = "x-new-trace";
+/** The value of that header with which a producer leaves the choice to the worker, which knows its database's defaults. */
+const BY_DEFAULTS = "by-defaults";
 
 /** The key of the SDK's `suppressTracing`. */
 const SUPPRESS_TRACING = createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
 
 export interface OpenTelemetryOptions {
   /**
-   * A job that this process enqueues for later begins a new trace, which links to its producer. By default, it does once
-   * the process runs a worker whose database has `queen.use_defaults`.
+   * A job that this process enqueues for later begins a new trace, which links to its producer. By default, it does if
+   * the database has `queen.use_defaults`.
    */
   linkDelayedJobs?: boolean | undefined;
 }
@@ -72,7 +74,7 @@ function attributesOf(operation: string, { queue, name }: NewJob | AttemptContex
   };
 }
 
-function recordCreation(job: NewJob, { linkDelayedJobs = delayedJobs.areLinked }: OpenTelemetryOptions): void {
+function recordCreation(job: NewJob, { linkDelayedJobs }: OpenTelemetryOptions): void {
   const options = { kind: SpanKind.PRODUCER, attributes: attributesOf("create", job) };
   const span = tracer().startSpan(`create ${job.queue}`, options);
   const sending = sendings.get(job);
@@ -85,8 +87,13 @@ function recordCreation(job: NewJob, { linkDelayedJobs = delayedJobs.areLinked }
       span.end();
     };
   }
-  if (linkDelayedJobs && sending?.isDelayed) job.headers[NEW_TRACE_HEADER] ??= true;
-  const created = span.spanContext();
+  addContext(job, span.spanContext());
+  if (!sending?.isDelayed) return;
+  if (linkDelayedJobs) job.headers[NEW_TRACE_HEADER] ??= true;
+  else if (linkDelayedJobs === undefined && job.headers.traceparent) job.headers[NEW_TRACE_HEADER] ??= BY_DEFAULTS;
+}
+
+function addContext(job: NewJob, created: SpanContext): void {
   if (job.headers.traceparent !== undefined || !isSpanContextValid(created)) return;
   job.headers.traceparent = `00-${created.traceId}-${created.spanId}-${created.traceFlags.toString(16).padStart(2, "0")}`;
   const state = created.traceState?.serialize();
@@ -104,10 +111,9 @@ function producerOf({ traceparent, tracestate }: AttemptContext["headers"]): Spa
 /** Later attempts only link to the producer, so that a retry tomorrow does not extend the trace of today's request. */
 function startAttempt(context: AttemptContext): Span {
   const producer = producerOf(context.headers);
-  const parent =
-    context.attempt === 1 && context.deferrals === 0 && context.headers[NEW_TRACE_HEADER] !== true
-      ? producer
-      : undefined;
+  const wish = context.headers[NEW_TRACE_HEADER];
+  const isNew = wish === true || (wish === BY_DEFAULTS && delayedJobs.areLinked);
+  const parent = context.attempt === 1 && context.deferrals === 0 && !isNew ? producer : undefined;
   const attributes = {
     ...attributesOf("process", context),
     "messaging.message.id": context.id,

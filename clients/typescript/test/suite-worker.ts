@@ -29,6 +29,7 @@ const settings: {
   link?: boolean;
   sentry?: boolean;
   enqueue?: string[];
+  enqueue_for_later?: string;
 } = JSON.parse(process.env.WORKER_SETTINGS ?? "");
 
 const PAUSE_MS = 10;
@@ -148,6 +149,8 @@ const thread = job({ ...common, queue: "analytics", name: "thread" }, perform);
 const reset = job({ ...common, queue: "passwords", name: "reset" }, perform);
 
 for (const id of settings.enqueue ?? []) await withClient((client) => task.enqueue(client, { id, runs: ["gate"] }));
+const later = settings.enqueue_for_later;
+if (later) await withClient((client) => task.enqueue(client, { id: later, runs: ["done"] }, { delay: PAUSE }));
 
 await new Worker({
   jobs: [task, thread, reset],

@@ -56,7 +56,7 @@ const V0_4: &[Setting] = &[
     (Worker, "timeout", "3600", "none", "an attempt that hangs fails after an hour"),
     (Worker, "grace", "25", "30", "a stopping worker gives its jobs back before Kubernetes kills it"),
     (Worker, "unknownJobsWait", "900", "none", "the jobs of newer code outlast a deployment and its rollback"),
-    (Worker, "linkDelayedJobs", "true", "false", "a job that a worker enqueues for later begins a new trace"),
+    (Worker, "linkDelayedJobs", "true", "false", "a job for later begins a new trace"),
 ];
 
 impl Scope {

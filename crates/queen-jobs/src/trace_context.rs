@@ -17,21 +17,38 @@ use uuid::Uuid;
 const PARENT: &str = "traceparent";
 const STATE: &str = "tracestate";
 const NEW_TRACE: &str = "x-new-trace";
+/// The value of that header with which a producer leaves the choice to the worker, which knows its database's defaults.
+const BY_DEFAULTS: &str = "by-defaults";
 
 static LINKS_DELAYED_JOBS: AtomicBool = AtomicBool::new(false);
+static DEFAULTS_LINK_DELAYED_JOBS: AtomicBool = AtomicBool::new(false);
 
 /// Lets each job that this process enqueues for later begin a new trace, which links to its producer (feature `opentelemetry`).
-/// A worker calls it at its start if its database has `queen.use_defaults`.
+/// A database with `queen.use_defaults` needs no such call.
 pub fn link_delayed_jobs() {
     LINKS_DELAYED_JOBS.store(true, Relaxed);
+}
+
+/// Notes that a worker of this process has read `linkDelayedJobs`.
+pub(crate) fn defaults_link_delayed_jobs() {
+    DEFAULTS_LINK_DELAYED_JOBS.store(true, Relaxed);
 }
 
 /// Begins the span of an enqueue, and adds it to the headers of the job, unless the caller has set `traceparent`.
 pub(crate) fn begin_enqueue(job_type: &str, push: &mut Push) -> Span {
     let Push { queue, headers, delay, deliver_at, .. } = push;
-    if LINKS_DELAYED_JOBS.load(Relaxed) && delay.or(*deliver_at).is_some_and(|time| time > 0.0) {
-        headers.entry(NEW_TRACE.to_owned()).or_insert(true.into());
+    let span = create_span(job_type, queue, headers);
+    if delay.or(*deliver_at).is_some_and(|time| time > 0.0) {
+        if LINKS_DELAYED_JOBS.load(Relaxed) {
+            headers.entry(NEW_TRACE.to_owned()).or_insert(true.into());
+        } else if headers.contains_key(PARENT) {
+            headers.entry(NEW_TRACE.to_owned()).or_insert(BY_DEFAULTS.into());
+        }
     }
+    span
+}
+
+fn create_span(job_type: &str, queue: &str, headers: &mut Headers) -> Span {
     let span = info_span!("enqueue", otel.name = format!("create {queue}"), otel.kind = "producer");
     let own = span.context().span().span_context().clone();
     if !own.is_valid() {
@@ -56,7 +73,9 @@ pub(crate) fn end_enqueue(span: &Span, result: Result<&Uuid, &Error>) {
 /// retried tomorrow does not extend the trace of today's request.
 pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, headers: Option<&Headers>) {
     let producer = headers.and_then(parse);
-    let is_new = headers.and_then(|headers| headers.get(NEW_TRACE)).is_some_and(|value| *value == true);
+    let is_new = headers
+        .and_then(|headers| headers.get(NEW_TRACE))
+        .is_some_and(|wish| *wish == true || (*wish == BY_DEFAULTS && DEFAULTS_LINK_DELAYED_JOBS.load(Relaxed)));
     let parent = producer.clone().filter(|_| !is_new && job.attempt == 1 && job.deferrals == 0);
     // Fails if the program does not record traces.
     if span.set_parent(parent.map_or_else(Context::new, |one| Context::new().with_remote_span_context(one))).is_err() {

@@ -125,4 +125,7 @@ if __name__ == "__main__":
     for id in SETTINGS.get("enqueue", []):
         with psycopg.connect(SETTINGS["database"]) as connection:
             task.enqueue(connection, id=id, runs=["gate"])
+    if id := SETTINGS.get("enqueue_for_later"):
+        with psycopg.connect(SETTINGS["database"]) as connection:
+            task.with_options(after=PAUSE).enqueue(connection, id=id, runs=["done"])
     Worker(task, thread, reset, **options).run(SETTINGS["database"])

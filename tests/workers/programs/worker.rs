@@ -45,6 +45,7 @@ struct Settings {
     sentry: bool,
     #[serde(default)]
     enqueue: Vec<String>,
+    enqueue_for_later: Option<String>,
 }
 
 static SETTINGS: LazyLock<Settings> =
@@ -203,6 +204,10 @@ async fn serve() -> Result<(), queen_jobs::Error> {
     }
     for id in &SETTINGS.enqueue {
         queen_jobs::enqueue(&pool, &Task(Script { id: id.clone(), runs: vec!["gate".to_owned()] })).await?;
+    }
+    if let Some(id) = &SETTINGS.enqueue_for_later {
+        let later = Task(Script { id: id.clone(), runs: vec!["done".to_owned()] });
+        queen_jobs::enqueue_with(&pool, &later, queen_jobs::Options::default().after(PAUSE)).await?;
     }
     worker.run_until(pool, first_signal()).await
 }

@@ -14,6 +14,8 @@ from .defaults import delayed_jobs_are_linked
 from .presence import LIBRARY
 
 NEW_TRACE_HEADER = "x-new-trace"
+BY_DEFAULTS = "by-defaults"
+"""With this value of the header, a producer leaves the choice to the worker, which knows its database's defaults."""
 
 _propagator = TraceContextTextMapPropagator()
 _tracer: trace.Tracer = trace.NoOpTracer()
@@ -26,7 +28,7 @@ def instrument(tracer_provider: trace.TracerProvider | None = None, *, link_dela
     """Give each enqueue and each attempt a span. Call this in producers and in workers.
 
     With `link_delayed_jobs`, a job that this process enqueues for later begins a new trace that links to its producer.
-    By default, it does once the process runs a worker whose database has `queen.use_defaults`.
+    By default, it does if the database has `queen.use_defaults`.
     """
     global _tracer, _links_delayed_jobs
     _links_delayed_jobs = link_delayed_jobs
@@ -59,9 +61,10 @@ def _create(job: hooks.NewJob) -> None:
     span = _tracer.start_span(f"create {job.queue}", kind=trace.SpanKind.PRODUCER, attributes=attributes)
     if "traceparent" not in job.headers:
         _propagator.inject(job.headers, trace.set_span_in_context(span))
-    links = delayed_jobs_are_linked.is_set() if _links_delayed_jobs is None else _links_delayed_jobs
-    if job.is_delayed and links:
+    if job.is_delayed and _links_delayed_jobs:
         job.headers.setdefault(NEW_TRACE_HEADER, True)
+    elif job.is_delayed and _links_delayed_jobs is None and "traceparent" in job.headers:
+        job.headers.setdefault(NEW_TRACE_HEADER, BY_DEFAULTS)
 
     def end(outcome: UUID | BaseException) -> None:
         if isinstance(outcome, BaseException):
@@ -91,7 +94,9 @@ def _process(job: Context) -> Iterator[None]:
         "queen.job.attempt": job.attempt,
     }
     # A job that runs tomorrow must not extend the trace of today's request.
-    continues = job.attempt == 1 and job.deferrals == 0 and job.headers.get(NEW_TRACE_HEADER) is not True
+    wish = job.headers.get(NEW_TRACE_HEADER)
+    is_new = wish is True or (wish == BY_DEFAULTS and delayed_jobs_are_linked.is_set())
+    continues = job.attempt == 1 and job.deferrals == 0 and not is_new
     span = _attempts[id(job)] = _tracer.start_span(
         f"process {job.queue}",
         context=producer if continues else TraceContext(),

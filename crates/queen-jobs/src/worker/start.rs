@@ -35,7 +35,7 @@ async fn serve(
     worker.take_defaults(&setup.defaults);
     #[cfg(feature = "opentelemetry")]
     if setup.defaults.link_delayed_jobs {
-        crate::trace_context::link_delayed_jobs();
+        crate::trace_context::defaults_link_delayed_jobs();
     }
     let name = new_name();
     let reporter = Reporter::start(&worker, name.clone(), broker.clone(), leases.clone());
