@@ -56,7 +56,7 @@ pub fn each_statement_ends_its_finding() {
         r#"SET standard_conforming_strings = on;
            CREATE ROLE app;
            SELECT queen.configure('{queue}', '{{"maxSize": 5, "deadLetterTo": ".dead"}}'), queen.configure('{queue}.dead');
-           SELECT queen.pop('{queue}', 'search');
+           SELECT queen.pop('{queue}', 'search'), queen.pop('{queue}', 'billing');
            SELECT queen.configure('dormant', '{{"retentionEnabled": false, "retentionSeconds": 1, "maxDeliveries": 2}}');
            CREATE TABLE product (id int);
            GRANT INSERT ON product TO app;
@@ -84,6 +84,47 @@ pub fn each_statement_ends_its_finding() {
     let header = include_str!("../../sql/functions/maintain/checkup.sql").lines();
     let documented = header.filter_map(|line| Some(line.strip_prefix("-- - ")?.split_once(':')?.0.to_owned()));
     assert_eq!(kinds, documented.collect());
+}
+
+pub fn a_trigger_with_the_rights_of_its_caller_is_mended_too() {
+    let cluster = shared_cluster();
+    let database = &cluster.fresh_database_blocking();
+    let insert =
+        format!(r#"{TENANT} SET ROLE checkup_writer; SET search_path = "S h"; INSERT INTO product VALUES (1);"#);
+    let setup = r#"CREATE ROLE "checkup Owner"; CREATE ROLE checkup_writer IN ROLE queen_producer;
+        CREATE SCHEMA "S h" AUTHORIZATION "checkup Owner";
+        SELECT queen.pop('products', 'search'), queen.pop('product', 'search');
+        SET ROLE "checkup Owner"; SET search_path = "S h";
+        CREATE TABLE product (id int);
+        GRANT USAGE ON SCHEMA "S h" TO checkup_writer; GRANT SELECT, INSERT ON product TO checkup_writer;
+        CREATE FUNCTION publish() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN PERFORM queen.push(TG_ARGV[1], (SELECT to_jsonb(count(*)) FROM product)); RETURN NULL; END $$;
+        CREATE TRIGGER publish AFTER INSERT ON product FOR EACH ROW EXECUTE FUNCTION publish('x', 'products');
+        RESET ROLE;"#;
+    paste(cluster, database, &(setup.to_owned() + &insert));
+    let triggers =
+        || Vec::from_iter(findings(cluster, database, "").into_iter().filter(|f| f["kind"] == "trigger_tenant"));
+    let [finding] = &triggers()[..] else { panic!("{:?}", triggers()) };
+    assert!(text(finding, "harm").contains(r#""checkup Owner" can then reach EVERY tenant"#), "{finding}");
+
+    paste(cluster, database, text(finding, "statement"));
+    assert_eq!(triggers(), [] as [Value; 0]);
+    paste(cluster, database, &insert);
+    assert_eq!(cluster.psql(database, "SELECT payload FROM queen.pop('products', 'search', 9)"), "2");
+    let may_attach = r#"SELECT has_function_privilege('checkup_writer', '"S h".publish()', 'EXECUTE')"#;
+    assert_eq!(cluster.psql(database, may_attach), "f");
+}
+
+pub fn a_value_that_overrides_the_recommended_defaults_is_a_decision() {
+    let cluster = shared_cluster();
+    let database = &cluster.fresh_database_blocking();
+    let create = |queue| {
+        format!(
+            r#"SELECT queen.configure('{queue}', '{{"replayTo": "all"}}'), queen.pop('{queue}', 'a'), queen.pop('{queue}', 'b');"#
+        )
+    };
+    paste(cluster, database, &format!("{} SELECT queen.use_defaults('0.4'); {}", create("old"), create("new")));
+    assert_eq!(cluster.psql(database, "SELECT subject FROM queen.checkup() WHERE kind = 'shared_replays'"), "old");
 }
 
 pub fn a_tenant_sees_and_mends_only_its_own_queues() {

@@ -21,8 +21,16 @@ fn main() {
     });
     let mut trials: Vec<Trial> = trials.collect();
     trials.push(Trial::test("errors_has_every_sqlstate", has_every_sqlstate));
-    let checkups: [(&str, fn()); 2] = [
+    let checkups: [(&str, fn()); 4] = [
         ("checkup::each_statement_ends_its_finding", checkup::each_statement_ends_its_finding),
+        (
+            "checkup::a_trigger_with_the_rights_of_its_caller_is_mended_too",
+            checkup::a_trigger_with_the_rights_of_its_caller_is_mended_too,
+        ),
+        (
+            "checkup::a_value_that_overrides_the_recommended_defaults_is_a_decision",
+            checkup::a_value_that_overrides_the_recommended_defaults_is_a_decision,
+        ),
         ("checkup::a_tenant_sees_and_mends_only_its_own_queues", checkup::a_tenant_sees_and_mends_only_its_own_queues),
     ];
     for (name, test) in checkups {

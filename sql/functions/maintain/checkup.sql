@@ -11,7 +11,7 @@
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
 -- - no_autovacuum: autovacuum or track_counts is off.
 -- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
---   and only for a SECURITY DEFINER function that names the queue, and whose owner may set queen.tenant.
+--   and only if the function or the trigger's arguments name the queue.
 -- - no_login: only superusers can push and pop.
 -- - no_lock_timeout: a login that may push has no lock_timeout.
 -- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
@@ -23,6 +23,7 @@
 -- - copies_kept: nothing deletes the copies in a queue QUEUE.dead that no group reads.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
+-- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
 -- - ineffective_max_size: maxSize is set.
 -- - no_owner: owner is not set.
 --
@@ -105,23 +106,41 @@ BEGIN
          CROSS JOIN LATERAL (SELECT s.context = 'postmaster' OR s.source = 'command line') r(is_needed)
          ORDER BY f.place, f.name;
 
-        -- This row tells of other tenants. Any other function would need more rights than it has, which a person must decide.
+        -- This row tells of other tenants. A function can set the tenant only with the rights of an owner who may.
         RETURN QUERY
+        WITH publisher AS MATERIALIZED (
+            SELECT p.oid, p.prosrc, p.prosecdef, p.proconfig, p.proowner, array_agg(t.tgargs) AS arguments,
+                   array_agg(c.relnamespace) || p.pronamespace AS schemas
+              FROM pg_proc p JOIN pg_trigger t ON t.tgfoid = p.oid JOIN pg_class c ON c.oid = t.tgrelid
+             WHERE current_setting('is_superuser')::boolean
+               AND p.prosrc ~* 'queen"?[.]"?push' AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
+             GROUP BY p.oid)
         SELECT 'trigger_tenant', p.oid::regprocedure::text,
-               format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
-                      'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
-               format('ALTER FUNCTION %s SET queen.tenant = %L;', p.oid::regprocedure, u.readers[1]), false
-          FROM pg_proc p
+               concat_ws(' ',
+                   format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
+                          'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
+                   CASE WHEN NOT p.prosecdef THEN format('The function then runs with the rights of its owner %s, so read it first.', o.name) END,
+                   CASE WHEN NOT o.may_set THEN format('%s can then reach EVERY tenant. If it must not, first give the function another owner.', o.name) END),
+               concat_ws(' ',
+                   CASE WHEN NOT o.may_set THEN format('GRANT SET ON PARAMETER queen.tenant TO %s;', o.name) END,
+                   CASE WHEN NOT p.prosecdef AND NOT pg_has_role(p.proowner, 'queen_producer', 'USAGE') THEN format('GRANT queen_producer TO %s;', o.name) END,
+                   CASE WHEN NOT p.prosecdef THEN format('REVOKE ALL ON FUNCTION %s FROM PUBLIC;', p.oid::regprocedure) END,
+                   'ALTER FUNCTION', p.oid::regprocedure, CASE WHEN NOT p.prosecdef THEN 'SECURITY DEFINER' END,
+                   CASE WHEN NOT p.prosecdef AND concat(p.proconfig) !~ 'search_path=' THEN
+                       (SELECT format('SET search_path = %s, pg_temp', string_agg(quote_ident(n.nspname), ', ' ORDER BY n.nspname = 'public', n.nspname))
+                          FROM pg_namespace n WHERE n.oid = ANY (p.schemas) OR n.nspname = 'public') END,
+                   format('SET queen.tenant = %L;', u.readers[1])) COLLATE "default", false
+          FROM publisher p
+         CROSS JOIN LATERAL (SELECT p.proowner::regrole, has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')) o(name, may_set)
          CROSS JOIN LATERAL (
                SELECT array_agg(DISTINCT q.tenant) FILTER (WHERE s.gid IS NOT NULL) AS readers,
                       count(DISTINCT q.qid) > count(DISTINCT q.name) AS has_namesakes
                  FROM queen.queue q LEFT JOIN queen.subscription s ON s.qid = q.qid
-                WHERE strpos(p.prosrc, '''' || replace(q.name, '''', '''''') || '''') > 0 OR strpos(p.prosrc, quote_literal(q.name)) > 0) u
-         WHERE current_setting('is_superuser')::boolean
-           AND p.oid IN (SELECT t.tgfoid FROM pg_trigger t) AND p.prosrc ~* 'queen"?[.]"?push'
-           AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
-           AND p.prosecdef AND has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')
-           AND cardinality(u.readers) = 1 AND u.has_namesakes
+                WHERE strpos(p.prosrc, '''' || replace(q.name, '''', '''''') || '''') > 0 OR strpos(p.prosrc, quote_literal(q.name)) > 0
+                   -- A zero byte ends each argument.
+                   OR EXISTS (SELECT FROM unnest(p.arguments) a(bytes), decode('00', 'hex') z(zero)
+                               WHERE position(z.zero || convert_to(q.name, getdatabaseencoding()) || z.zero IN z.zero || a.bytes) > 0)) u
+         WHERE cardinality(u.readers) = 1 AND u.has_namesakes
          ORDER BY 2;
 
         -- Logins, and what their next sessions get. The values of this session say nothing about that.
@@ -172,7 +191,7 @@ BEGIN
     WITH stored AS MATERIALIZED (
         -- The queues of older releases lack newer options.
         SELECT q.qid, q.name,
-               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "owner": ""}' || q.options::jsonb AS options
+               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "owner": "", "replayTo": "all"}' || q.options::jsonb AS options
           FROM queen.queue q WHERE q.tenant = me),
     facts AS (
         SELECT q.name, q.options, o.*, g.*,
@@ -223,10 +242,15 @@ BEGIN
             'partition waits.',
             '{"retryLimit": 12, "retryBackoff": "exponential", "retryDelay": 1000, "retryMaxDelay": 0}'
             || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END)),
-           (5, 'ineffective_max_size', q."maxSize" > 0,
+           -- With the recommended defaults, somebody has chosen this value.
+           (5, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
+            'The replay of one group''s dead letter reaches the other groups, too, which handle the message twice. After the '
+            'statement, only the group that has failed gets it.',
+            '{"replayTo": "group"}'),
+           (6, 'ineffective_max_size', q."maxSize" > 0,
             'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
             '{"maxSize": 0}'),
-           (6, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
+           (7, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
             'Alerts about its dead letters name nobody. The statement names your login; a team is better.',
             NULL)) f(place, kind, applies, harm, wanted)
      WHERE f.applies
