@@ -4,15 +4,14 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from database import QUEUE, handling
-from queen_jobs import Retry, Subscriber, current_job, publish
+from queen_jobs import Fatal, Subscriber, current_job, publish
 
-# The story sends an event that does not fit, which would wait 15 minutes for newer code.
-inventory = Subscriber(QUEUE, "inventory", unknown_jobs_wait=1)
+inventory = Subscriber(QUEUE, "inventory")
 
 
 @dataclass
 class OrderPlaced:
-    """An event that does not fit becomes a dead letter."""
+    """An event that does not fit waits for newer code, and then becomes a dead letter."""
 
     order: int
     sku: str
@@ -20,10 +19,12 @@ class OrderPlaced:
     currency: str
 
 
-@inventory.on("OrderPlaced", retry=Retry(attempts=3, first_pause=0.2))
+@inventory.on("OrderPlaced")
 def reserve(event: OrderPlaced) -> None:
     """Commit the reservation, the next event and the end of this one together."""
     with handling() as connection:
+        if not connection.execute("SELECT 1 FROM shelf WHERE sku = %s", [event.sku]).fetchone():
+            raise Fatal("unknown article")  # needs a person; any other error is retried for an hour
         if current_job().first_time(connection):
             connection.execute("INSERT INTO reservation VALUES (%s, %s)", [event.order, event.sku])
             publish(connection, QUEUE, {"type": "InventoryReserved", **asdict(event)}, key=event.order)

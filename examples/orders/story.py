@@ -52,25 +52,25 @@ class Story:
         self.db.execute(Path("schema.sql").read_bytes())
         for name in services:
             self.start(name)
-        self.db.execute("""SELECT queen.push(%s, '{"type": "OrderPlaced", "order": "nonsense"}')""", [QUEUE])
+        self.db.execute("""SELECT queen.push(%s, '{"order": "nonsense"}')""", [QUEUE])
         for order in range(1, ORDERS + 1):
             self.place(order)
             if order == ORDERS // 2:
                 self.wait_until("SELECT count(*) > 0 FROM charge")
-                print("kill -9 payment")
+                print("kill -9 payment; the events that it has held come again when their lease ends, after a minute")
                 self.processes["payment"].kill()
                 self.processes["payment"].wait()
                 self.start("payment")
         self.wait_until(IS_SETTLED, QUEUE)
-        poison = "inventory OrderPlaced nonsense decode_error"
+        poison = [f"{group} nonsense unreadable_event" for group in ("inventory", "notification", "payment")]
         planted = [
-            f"analytics OrderPlaced {UNKNOWN_CURRENCY} retries_exhausted",
-            f"analytics InventoryReserved {UNKNOWN_CURRENCY} retries_exhausted",
-            f"inventory OrderPlaced {UNKNOWN_SKU} retries_exhausted",
+            f"analytics OrderPlaced {UNKNOWN_CURRENCY} fatal",
+            f"analytics InventoryReserved {UNKNOWN_CURRENCY} fatal",
+            f"inventory OrderPlaced {UNKNOWN_SKU} fatal",
         ]
-        self.check("dead letters", [*planted, poison], DEAD_LETTERS, QUEUE)
+        self.check("dead letters", [*planted, *poison], DEAD_LETTERS, QUEUE)
         self.repair_and_replay()
-        self.check("dead letters", [poison], DEAD_LETTERS, QUEUE)
+        self.check("dead letters", poison, DEAD_LETTERS, QUEUE)
         self.check(
             "charges and their orders", [ORDERS] * 2, "SELECT ARRAY[count(*), count(DISTINCT order_id)] FROM charge"
         )
@@ -105,7 +105,7 @@ class Story:
         )
         plan = self.value(
             """SELECT queen.dlq_plan('master data was missing', 'added', auto_widen => true,
-                                     filter => jsonb_build_object('queue', %s::text, 'class', 'transient'))""",
+                                     filter => jsonb_build_object('queue', %s::text, 'code', 'fatal'))""",
             QUEUE,
         )
         print(f"ada plans to replay {plan['planned']} events, each to its {plan['replayTo']}, and bob approves")

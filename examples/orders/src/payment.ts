@@ -4,8 +4,7 @@ import { publish, Subscriber } from "queen-jobs";
 import { z } from "zod";
 import { pool, queue, transaction, url } from "./database.js";
 
-// The story kills this process, and would wait a minute for the usual lease.
-const payment = new Subscriber({ queue, group: "payment", lease: "5s" });
+const payment = new Subscriber({ queue, group: "payment" });
 
 const schema = z.object({ order: z.number(), cents: z.number() });
 
