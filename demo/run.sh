@@ -26,8 +26,10 @@ say "$(sql -At -c "SELECT 'queen in PostgreSQL ' || current_setting('server_vers
 heading "A shop with a queue for its orders"
 run <<'SQL'
 CREATE EXTENSION queen;
+SELECT count(*) > 0 AS has_recommended_defaults FROM queen.use_defaults('0.4');
 CREATE TABLE shop_order (id int PRIMARY KEY, customer text, cents int);
 CREATE TABLE invoice (order_id int PRIMARY KEY, cents int);
+-- By default, retries take an hour.
 SELECT queen.configure('orders', '{"retryLimit": 3, "retryBackoff": "none"}')->'retryLimit' AS retry_limit;
 SQL
 check "the queue exists" orders "SELECT queue FROM queen.queues"
@@ -57,7 +59,7 @@ heading "The group shipping gets every message, in order for each customer"
 run <<'SQL'
 CREATE TABLE parcel AS
 SELECT lease_id, partition AS customer, "offset", (payload->>'id')::int AS order_id
-FROM queen.pop('orders', 'shipping', batch => 100, max_partitions => 0, subscription_mode => 'all');
+FROM queen.pop('orders', 'shipping', batch => 100, max_partitions => 0);
 SELECT customer, array_agg(order_id ORDER BY "offset") AS orders FROM parcel GROUP BY 1 ORDER BY 1;
 SELECT queen.ack_lease(lease_id) AS acknowledged FROM parcel GROUP BY lease_id;
 SQL
@@ -71,7 +73,7 @@ CREATE FUNCTION bill_one() RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     m queen.message;
 BEGIN
-    SELECT * INTO m FROM queen.pop('orders', 'billing', subscription_mode => 'all');
+    SELECT * INTO m FROM queen.pop('orders', 'billing');
     IF m.message_id IS NULL THEN
         RETURN 'nothing to bill';
     END IF;
@@ -132,7 +134,7 @@ heading "Operators see each queue and group"
 run <<'SQL'
 SELECT queue, partitions, messages, pending, processing, dead_letters FROM queen.queues;
 SQL
-check "billing has no pending messages, and shipping has three" "billing 0;shipping 3" \
+check "billing has no pending messages, and shipping has two: the replay was not for it" "billing 0;shipping 2" \
     "SELECT string_agg(consumer_group || ' ' || pending, ';' ORDER BY consumer_group) FROM queen.consumer_groups"
 
 source "$(dirname "$0")/http.sh"

@@ -1,6 +1,6 @@
 -- Gives the web console something to show: console.sh runs this file, and then calls shop_traffic() once a second.
 
-SELECT queen.configure('orders', '{"owner": "billing team", "runbook": "https://wiki.example/orders",
+SELECT queen.configure('orders', '{"owner": "billing team", "runbook": "https://wiki.example/orders", "retryLimit": 3, "retryBackoff": "none",
     "deadLetterRules": [{"pattern": "has no address", "class": "permanent", "code": "no_address"}]}');
 SELECT queen.configure('refunds', '{"owner": "payments team", "requireApproval": true, "retryLimit": 0,
     "deadLetterRules": [{"pattern": "timed out", "class": "transient", "code": "timeout"}]}');
@@ -22,7 +22,7 @@ DECLARE
     m queen.message;
 BEGIN
     FOR n IN 1..how_many LOOP
-        SELECT * INTO m FROM queen.pop(queue, consumer_group, subscription_mode => 'all');
+        SELECT * INTO m FROM queen.pop(queue, consumer_group);
         EXIT WHEN m.message_id IS NULL;
         IF consumer_group = 'billing' AND NOT m.payload ? 'address' AND m.transaction_id NOT LIKE 'dlq:%' THEN
             PERFORM queen.nack(m.lease_id, m.transaction_id, format('order %s has no address', m.payload ->> 'order'));
@@ -50,7 +50,7 @@ $$;
 SELECT queen.push('refunds', jsonb_build_object('refund', n, 'cents', n * 450), 'customer-' || n, 'refund-' || n)
   FROM generate_series(1, 24) n;
 SELECT queen.nack(m.lease_id, m.transaction_id, 'the payment provider timed out after 30 s')
-  FROM queen.pop('refunds', 'ledger', batch => 100, max_partitions => 0, subscription_mode => 'all') m;
+  FROM queen.pop('refunds', 'ledger', batch => 100, max_partitions => 0) m;
 SET queen.actor = 'bob';
 SELECT queen.dlq_plan('refunds after the outage', 'the payment provider works again', filter => '{"queue": "refunds"}');
 
