@@ -9,6 +9,7 @@ from comparison import expect
 from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
 from job_checks import JOB_CHECKS
 from questions import answer, each_question
+from stored_defaults import check_defaults
 from stored_groups import check_starts
 from stored_outcomes import check_kept_flow, check_outcomes
 from undumped import check_undumped
@@ -41,6 +42,8 @@ def steps(db, facts):
         assert event.get("login") in (None, "", "upg_operator"), f"the audit log names the login {event['login']!r}"
 
     yield "login of an old event", login_is_not_invented
+    if "defaults" in facts:
+        yield "the recommended defaults stay", partial(check_defaults, db)
 
     def settle(lease):
         partition, first = lease["messages"][0]

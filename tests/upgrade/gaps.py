@@ -6,7 +6,6 @@ from database import Database
 
 # What `fill` leaves out, and why. The expect file keeps this list as it was at the release.
 REASONS = {
-    "compatible_release": "only the update from 0.0.1 adds a row, which then passes through all later updates",
     "version_history.updated_from": "only an update sets it; the dumps of older releases get such a row",
     "flow.is_stalled": "a hint, which each count of the flow writes again",
 }

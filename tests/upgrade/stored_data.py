@@ -9,6 +9,7 @@ from database import ONCE, OTHER_TENANT, THIRD_TENANT, Database
 from gaps import REASONS, report_gaps
 from psycopg.types.json import Jsonb
 from questions import answer, each_question
+from stored_defaults import fill_defaults
 from stored_groups import fill_starts
 from stored_jobs import fill_jobs
 from stored_outcomes import fill_kept_flow, fill_outcomes
@@ -258,6 +259,9 @@ def fill(options):
         fill_outcomes(db, facts)
         fill_undumped(db, facts)
     fill_user_objects(db)
+    if db.has("use_defaults"):
+        # Last, because the other queues have the original defaults.
+        fill_defaults(db, facts)
     if options.freeze:
         freeze(db)
     if "undumped" in facts:
