@@ -1,5 +1,5 @@
 #!/bin/bash
-# Measures every figure of docs/reference/benchmarks.md with the installed queen, in about 40 minutes on an idle machine.
+# Measures the figures of docs/reference/benchmarks.md for one database with the installed queen, in about 40 minutes on an idle machine.
 # Each part writes its tables to target/benchmarks/PART.txt, and its messages to PART.log. After a failure, the next part runs.
 #   all.sh [PART...]             runs these parts, or all: sql rivals events libraries many-clients http libraries-under-stress
 #   all.sh --prepare [PART...]   only builds and installs what they need

@@ -30,7 +30,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION queen.place(text, int) IS
-'Chooses the shard of a queue that does not exist yet. Only for routers, see docs/guides/several-servers.md.
+'Chooses the shard of a queue that does not exist yet. Only for routers, see docs/guides/shards.md.
 Example: SELECT queen.place(''orders'', 3);';
 REVOKE ALL ON FUNCTION queen.place(text, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.place(text, int) TO queen_admin;
@@ -62,7 +62,7 @@ CREATE FUNCTION queen.check_shards(OUT shard int, OUT reachable boolean) RETURNS
     SELECT n, queen_shards.probe(n, is_check => true) FROM queen_shards.setup s, generate_series(0, s.shards - 1) n WHERE s.this IS NULL
 $$;
 COMMENT ON FUNCTION queen.check_shards() IS
-'Connects to each shard, and ends the sessions that wait for a silent one. Only for routers, see docs/guides/several-servers.md.
+'Connects to each shard, and ends the sessions that wait for a silent one. Only for routers, see docs/guides/shards.md.
 Example: SELECT shard FROM queen.check_shards() WHERE NOT reachable;';
 REVOKE ALL ON FUNCTION queen.check_shards() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.check_shards() TO queen_viewer, queen_sidecar;
