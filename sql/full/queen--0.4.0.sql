@@ -4085,7 +4085,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
 -- - no_worker_slot: no background worker can start, because all max_worker_processes are in use, or the database
 --   is a template.
--- - invalid_keys: the encryption keys cannot be used; text has the cause.
+-- - invalid_keys: the encryption keys cannot be used, or messages wait for one that is missing; text has the cause.
 -- - shard_unreachable: a router cannot reach the shard with the number `shard`; the rest of the result leaves it out.
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.
@@ -6994,7 +6994,7 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
 -- - no_autovacuum: autovacuum or track_counts is off.
 -- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
---   and only for a SECURITY DEFINER function that names the queue, and whose owner may set queen.tenant.
+--   and only if the function or the trigger's arguments name the queue.
 -- - no_login: only superusers can push and pop.
 -- - no_lock_timeout: a login that may push has no lock_timeout.
 -- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
@@ -7006,6 +7006,7 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- - copies_kept: nothing deletes the copies in a queue QUEUE.dead that no group reads.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
+-- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
 -- - ineffective_max_size: maxSize is set.
 -- - no_owner: owner is not set.
 --
@@ -7088,23 +7089,41 @@ BEGIN
          CROSS JOIN LATERAL (SELECT s.context = 'postmaster' OR s.source = 'command line') r(is_needed)
          ORDER BY f.place, f.name;
 
-        -- This row tells of other tenants. Any other function would need more rights than it has, which a person must decide.
+        -- This row tells of other tenants. A function can set the tenant only with the rights of an owner who may.
         RETURN QUERY
+        WITH publisher AS MATERIALIZED (
+            SELECT p.oid, p.prosrc, p.prosecdef, p.proconfig, p.proowner, array_agg(t.tgargs) AS arguments,
+                   array_agg(c.relnamespace) || p.pronamespace AS schemas
+              FROM pg_proc p JOIN pg_trigger t ON t.tgfoid = p.oid JOIN pg_class c ON c.oid = t.tgrelid
+             WHERE current_setting('is_superuser')::boolean
+               AND p.prosrc ~* 'queen"?[.]"?push' AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
+             GROUP BY p.oid)
         SELECT 'trigger_tenant', p.oid::regprocedure::text,
-               format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
-                      'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
-               format('ALTER FUNCTION %s SET queen.tenant = %L;', p.oid::regprocedure, u.readers[1]), false
-          FROM pg_proc p
+               concat_ws(' ',
+                   format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
+                          'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
+                   CASE WHEN NOT p.prosecdef THEN format('The function then runs with the rights of its owner %s, so read it first.', o.name) END,
+                   CASE WHEN NOT o.may_set THEN format('%s can then reach EVERY tenant. If it must not, first give the function another owner.', o.name) END),
+               concat_ws(' ',
+                   CASE WHEN NOT o.may_set THEN format('GRANT SET ON PARAMETER queen.tenant TO %s;', o.name) END,
+                   CASE WHEN NOT p.prosecdef AND NOT pg_has_role(p.proowner, 'queen_producer', 'USAGE') THEN format('GRANT queen_producer TO %s;', o.name) END,
+                   CASE WHEN NOT p.prosecdef THEN format('REVOKE ALL ON FUNCTION %s FROM PUBLIC;', p.oid::regprocedure) END,
+                   'ALTER FUNCTION', p.oid::regprocedure, CASE WHEN NOT p.prosecdef THEN 'SECURITY DEFINER' END,
+                   CASE WHEN NOT p.prosecdef AND concat(p.proconfig) !~ 'search_path=' THEN
+                       (SELECT format('SET search_path = %s, pg_temp', string_agg(quote_ident(n.nspname), ', ' ORDER BY n.nspname = 'public', n.nspname))
+                          FROM pg_namespace n WHERE n.oid = ANY (p.schemas) OR n.nspname = 'public') END,
+                   format('SET queen.tenant = %L;', u.readers[1])) COLLATE "default", false
+          FROM publisher p
+         CROSS JOIN LATERAL (SELECT p.proowner::regrole, has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')) o(name, may_set)
          CROSS JOIN LATERAL (
                SELECT array_agg(DISTINCT q.tenant) FILTER (WHERE s.gid IS NOT NULL) AS readers,
                       count(DISTINCT q.qid) > count(DISTINCT q.name) AS has_namesakes
                  FROM queen.queue q LEFT JOIN queen.subscription s ON s.qid = q.qid
-                WHERE strpos(p.prosrc, '''' || replace(q.name, '''', '''''') || '''') > 0 OR strpos(p.prosrc, quote_literal(q.name)) > 0) u
-         WHERE current_setting('is_superuser')::boolean
-           AND p.oid IN (SELECT t.tgfoid FROM pg_trigger t) AND p.prosrc ~* 'queen"?[.]"?push'
-           AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
-           AND p.prosecdef AND has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')
-           AND cardinality(u.readers) = 1 AND u.has_namesakes
+                WHERE strpos(p.prosrc, '''' || replace(q.name, '''', '''''') || '''') > 0 OR strpos(p.prosrc, quote_literal(q.name)) > 0
+                   -- A zero byte ends each argument.
+                   OR EXISTS (SELECT FROM unnest(p.arguments) a(bytes), decode('00', 'hex') z(zero)
+                               WHERE position(z.zero || convert_to(q.name, getdatabaseencoding()) || z.zero IN z.zero || a.bytes) > 0)) u
+         WHERE cardinality(u.readers) = 1 AND u.has_namesakes
          ORDER BY 2;
 
         -- Logins, and what their next sessions get. The values of this session say nothing about that.
@@ -7155,7 +7174,7 @@ BEGIN
     WITH stored AS MATERIALIZED (
         -- The queues of older releases lack newer options.
         SELECT q.qid, q.name,
-               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "owner": ""}' || q.options::jsonb AS options
+               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "owner": "", "replayTo": "all"}' || q.options::jsonb AS options
           FROM queen.queue q WHERE q.tenant = me),
     facts AS (
         SELECT q.name, q.options, o.*, g.*,
@@ -7206,10 +7225,15 @@ BEGIN
             'partition waits.',
             '{"retryLimit": 12, "retryBackoff": "exponential", "retryDelay": 1000, "retryMaxDelay": 0}'
             || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END)),
-           (5, 'ineffective_max_size', q."maxSize" > 0,
+           -- With the recommended defaults, somebody has chosen this value.
+           (5, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
+            'The replay of one group''s dead letter reaches the other groups, too, which handle the message twice. After the '
+            'statement, only the group that has failed gets it.',
+            '{"replayTo": "group"}'),
+           (6, 'ineffective_max_size', q."maxSize" > 0,
             'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
             '{"maxSize": 0}'),
-           (6, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
+           (7, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
             'Alerts about its dead letters name nobody. The statement names your login; a team is better.',
             NULL)) f(place, kind, applies, harm, wanted)
      WHERE f.applies
@@ -7445,13 +7469,16 @@ REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
 
 -- functions/maintain/key_problems.sql
 
--- Returns why the encryption keys cannot be used, for example because the key file is malformed, or lacks the key of a schedule.
+-- Returns why the encryption keys cannot be used: the key file is malformed, or lacks a key that something waits for.
+--
+-- That is the key of a schedule, or one for which a pop or a scheduled message has failed within five minutes. A server that has not
+-- preloaded queen knows only the first.
 --
 -- Result: One row with the kind invalid_keys and the cause, which never contains a key. No row if the keys are valid,
 --         or none are configured.
 -- Errors: None.
 -- Example: SELECT * FROM queen.key_problems();
--- Tables: queen.timer (read).
+-- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.key_problems()
     RETURNS TABLE (kind text, problem text)
@@ -7459,7 +7486,7 @@ CREATE FUNCTION queen.key_problems()
     AS 'MODULE_PATHNAME', 'queen_key_problems';
 
 COMMENT ON FUNCTION queen.key_problems() IS
-'Returns why the encryption keys cannot be used, for example because the key file is malformed, or lacks the key of a schedule.
+'Returns why the encryption keys cannot be used: the key file is malformed, or lacks a key that something waits for.
 Example: SELECT * FROM queen.key_problems();';
 REVOKE ALL ON FUNCTION queen.key_problems() FROM PUBLIC;
 
@@ -9454,10 +9481,10 @@ REVOKE ALL ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) FROM PUBLIC;
 -- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
 --
 -- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
---         loaded yet) or sequence (subject is one that is behind the stored ids).
+--         loaded yet), sequence (subject is one that is behind the stored ids) or session (subject is its process id).
 -- Example: SELECT * FROM queen.hold_reason();
 -- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
---         queen.parallel_cursor, queen.delivery (read).
+--         queen.parallel_cursor, queen.delivery, pg_stat_activity (read).
 -- Locks: None.
 CREATE FUNCTION queen.hold_reason()
     RETURNS TABLE (sign text, subject text)
@@ -9498,8 +9525,7 @@ BEGIN
         RETURN;
     END IF;
 
-    -- A restore sets the sequences last. This sign also shows restores that fire no trigger (--inserts, --disable-triggers).
-    -- They load the positions of groups before any table that has a sequence.
+    -- A restore sets the sequences last, and loads the positions of groups before any table that has a sequence.
     RETURN QUERY
     SELECT 'sequence', 'queue_qid_seq' FROM queen.queue_qid_seq s
      WHERE s.last_value + s.is_called::int <= (SELECT max(t.qid) FROM queen.queue t)
@@ -9516,6 +9542,24 @@ BEGIN
                   OR EXISTS (SELECT FROM queen.cursor t WHERE t.gid >= s.last_value)
                   OR EXISTS (SELECT FROM queen.parallel_cursor t WHERE t.gid >= s.last_value)
                   OR EXISTS (SELECT FROM queen.delivery t WHERE t.gid >= s.last_value) END
+     LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A restore that fires no trigger shows in its session, by two of three facts: the session is pg_restore's, its last
+    -- statement loads one of queen's tables, and the database has never had a queue. One of them alone is ordinary.
+    PERFORM pg_stat_clear_snapshot();
+    RETURN QUERY
+    SELECT 'session', a.pid::text
+      FROM pg_stat_get_activity(NULL) a, queen.queue_qid_seq s
+     WHERE CASE WHEN a.application_name <> 'pg_restore' AND s.is_called THEN false
+                WHEN a.application_name = 'pg_restore' AND NOT s.is_called THEN true
+                ELSE a.query ~ '^(INSERT INTO |COPY (?!.* TO )|ALTER TABLE (?=.* TRIGGER ALL)|SELECT pg_catalog[.]setval[(]'')"?queen"?[.]' END
+       AND a.pid <> pg_backend_pid() AND a.datid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
+       -- Any login can choose its name, or send a statement that fails.
+       AND (has_table_privilege(a.usesysid, 'queen.segment', 'INSERT')
+            OR pg_has_role(a.usesysid, (SELECT e.extowner FROM pg_extension e WHERE e.extname = 'queen'), 'MEMBER'))
      LIMIT 1;
 END
 $$;
