@@ -161,6 +161,41 @@ async fn problems_name_a_queue_that_waits_for_a_key_until_it_is_back() {
     }
 }
 
+#[queen_tests::on_both_engines]
+async fn the_copy_of_a_late_message_reaches_its_reader() {
+    let db = with_defaults().await;
+    let late = r#"headers => '{"x-deadline": "2020-01-01T00:00:00Z"}'"#;
+    for (queue, target) in [("a", "a.dead"), ("b", "failures")] {
+        db.configure(queue, &format!(r#"{{"deadLetterTo": "{target}"}}"#)).await;
+        db.run(&format!("SELECT queen.push('{queue}', '1', {late})")).await;
+        assert_eq!(db.rows(&format!("SELECT payload FROM queen.pop('{queue}')")).await, "");
+        db.run(&format!("SELECT queen.push('{target}', '2', transaction_id => 'dead:no copy', {late})")).await;
+        let pop = format!("SELECT payload FROM queen.pop('{target}', auto_ack => true)");
+        assert_eq!([db.rows(&pop).await, db.rows(&pop).await], ["1", ""], "{target}");
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn the_recommended_limit_of_deliveries_cuts_no_chosen_retries() {
+    let db = with_defaults().await;
+    db.configure("q", r#"{"retryLimit": 30, "retryBackoff": "none"}"#).await;
+    db.push("q", "a").await;
+    for _ in 0..31 {
+        assert_eq!(db.rows("SELECT n.success FROM queen.pop('q') m, queen.nack(m.lease_id, 'a', 'no') n").await, "t");
+    }
+    assert_eq!(db.rows("SELECT retry_count, error FROM queen.dlq('q')").await, "30|no");
+
+    for (changes, limit) in [
+        (r#"{"retryLimit": 50}"#, "58"),
+        (r#"{"maxDeliveries": 5}"#, "5"),
+        (r#"{"retryLimit": 60}"#, "5"),
+        (r#"{"maxDeliveries": null}"#, "68"),
+    ] {
+        db.configure("q", changes).await;
+        assert_eq!(options(&db, "q", "maxDeliveries").await, limit, "{changes}");
+    }
+}
+
 #[tokio::test]
 async fn copies_of_dead_letters_expire_and_are_in_no_namespace() {
     let db = with_defaults().await;

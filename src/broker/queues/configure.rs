@@ -38,15 +38,16 @@ pub fn configure(
     let (compatibility, defaults) =
         (compatible_release::read(), compatible_release::queue_defaults(name, interface, setup.defaults)?);
     let Some(queue) = found else {
-        let options = compatibility.change_options(&defaults, changes, mode, &defaults)?;
+        let mut options = compatibility.change_options(&defaults, changes, mode, &defaults)?;
         if governance == Governance::Refused && !options.dead_letter_effect.is_empty() {
             return Err(needs_admin("setting deadLetterEffect"));
         }
         let setup = setup.after_configure(changes, mode, &defaults, &options);
+        setup.leave_room_for_retries(&mut options);
         create(tables, tenant, name, &defaults, &options, setup)?;
         return Ok(options);
     };
-    let options = compatibility.change_options(&queue.options, changes, mode, &defaults)?;
+    let mut options = compatibility.change_options(&queue.options, changes, mode, &defaults)?;
     if governance == Governance::Refused
         && let Some(serde_json::Value::Object(changed)) = queue.options.governance_changes(&options)
     {
@@ -74,6 +75,7 @@ pub fn configure(
         ));
     }
     let setup = setup.after_configure(changes, mode, &queue.options, &options);
+    setup.leave_room_for_retries(&mut options);
     if options != *queue.options {
         reserve::release_if_full();
     }

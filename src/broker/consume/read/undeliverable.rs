@@ -13,6 +13,7 @@ use crate::tables::{compatible_release, outcome};
 use queen_core::deadline;
 use queen_core::failure::classify::Class;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::segment::Frame;
 
 /// Maximum number of undeliverable messages that one pop turns into dead letters, because the client waits until all
 /// these dead letters are written.
@@ -49,7 +50,7 @@ impl Reader<'_> {
         let (mut front, mut deliver) = (Vec::new(), None);
         for segment in &found.segments {
             segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
-                match (self.cause(range, offset, frame.headers), deliver) {
+                match (self.cause(range, offset, self.headers_with_deadline(frame)), deliver) {
                     (Some(cause), None) => front.push((offset, cause)),
                     (Some(_), Some((first, last))) if last == i64::MAX => deliver = Some((first, offset - 1)),
                     (None, None) => deliver = Some((offset, i64::MAX)),
@@ -74,6 +75,13 @@ impl Reader<'_> {
                 Ok(Next::Deliver)
             }
         }
+    }
+
+    /// A copy of a dead letter has the deadline of its original, which is not meant for the readers of copies. With the
+    /// original defaults, somebody has turned `deadlines` on for them, too.
+    fn headers_with_deadline<'a>(&self, frame: &Frame<'a>) -> Option<&'a [u8]> {
+        let is_copy = frame.by_broker && frame.transaction_id_text().starts_with(file::COPY_PREFIX);
+        frame.headers.filter(|_| !(is_copy && self.consumer.queue.setup.defaults.is_some()))
     }
 
     fn cause(&self, range: &Range<'_>, offset: i64, headers: Option<&[u8]>) -> Option<Cause> {

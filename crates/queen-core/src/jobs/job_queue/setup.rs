@@ -55,6 +55,14 @@ impl Setup {
         }
     }
 
+    /// Raises the recommended limit of deliveries so that it does not end the retries of `retryLimit`.
+    pub fn leave_room_for_retries(self, options: &mut QueueOptions) {
+        if self.defaults.is_some() && !self.has_own_limit {
+            let needed = self.deliveries_for(options.retry_limit.saturating_add(1));
+            options.max_deliveries = options.max_deliveries.max(needed);
+        }
+    }
+
     /// Gives a group the limit of deliveries and the deadlines that a worker needs, unless an administrator has decided them.
     pub(crate) fn protect(self, group: &mut GroupOptions, attempts: i32) {
         let earlier = group.declared("maxDeliveries").and_then(Value::as_i64).unwrap_or(0);
