@@ -330,6 +330,21 @@ async fn restore_without_triggers_is_left_alone_in_a_database_without_queues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restore_without_triggers_is_left_alone_in_a_database_that_has_had_a_queue() {
+    let cluster = shared_cluster();
+    let options = ["--data-only", "--inserts", "--exclude-table-data=queen.dlq_event"];
+    let script = script(cluster, &source(cluster).await, &options);
+    let copy = cluster.fresh_database().await;
+    let (session, mut psql) = (Session::open(cluster, &copy).await, Psql::start(cluster, &copy));
+    session.run("SELECT queen.pop('trial', 'g' || n) FROM generate_series(1, 3) n").await;
+    session.run("SELECT queen.drop_queue('trial')").await;
+    let rest = load_until(&mut psql, &script, "INSERT INTO queen.cursor ", &session).await;
+    assert_held(&session, "the positions").await;
+    psql.finish(rest);
+    assert_complete(&session).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_without_triggers_may_begin_during_housekeeping() {
     let cluster = shared_cluster();
     let script = script(cluster, &source(cluster).await, &["--inserts"]);

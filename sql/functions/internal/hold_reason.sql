@@ -69,15 +69,16 @@ BEGIN
         RETURN;
     END IF;
 
-    -- A restore that fires no trigger shows in its session, by two of three facts: the session is pg_restore's, its last
-    -- statement loads one of queen's tables, and the database has never had a queue. One of them alone is ordinary.
+    -- A restore that fires no trigger shows in the last statement of its session. Where queues are in use, that counts only
+    -- briefly, because an administrator may have left the session open, and a pg_restore may be one of other tables.
     PERFORM pg_stat_clear_snapshot();
     RETURN QUERY
     SELECT 'session', a.pid::text
       FROM pg_stat_get_activity(NULL) a, queen.queue_qid_seq s
-     WHERE CASE WHEN a.application_name <> 'pg_restore' AND s.is_called THEN false
-                WHEN a.application_name = 'pg_restore' AND NOT s.is_called THEN true
-                ELSE a.query ~ '^(INSERT INTO |COPY (?!.* TO )|ALTER TABLE (?=.* TRIGGER ALL)|SELECT pg_catalog[.]setval[(]'')"?queen"?[.]' END
+     WHERE CASE WHEN a.application_name = 'pg_restore' AND NOT s.is_called THEN true
+                WHEN a.query !~ '^(INSERT INTO |COPY (?!.* TO )|ALTER TABLE (?=.* TRIGGER ALL))"?queen"?[.]' THEN false
+                ELSE a.application_name = 'pg_restore' OR NOT s.is_called OR a.state = 'active'
+                     OR a.state_change > clock_timestamp() - interval '30 seconds' END
        AND a.pid <> pg_backend_pid() AND a.datid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
        -- Any login can choose its name, or send a statement that fails.
        AND (has_table_privilege(a.usesysid, 'queen.segment', 'INSERT')

@@ -70,10 +70,7 @@ impl Scope {
     fn tidy_parts(self) -> &'static [fn() -> i64] {
         match self {
             Scope::All => &TIDY,
-            Scope::NoQueues => &[|| {
-                reserve::refill();
-                0
-            }],
+            Scope::NoQueues => &[tidy_without_queues],
         }
     }
 }
@@ -297,14 +294,19 @@ const TIDY: [fn() -> i64; 7] = [
         duplicate_commit::remove_seen();
         first_poll::remove_orphans();
         event_type::remove_orphans();
-        worker_report::remove_old();
-        worker_claim::remove_old();
         refused_job::remove_old();
         plan::tidy();
-        reserve::refill();
-        0
+        tidy_without_queues()
     },
 ];
+
+/// Tidies what needs no queue, and is in no dump.
+fn tidy_without_queues() -> i64 {
+    worker_report::remove_old();
+    worker_claim::remove_old();
+    reserve::refill();
+    0
+}
 
 fn merge_counters() {
     let statement = "WITH many AS (SELECT qid FROM queen.dropped_duplicate GROUP BY qid HAVING count(*) > 1), \
