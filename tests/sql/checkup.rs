@@ -89,16 +89,21 @@ pub fn each_statement_ends_its_finding() {
 pub fn a_trigger_with_the_rights_of_its_caller_is_mended_too() {
     let cluster = shared_cluster();
     let database = &cluster.fresh_database_blocking();
-    let insert =
-        format!(r#"{TENANT} SET ROLE checkup_writer; SET search_path = "S h"; INSERT INTO product VALUES (1);"#);
-    let setup = r#"CREATE ROLE "checkup Owner"; CREATE ROLE checkup_writer IN ROLE queen_producer;
-        CREATE SCHEMA "S h" AUTHORIZATION "checkup Owner";
+    let insert = format!(
+        r#"{TENANT} SET ROLE checkup_writer; SET search_path = "S h", "U, til"; INSERT INTO product VALUES (1);"#
+    );
+    let setup = r#"CREATE ROLE "checkup Owner" NOINHERIT; CREATE ROLE checkup_tables; CREATE ROLE checkup_writer IN ROLE queen_producer;
+        CREATE SCHEMA "S h"; CREATE SCHEMA "U, til"; GRANT ALL ON SCHEMA "S h", "U, til" TO PUBLIC;
+        ALTER DATABASE :"DBNAME" SET search_path = "$user", "U, til";
         SELECT queen.pop('products', 'search'), queen.pop('product', 'search');
         SET ROLE "checkup Owner"; SET search_path = "S h";
-        CREATE TABLE product (id int);
-        GRANT USAGE ON SCHEMA "S h" TO checkup_writer; GRANT SELECT, INSERT ON product TO checkup_writer;
+        CREATE FUNCTION "U, til".event(n bigint) RETURNS jsonb RETURN to_jsonb(n);
         CREATE FUNCTION publish() RETURNS trigger LANGUAGE plpgsql
-            AS $$ BEGIN PERFORM queen.push(TG_ARGV[1], (SELECT to_jsonb(count(*)) FROM product)); RETURN NULL; END $$;
+            AS $$ BEGIN PERFORM queen.push(TG_ARGV[1], (SELECT event(count(*)) FROM product)); RETURN NULL; END $$;
+        SET ROLE checkup_tables;
+        CREATE TABLE product (id int) PARTITION BY LIST (id);
+        CREATE TABLE one PARTITION OF product FOR VALUES IN (1);
+        GRANT SELECT, INSERT ON product TO PUBLIC;
         CREATE TRIGGER publish AFTER INSERT ON product FOR EACH ROW EXECUTE FUNCTION publish('x', 'products');
         RESET ROLE;"#;
     paste(cluster, database, &(setup.to_owned() + &insert));
@@ -111,6 +116,7 @@ pub fn a_trigger_with_the_rights_of_its_caller_is_mended_too() {
     assert_eq!(triggers(), [] as [Value; 0]);
     paste(cluster, database, &insert);
     assert_eq!(cluster.psql(database, "SELECT payload FROM queen.pop('products', 'search', 9)"), "2");
+    paste(cluster, database, r#"SET ROLE checkup_tables; CREATE TABLE "S h".two PARTITION OF "S h".product DEFAULT"#);
     let may_attach = r#"SELECT has_function_privilege('checkup_writer', '"S h".publish()', 'EXECUTE')"#;
     assert_eq!(cluster.psql(database, may_attach), "f");
 }

@@ -109,29 +109,46 @@ BEGIN
         -- This row tells of other tenants. A function can set the tenant only with the rights of an owner who may.
         RETURN QUERY
         WITH publisher AS MATERIALIZED (
-            SELECT p.oid, p.prosrc, p.prosecdef, p.proconfig, p.proowner, array_agg(t.tgargs) AS arguments,
-                   array_agg(c.relnamespace) || p.pronamespace AS schemas
+            SELECT p.oid::regprocedure AS name, p.prosrc, p.prosecdef, p.proconfig, p.proowner::regrole AS owner,
+                   has_parameter_privilege(p.proowner, 'queen.tenant', 'SET') AS may_set, array_agg(t.tgargs) AS arguments,
+                   array_agg(c.relnamespace) || p.pronamespace AS schemas, string_agg(DISTINCT c.relowner::regrole::text, ', ') AS table_owners
               FROM pg_proc p JOIN pg_trigger t ON t.tgfoid = p.oid JOIN pg_class c ON c.oid = t.tgrelid
              WHERE current_setting('is_superuser')::boolean
                AND p.prosrc ~* 'queen"?[.]"?push' AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
-             GROUP BY p.oid)
-        SELECT 'trigger_tenant', p.oid::regprocedure::text,
+             GROUP BY p.oid),
+        -- The search path of new sessions in this database.
+        searched AS (
+            SELECT coalesce(replace(m.part[1], '""', '"'), lower(m.part[2])) AS name, m.n
+              FROM regexp_matches(coalesce((SELECT substr(c, 13) FROM pg_db_role_setting s JOIN pg_database d ON d.oid = s.setdatabase, unnest(s.setconfig) c
+                                             WHERE d.datname = db AND s.setrole = 0 AND c LIKE 'search_path=%'),
+                                           (SELECT s.reset_val FROM pg_settings s WHERE s.name = 'search_path')),
+                                  '"((?:[^"]|"")*)"|([^",[:space:]]+)', 'g') WITH ORDINALITY m(part, n))
+        SELECT 'trigger_tenant', p.name::text,
                concat_ws(' ',
                    format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
-                          'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
-                   CASE WHEN NOT p.prosecdef THEN format('The function then runs with the rights of its owner %s, so read it first.', o.name) END,
-                   CASE WHEN NOT o.may_set THEN format('%s can then reach EVERY tenant. If it must not, first give the function another owner.', o.name) END),
-               concat_ws(' ',
-                   CASE WHEN NOT o.may_set THEN format('GRANT SET ON PARAMETER queen.tenant TO %s;', o.name) END,
-                   CASE WHEN NOT p.prosecdef AND NOT pg_has_role(p.proowner, 'queen_producer', 'USAGE') THEN format('GRANT queen_producer TO %s;', o.name) END,
-                   CASE WHEN NOT p.prosecdef THEN format('REVOKE ALL ON FUNCTION %s FROM PUBLIC;', p.oid::regprocedure) END,
-                   'ALTER FUNCTION', p.oid::regprocedure, CASE WHEN NOT p.prosecdef THEN 'SECURITY DEFINER' END,
+                          'misses the other events. After the statement, ALL pushes of the function go to that tenant, whoever '
+                          'has got them so far.', u.readers[1]),
+                   CASE WHEN NOT p.prosecdef THEN
+                       format('It then runs with the rights of its owner %s and a fixed search_path, and changes of the table FAIL '
+                              'if it needs more. So read it, and try a change.', p.owner) END,
+                   CASE WHEN NOT p.may_set THEN format('%s can then reach EVERY tenant. If it must not, first give the function another owner.', p.owner) END),
+               concat_ws(' ', 'BEGIN;',
+                   CASE WHEN NOT p.may_set THEN format('GRANT SET ON PARAMETER queen.tenant TO %s;', p.owner) END,
+                   (SELECT format('GRANT USAGE ON SCHEMA queen TO %1$s; GRANT EXECUTE ON FUNCTION %2$s TO %1$s;', p.owner,
+                                  string_agg('queen.' || f.proname, ', ' ORDER BY f.proname))
+                      FROM pg_proc f
+                     WHERE NOT p.prosecdef AND f.pronamespace = 'queen'::regnamespace AND p.prosrc ~* ('queen"?[.]"?' || f.proname || '"?[[:space:]]*[(]')
+                       AND has_function_privilege('queen_producer', f.oid, 'EXECUTE') AND NOT has_function_privilege(p.owner, f.oid, 'EXECUTE')
+                    HAVING count(*) > 0),
+                   -- Others must not attach the function to their tables. A new partition needs the right, too.
+                   CASE WHEN NOT p.prosecdef THEN
+                       format('REVOKE ALL ON FUNCTION %1$s FROM PUBLIC; GRANT EXECUTE ON FUNCTION %1$s TO %2$s;', p.name, p.table_owners) END,
+                   'ALTER FUNCTION', p.name, CASE WHEN NOT p.prosecdef THEN 'SECURITY DEFINER' END,
                    CASE WHEN NOT p.prosecdef AND concat(p.proconfig) !~ 'search_path=' THEN
-                       (SELECT format('SET search_path = %s, pg_temp', string_agg(quote_ident(n.nspname), ', ' ORDER BY n.nspname = 'public', n.nspname))
-                          FROM pg_namespace n WHERE n.oid = ANY (p.schemas) OR n.nspname = 'public') END,
-                   format('SET queen.tenant = %L;', u.readers[1])) COLLATE "default", false
+                       (SELECT format('SET search_path = %s, pg_temp', string_agg(quote_ident(n.nspname), ', ' ORDER BY s.n, n.nspname))
+                          FROM pg_namespace n LEFT JOIN searched s ON s.name = n.nspname WHERE n.oid = ANY (p.schemas) OR s.n > 0) END,
+                   format('SET queen.tenant = %L; COMMIT;', u.readers[1])) COLLATE "default", false
           FROM publisher p
-         CROSS JOIN LATERAL (SELECT p.proowner::regrole, has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')) o(name, may_set)
          CROSS JOIN LATERAL (
                SELECT array_agg(DISTINCT q.tenant) FILTER (WHERE s.gid IS NOT NULL) AS readers,
                       count(DISTINCT q.qid) > count(DISTINCT q.name) AS has_namesakes
@@ -245,7 +262,7 @@ BEGIN
            -- With the recommended defaults, somebody has chosen this value.
            (5, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
             'The replay of one group''s dead letter reaches the other groups, too, which handle the message twice. After the '
-            'statement, only the group that has failed gets it.',
+            'statement, only the group that has failed gets it, except from a plan that exists already.',
             '{"replayTo": "group"}'),
            (6, 'ineffective_max_size', q."maxSize" > 0,
             'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
