@@ -142,6 +142,9 @@ pub async fn no_job_is_lost_stuck_or_dead_without_cause(language: Language) {
         sleep(Duration::from_millis(random.u64(..1500 * LEASE_SECONDS))).await;
         workers.iter_mut().for_each(|worker| worker.recover(&scene));
         let recovered = Instant::now();
+        if has_poison {
+            wait_for_each_crash(&scene, &mut workers, &format!("{rounds}.poison")).await;
+        }
         wait_until_settled(&scene, &mut workers).await;
         // The poison takes one lease for each of its deliveries.
         if !has_poison {
@@ -156,6 +159,17 @@ pub async fn no_job_is_lost_stuck_or_dead_without_cause(language: Language) {
     assert_eq!(scene.session.number("SELECT count(*) FROM queen.verify()").await, 0);
     let jobs = rounds * JOBS_IN_A_ROUND;
     println!("{}: {jobs} jobs, {faults:?}, longest wait after a fault, without poison: {longest:.1?}", language.name);
+}
+
+/// Each delivery of the poison needs a new process, so each gets the time of one wait.
+async fn wait_for_each_crash(scene: &Scene<'_>, workers: &mut [Supervised], poison: &str) {
+    for crashes in 1..=3 * ATTEMPTS {
+        wait_for("the next delivery of the poison", async || {
+            workers.iter_mut().for_each(|worker| worker.keep_running(scene));
+            scene.attempts(poison).len() >= crashes || scene.unsettled().await == 0
+        })
+        .await;
+    }
 }
 
 async fn wait_until_settled(scene: &Scene<'_>, workers: &mut [Supervised]) {

@@ -20,8 +20,10 @@ fn run(name: &str) -> Result<(), String> {
     let (host, port) = (cluster.socket_dir().display(), cluster.port());
     let database = cluster.fresh_database_blocking();
     let folder_of_node = Path::new(NODE).parent().unwrap().display();
+    // A long run tells the story of the orders four times, and each waits for a lease.
+    let limit = format!("--test-timeout={}", if name == "orders" && crate::is_long() { 2_400_000 } else { 600_000 });
     let output = Command::new(NODE)
-        .args(["--test", "--test-reporter=spec", "--test-timeout=600000", &format!("build/{name}.test.js")])
+        .args(["--test", "--test-reporter=spec", &limit, &format!("build/{name}.test.js")])
         .current_dir(PACKAGE)
         .env("PATH", format!("{folder_of_node}:{}", std::env::var("PATH").unwrap_or_default()))
         .env("DATABASE_URL", format!("postgresql://postgres@/{database}?host={host}&port={port}"))
