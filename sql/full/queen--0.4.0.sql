@@ -5785,8 +5785,8 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 -- Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
 --
 -- It pushes the message and deletes the dead letter in one transaction. The new message has the transaction id
--- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. Every group of the queue gets
--- it, even one that has processed the original.
+-- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
+-- who gets it: only the group that has failed, or every group. In another queue, every group gets it.
 --
 -- The name has a version number, because programs depend on the form of the result. Another form would get a new
 -- function.
@@ -7092,29 +7092,46 @@ BEGIN
         -- This row tells of other tenants. A function can set the tenant only with the rights of an owner who may.
         RETURN QUERY
         WITH publisher AS MATERIALIZED (
-            SELECT p.oid, p.prosrc, p.prosecdef, p.proconfig, p.proowner, array_agg(t.tgargs) AS arguments,
-                   array_agg(c.relnamespace) || p.pronamespace AS schemas
+            SELECT p.oid::regprocedure AS name, p.prosrc, p.prosecdef, p.proconfig, p.proowner::regrole AS owner,
+                   has_parameter_privilege(p.proowner, 'queen.tenant', 'SET') AS may_set, array_agg(t.tgargs) AS arguments,
+                   array_agg(c.relnamespace) || p.pronamespace AS schemas, string_agg(DISTINCT c.relowner::regrole::text, ', ') AS table_owners
               FROM pg_proc p JOIN pg_trigger t ON t.tgfoid = p.oid JOIN pg_class c ON c.oid = t.tgrelid
              WHERE current_setting('is_superuser')::boolean
                AND p.prosrc ~* 'queen"?[.]"?push' AND concat(p.proconfig, p.prosrc) !~* 'queen[.]tenant'
-             GROUP BY p.oid)
-        SELECT 'trigger_tenant', p.oid::regprocedure::text,
+             GROUP BY p.oid),
+        -- The search path of new sessions in this database.
+        searched AS (
+            SELECT coalesce(replace(m.part[1], '""', '"'), lower(m.part[2])) AS name, m.n
+              FROM regexp_matches(coalesce((SELECT substr(c, 13) FROM pg_db_role_setting s JOIN pg_database d ON d.oid = s.setdatabase, unnest(s.setconfig) c
+                                             WHERE d.datname = db AND s.setrole = 0 AND c LIKE 'search_path=%'),
+                                           (SELECT s.reset_val FROM pg_settings s WHERE s.name = 'search_path')),
+                                  '"((?:[^"]|"")*)"|([^",[:space:]]+)', 'g') WITH ORDINALITY m(part, n))
+        SELECT 'trigger_tenant', p.name::text,
                concat_ws(' ',
                    format('The trigger pushes to the tenant of whoever changes a row, but only the tenant %s reads its queues, and '
-                          'misses the other events. After the statement, that tenant gets the events of ALL tenants.', u.readers[1]),
-                   CASE WHEN NOT p.prosecdef THEN format('The function then runs with the rights of its owner %s, so read it first.', o.name) END,
-                   CASE WHEN NOT o.may_set THEN format('%s can then reach EVERY tenant. If it must not, first give the function another owner.', o.name) END),
-               concat_ws(' ',
-                   CASE WHEN NOT o.may_set THEN format('GRANT SET ON PARAMETER queen.tenant TO %s;', o.name) END,
-                   CASE WHEN NOT p.prosecdef AND NOT pg_has_role(p.proowner, 'queen_producer', 'USAGE') THEN format('GRANT queen_producer TO %s;', o.name) END,
-                   CASE WHEN NOT p.prosecdef THEN format('REVOKE ALL ON FUNCTION %s FROM PUBLIC;', p.oid::regprocedure) END,
-                   'ALTER FUNCTION', p.oid::regprocedure, CASE WHEN NOT p.prosecdef THEN 'SECURITY DEFINER' END,
+                          'misses the other events. After the statement, ALL pushes of the function go to that tenant, whoever '
+                          'has got them so far.', u.readers[1]),
+                   CASE WHEN NOT p.prosecdef THEN
+                       format('It then runs with the rights of its owner %s and a fixed search_path, and changes of the table FAIL '
+                              'if it needs more. So read it, and try a change.', p.owner) END,
+                   CASE WHEN NOT p.may_set THEN format('%s can then reach EVERY tenant. If it must not, first give the function another owner.', p.owner) END),
+               concat_ws(' ', 'BEGIN;',
+                   CASE WHEN NOT p.may_set THEN format('GRANT SET ON PARAMETER queen.tenant TO %s;', p.owner) END,
+                   (SELECT format('GRANT USAGE ON SCHEMA queen TO %1$s; GRANT EXECUTE ON FUNCTION %2$s TO %1$s;', p.owner,
+                                  string_agg('queen.' || f.proname, ', ' ORDER BY f.proname))
+                      FROM pg_proc f
+                     WHERE NOT p.prosecdef AND f.pronamespace = 'queen'::regnamespace AND p.prosrc ~* ('queen"?[.]"?' || f.proname || '"?[[:space:]]*[(]')
+                       AND has_function_privilege('queen_producer', f.oid, 'EXECUTE') AND NOT has_function_privilege(p.owner, f.oid, 'EXECUTE')
+                    HAVING count(*) > 0),
+                   -- Others must not attach the function to their tables. A new partition needs the right, too.
+                   CASE WHEN NOT p.prosecdef THEN
+                       format('REVOKE ALL ON FUNCTION %1$s FROM PUBLIC; GRANT EXECUTE ON FUNCTION %1$s TO %2$s;', p.name, p.table_owners) END,
+                   'ALTER FUNCTION', p.name, CASE WHEN NOT p.prosecdef THEN 'SECURITY DEFINER' END,
                    CASE WHEN NOT p.prosecdef AND concat(p.proconfig) !~ 'search_path=' THEN
-                       (SELECT format('SET search_path = %s, pg_temp', string_agg(quote_ident(n.nspname), ', ' ORDER BY n.nspname = 'public', n.nspname))
-                          FROM pg_namespace n WHERE n.oid = ANY (p.schemas) OR n.nspname = 'public') END,
-                   format('SET queen.tenant = %L;', u.readers[1])) COLLATE "default", false
+                       (SELECT format('SET search_path = %s, pg_temp', string_agg(quote_ident(n.nspname), ', ' ORDER BY s.n, n.nspname))
+                          FROM pg_namespace n LEFT JOIN searched s ON s.name = n.nspname WHERE n.oid = ANY (p.schemas) OR s.n > 0) END,
+                   format('SET queen.tenant = %L; COMMIT;', u.readers[1])) COLLATE "default", false
           FROM publisher p
-         CROSS JOIN LATERAL (SELECT p.proowner::regrole, has_parameter_privilege(p.proowner, 'queen.tenant', 'SET')) o(name, may_set)
          CROSS JOIN LATERAL (
                SELECT array_agg(DISTINCT q.tenant) FILTER (WHERE s.gid IS NOT NULL) AS readers,
                       count(DISTINCT q.qid) > count(DISTINCT q.name) AS has_namesakes
@@ -7228,7 +7245,7 @@ BEGIN
            -- With the recommended defaults, somebody has chosen this value.
            (5, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
             'The replay of one group''s dead letter reaches the other groups, too, which handle the message twice. After the '
-            'statement, only the group that has failed gets it.',
+            'statement, only the group that has failed gets it, except from a plan that exists already.',
             '{"replayTo": "group"}'),
            (6, 'ineffective_max_size', q."maxSize" > 0,
             'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
@@ -9547,15 +9564,16 @@ BEGIN
         RETURN;
     END IF;
 
-    -- A restore that fires no trigger shows in its session, by two of three facts: the session is pg_restore's, its last
-    -- statement loads one of queen's tables, and the database has never had a queue. One of them alone is ordinary.
+    -- A restore that fires no trigger shows in the last statement of its session. Where queues are in use, that counts only
+    -- briefly, because an administrator may have left the session open, and a pg_restore may be one of other tables.
     PERFORM pg_stat_clear_snapshot();
     RETURN QUERY
     SELECT 'session', a.pid::text
       FROM pg_stat_get_activity(NULL) a, queen.queue_qid_seq s
-     WHERE CASE WHEN a.application_name <> 'pg_restore' AND s.is_called THEN false
-                WHEN a.application_name = 'pg_restore' AND NOT s.is_called THEN true
-                ELSE a.query ~ '^(INSERT INTO |COPY (?!.* TO )|ALTER TABLE (?=.* TRIGGER ALL)|SELECT pg_catalog[.]setval[(]'')"?queen"?[.]' END
+     WHERE CASE WHEN a.application_name = 'pg_restore' AND NOT s.is_called THEN true
+                WHEN a.query !~ '^(INSERT INTO |COPY (?!.* TO )|ALTER TABLE (?=.* TRIGGER ALL))"?queen"?[.]' THEN false
+                ELSE a.application_name = 'pg_restore' OR NOT s.is_called OR a.state = 'active'
+                     OR a.state_change > clock_timestamp() - interval '30 seconds' END
        AND a.pid <> pg_backend_pid() AND a.datid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
        -- Any login can choose its name, or send a statement that fails.
        AND (has_table_privilege(a.usesysid, 'queen.segment', 'INSERT')

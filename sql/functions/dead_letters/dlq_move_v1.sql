@@ -1,8 +1,8 @@
 -- Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
 --
 -- It pushes the message and deletes the dead letter in one transaction. The new message has the transaction id
--- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. Every group of the queue gets
--- it, even one that has processed the original.
+-- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
+-- who gets it: only the group that has failed, or every group. In another queue, every group gets it.
 --
 -- The name has a version number, because programs depend on the form of the result. Another form would get a new
 -- function.

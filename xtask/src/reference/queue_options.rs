@@ -45,7 +45,7 @@ impl QueueOptions {
       "Options": {{
         "$comment": "`make fmt` generates this schema and EffectiveOptions from crates/queen-core/src/options/table.rs.",
         "type": "object",
-        "description": "Options of a queue. Absent ones keep their value, and null sets the default. Unknown names are ignored. A number may be sent as a string.",
+        "description": "Options of a queue. Absent ones keep their value, and null sets the default. Unknown names are ignored. A number may be sent as a string. These are the original defaults, some of which queen.use_defaults replaces for new queues.",
         "properties": {{
 {sent}
         }}
