@@ -132,6 +132,21 @@ async fn a_death_outranks_the_cancellation_of_another_group_after_the_queue_is_d
 }
 
 #[tokio::test]
+async fn a_death_outranks_the_completion_of_another_group_after_its_own_is_dropped() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all"}"#).await;
+    db.run("SELECT queen.pop('q', 'other', subscription_mode => 'all')").await;
+    let flow = db.flow_with("keep_members", 1).await;
+    db.run("SELECT queen.nack(lease_id, transaction_id, 'no', 'dlq') FROM queen.pop('q', 'other')").await;
+    db.run(&format!(
+        "SELECT queen.ack_lease(lease_id), queen.drop_consumer_group('other', 'q', true) FROM queen.pop({POP})"
+    ))
+    .await;
+    assert_eq!(db.last_jobs().await, "1 dead, 1 total");
+    assert_eq!(db.members_of(&flow).await, "dead");
+}
+
+#[tokio::test]
 async fn options_come_before_members() {
     let db = Db::new().await;
     let flow = db.open_flow("").await;

@@ -12,8 +12,8 @@ use crate::pg::values::row::Tid;
 use crate::tables::flow::{self, Found};
 use crate::tables::flow_member::{self, Kind, Listed};
 use crate::tables::flow_turn::Counting;
-use crate::tables::message_fate;
 use crate::tables::watched_job::{self, Watched};
+use crate::tables::{job_alias, message_fate};
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
 
@@ -80,11 +80,17 @@ fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> 
     })
 }
 
-/// Reports a member that is known to have died. One group's cancellation outlives a dropped queue, and another group's dead
-/// letter does not, so the former alone proves nothing.
+/// Reports a member that is known to have died. Its death may have gone with a dropped queue or group, while another group's
+/// outcome stays. So a cancellation in the audit log proves nothing, and neither does a better outcome without a replay.
 fn since_death(tables: &Tables, job: &Job, question: Question) -> Result<Report> {
     let report = job_outcome::of(tables, job, question)?;
-    Ok(if report.is_only_logged && job.group.is_none() { Report::default() } else { report })
+    let has_no_successor = || {
+        message_fate::all_replays(job.tenant, job.message_id).is_empty()
+            && job_alias::find(tables, job.tenant, job.message_id).is_none()
+    };
+    let is_better = report.outcome().is_some_and(|outcome| !outcome.is_death());
+    let is_of_survivors = job.group.is_none() && (report.is_only_logged || (is_better && has_no_successor()));
+    Ok(if is_of_survivors { Report::default() } else { report })
 }
 
 /// Returns how far a member is whose own message has this outcome.
