@@ -42,6 +42,8 @@ pub fn first_difference(cluster: &Cluster, seed: u64, protection: Protection) ->
 struct Play {
     random: Random,
     db: Connection,
+    /// The other groups have a session of their own, because the pops of one share their turns between retries and new messages.
+    other_db: Connection,
     driver: Rc<Driver>,
     partitions: &'static [&'static str],
     /// Whether the plans choose who gets a replay, and not the queue.
@@ -95,6 +97,7 @@ impl Play {
         });
         let mut play = Self {
             db: Connection::open(&driver, cluster, &database),
+            other_db: Connection::open(&driver, cluster, &database),
             // Which partition gets the last place of a rate is left open.
             partitions: if rate > 0 { &["one"] } else { &["Default", "one", "two"] },
             random,
@@ -117,7 +120,9 @@ impl Play {
         for step in 0..STEPS {
             self.driver.clock.advance(Duration::from_millis(7));
             if let Some(random) = &mut others {
+                std::mem::swap(&mut self.db, &mut self.other_db);
                 self.step_of_another(random);
+                std::mem::swap(&mut self.db, &mut self.other_db);
             }
             self.driver.clock.advance(Duration::from_millis(self.random.pick(&[3, 3, 3, 450, 1150])));
             match self.random.below(12) {
