@@ -9571,7 +9571,8 @@ BEGIN
     SELECT 'session', a.pid::text
       FROM pg_stat_get_activity(NULL) a, queen.queue_qid_seq s
      WHERE CASE WHEN a.application_name = 'pg_restore' AND NOT s.is_called THEN true
-                WHEN a.query !~ '^(INSERT INTO |COPY (?!.* TO )|ALTER TABLE (?=.* TRIGGER ALL))"?queen"?[.]' THEN false
+                WHEN a.query !~ ('^(INSERT INTO|COPY|ALTER TABLE) "?queen"?[.][^ ]+ +([(][^)]*[)] )?'
+                                 '(VALUES|OVERRIDING SYSTEM VALUE|FROM stdin|(DIS|EN)ABLE TRIGGER ALL)') THEN false
                 ELSE a.application_name = 'pg_restore' OR NOT s.is_called OR a.state = 'active'
                      OR a.state_change > clock_timestamp() - interval '30 seconds' END
        AND a.pid <> pg_backend_pid() AND a.datid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
