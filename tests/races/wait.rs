@@ -186,7 +186,13 @@ async fn consumer_that_finds_a_message_after_its_sleep_wakes_another_one() {
     drop(frozen);
     woken.result().await;
     s[3].pop(pop).await;
-    let (_, first, first_frozen) = waiting.pop().expect("two consumers");
+    let (i, first, mut first_frozen) = waiting.pop().expect("two consumers");
+    // The consumer that has left may have woken it. It then finds nothing, and sleeps again.
+    while first_frozen.is_woken() {
+        drop(first_frozen);
+        s[3].run("SELECT pg_sleep(0.05)").await;
+        first_frozen = Frozen::asleep(&s[3], s[i].pid).await;
+    }
     let second = session.start(&call(LONG_TIMEOUT));
     let second_frozen = Frozen::asleep(&s[3], session.pid).await;
     s[0].run("ROLLBACK").await;
