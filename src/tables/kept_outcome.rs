@@ -1,9 +1,10 @@
-//! Stores the outcomes and results of [listed](super::flow_member) messages that retention has deleted.
+//! Stores the outcomes and results of [listed](super::flow_member) messages that retention or a drop has deleted.
 
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Key, Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
 use crate::tables::job_value::JobValue;
 use crate::tables::outcome::Ending;
 use crate::tables::queue::Queue;
@@ -13,6 +14,8 @@ pub struct KeptOutcome {
     pub group: String,
     pub ending: Ending,
     pub result: Option<JobValue>,
+    /// Whether the drop of its group has kept it. The message may still be stored, and a group of this name read it again.
+    pub is_of_dropped: bool,
 }
 
 fn keys(tenant: u128, queue: &str, message_id: u128) -> [Key<'_>; 3] {
@@ -26,6 +29,7 @@ pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128,
         Value::Uuid(message_id),
         Value::opt_time(kept.ending.at),
         Value::Bool(result.is_encrypted),
+        Value::Bool(kept.is_of_dropped),
         Value::Text(&queue.name),
         Value::Text(partition),
         Value::Text(&kept.group),
@@ -36,19 +40,40 @@ pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128,
     ]);
 }
 
-/// Returns a row for each group.
+/// Returns a row for each group that retention has found, and one for each that was dropped.
 pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<KeptOutcome> {
+    read(tables, tenant, queue, message_id).into_iter().map(|(_, kept)| kept).collect()
+}
+
+fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, KeptOutcome)> {
     let table = tables.kept_outcome().borrow();
     let mut scan = table.scan(0, &keys(tenant, queue, message_id), Visibility::LatestSnapshot);
     let next = || {
         let row = scan.forward()?;
-        let [by, json, problem] = [8, 9, 10].map(|n| row.opt_text(n).map(str::to_owned));
-        let result =
-            row.has_value_from(9).then(|| JobValue { is_encrypted: row.bool(3), json, problem, ..JobValue::default() });
-        let ending = Ending { outcome: Outcome::from_stored(row.text(7)), by, at: row.opt_int8(2) };
-        Some(KeptOutcome { group: row.text(6).to_owned(), ending, result })
+        let [by, json, problem] = [9, 10, 11].map(|n| row.opt_text(n).map(str::to_owned));
+        let result = row.has_value_from(10).then(|| JobValue {
+            is_encrypted: row.bool(3),
+            json,
+            problem,
+            ..JobValue::default()
+        });
+        let ending = Ending { outcome: Outcome::from_stored(row.text(8)), by, at: row.opt_int8(2) };
+        Some((row.tid, KeptOutcome { group: row.text(7).to_owned(), ending, result, is_of_dropped: row.bool(4) }))
     };
     std::iter::from_fn(next).collect()
+}
+
+/// Replaces what the drop of an earlier group with this name has kept. The caller has locked the group.
+pub fn set_for_dropped(tables: &Tables, queue: &Queue, message_id: u128, group: &str, ending: Option<Ending>) {
+    for (tid, kept) in read(tables, queue.tenant, &queue.name, message_id) {
+        if kept.is_of_dropped && kept.group == group {
+            tables.kept_outcome().borrow().delete_unless_locked(tid);
+        }
+    }
+    if let Some(ending) = ending {
+        let kept = KeptOutcome { group: group.to_owned(), ending, result: None, is_of_dropped: true };
+        insert(tables, queue, "", message_id, kept);
+    }
 }
 
 pub fn delete(tables: &Tables, tenant: u128, queue: &str, message_id: u128) {

@@ -22,6 +22,13 @@ impl Db {
         self.rows(&format!("SELECT string_agg({each}, ', ') FROM queen.flow_members({flow})")).await
     }
 
+    /// Settles the next message of `q` for the group `other`.
+    async fn settle_for_other(&self, status: &str) {
+        let pop = "queen.pop('q', 'other', subscription_mode => 'all')";
+        let ack = format!("queen.ack(partition_id, transaction_id, '{status}', 'other', lease_id, 'no')");
+        assert_eq!(self.rows(&format!("SELECT count({ack}) FROM {pop}")).await, "1");
+    }
+
     async fn cancel_whole(&self, flow: &str) -> String {
         self.rows(&format!("SELECT c -> 'cancelled', c -> 'left' FROM queen.cancel_flow({flow}) c")).await
     }
@@ -143,7 +150,86 @@ async fn a_death_outranks_the_completion_of_another_group_after_its_own_is_dropp
     ))
     .await;
     assert_eq!(db.last_jobs().await, "1 dead, 1 total");
-    assert_eq!(db.members_of(&flow).await, "dead");
+    assert_eq!(db.members_of(&flow).await, "dead no");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_stopped_flow_goes_on_when_its_member_is_completed_in_a_second_reading() {
+    for chance in [
+        "seek('q', 'g', to_timestamp => '-infinity')",
+        "drop_consumer_group('g', 'q', false)",
+        "drop_consumer_group('g', 'q', true)",
+    ] {
+        for is_counted_between in [false, true] {
+            let db = Db::new().await;
+            let flow = db.flow_with("stop_on_failure", 1).await;
+            db.settle_next("dlq").await;
+            db.last_jobs().await;
+            db.run(&format!("SELECT queen.{chance}")).await;
+            if is_counted_between {
+                assert_eq!(db.last_jobs().await, "");
+            }
+            db.return_next(7).await;
+            // One turn may only take the death back.
+            db.last_jobs().await;
+            assert_eq!(db.last_jobs().await, "1 completed, 1 total", "{chance}");
+            assert_eq!(db.members_of(&flow).await, "completed 7", "{chance}");
+        }
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn the_replay_for_one_group_does_not_undo_the_death_in_a_dropped_one() {
+    let drop = "SELECT queen.drop_consumer_group('other', 'q', true)";
+    let come_back = format!("{drop}; SELECT queen.pop('q', 'other', subscription_mode => 'new')");
+    for (before_retention, after_retention) in [(drop, ""), (&come_back, ""), ("", drop)] {
+        let db = Db::new().await;
+        db.configure("q", r#"{"replayTo": "group"}"#).await;
+        let flow = db.flow_with("stop_on_failure", 1).await;
+        db.settle_for_other("dlq").await;
+        db.settle_next("dlq").await;
+        db.run("SELECT queen.dlq_move_v1(id) FROM queen.dlq('q', 'g')").await;
+        db.run(before_retention).await;
+        db.return_next(7).await;
+        assert_eq!((&*db.last_jobs().await, &*db.members_of(&flow).await), ("", "dead no"));
+        db.delete_all_messages().await;
+        db.run(after_retention).await;
+        assert_eq!((&*db.last_jobs().await, &*db.members_of(&flow).await), ("", "dead no"));
+        assert_eq!(db.rows("SELECT is_stopped FROM queen.flows").await, "t");
+
+        db.run("SELECT queen.dlq_move_v1(id, 'elsewhere') FROM queen.dlq()").await;
+        assert_eq!(db.last_jobs().await, "");
+        db.run("SELECT queen.ack_lease(lease_id) FROM queen.pop('elsewhere')").await;
+        assert_eq!(db.last_jobs().await, "1 completed, 1 total");
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_replay_counts_as_it_has_ended_in_a_dropped_group() {
+    for (status, counts) in [("completed", "1 completed, 1 total"), ("dlq", "1 dead, 1 total")] {
+        let db = Db::new().await;
+        db.configure("q", r#"{"replayTo": "group"}"#).await;
+        db.flow_with("keep_members", 1).await;
+        db.settle_for_other("dlq").await;
+        db.return_next(7).await;
+        db.replay_open().await;
+        db.settle_for_other(status).await;
+        db.run("SELECT queen.drop_consumer_group('other', 'q', true)").await;
+        assert_eq!(db.last_jobs().await, counts);
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_flow_does_not_wait_for_the_replay_to_a_dropped_group() {
+    let db = Db::new().await;
+    db.flow_with("stop_on_failure", 1).await;
+    db.settle_for_other("dlq").await;
+    db.return_next(7).await;
+    db.run("SELECT queen.drop_consumer_group('other', 'q', true)").await;
+    assert_eq!(db.last_jobs().await, "");
+    db.replay_open().await;
+    db.return_next(7).await;
+    assert_eq!(db.last_jobs().await, "1 completed, 1 total");
 }
 
 #[tokio::test]

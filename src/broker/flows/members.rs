@@ -12,8 +12,8 @@ use crate::pg::values::row::Tid;
 use crate::tables::flow::{self, Found};
 use crate::tables::flow_member::{self, Kind, Listed};
 use crate::tables::flow_turn::Counting;
+use crate::tables::message_fate;
 use crate::tables::watched_job::{self, Watched};
-use crate::tables::{job_alias, message_fate};
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
 
@@ -22,6 +22,9 @@ const MAX_REPLAYS: usize = 2000;
 
 /// Number of failed members that a stopped flow looks at in one turn.
 const MAX_FAILED: usize = 20;
+
+/// For a member that is known to have died.
+const SINCE_DEATH: Question = Question { groups: Groups::AlsoDropped, ..Question::OF_FLOW };
 
 /// Finds a flow by its id, or by that of a replay of its last job.
 pub fn find_flow(tenant: u128, asked: u128) -> Result<Found> {
@@ -66,11 +69,14 @@ fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> 
                 .unwrap_or(Outcome::Completed),
         ),
     };
-    // A group that has come since then takes no result away.
-    let groups = if counted == Some(Outcome::Completed) { Groups::Completed } else { Groups::All };
+    let groups = match counted {
+        // A group that has come since then takes no result away.
+        Some(Outcome::Completed) => Groups::Completed,
+        Some(outcome) if outcome.is_death() => Groups::AlsoDropped,
+        _ => Groups::All,
+    };
     let job = Job::new(member.tenant, &member.queue, message_id, flow.group.as_deref());
-    let ask = if counted.is_some_and(Outcome::is_death) { since_death } else { job_outcome::of };
-    let report = ask(tables, &job, Question { groups, is_redacted, ..Question::OF_FLOW })?;
+    let report = job_outcome::of(tables, &job, Question { groups, is_redacted, ..Question::OF_FLOW })?;
     Ok(match (&report.stage, counted) {
         (Stage::Unknown, Some(outcome)) => {
             let result_error = (outcome == Outcome::Completed).then(|| "its queue or its group was dropped".to_owned());
@@ -80,26 +86,13 @@ fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> 
     })
 }
 
-/// Reports a member that is known to have died. Its death may have gone with a dropped queue or group, while another group's
-/// outcome stays. So a cancellation in the audit log proves nothing, and neither does a better outcome without a replay.
-fn since_death(tables: &Tables, job: &Job, question: Question) -> Result<Report> {
-    let report = job_outcome::of(tables, job, question)?;
-    let has_no_successor = || {
-        message_fate::all_replays(job.tenant, job.message_id).is_empty()
-            && job_alias::find(tables, job.tenant, job.message_id).is_none()
-    };
-    let is_better = report.outcome().is_some_and(|outcome| !outcome.is_death());
-    let is_of_survivors = job.group.is_none() && (report.is_only_logged || (is_better && has_no_successor()));
-    Ok(if is_of_survivors { Report::default() } else { report })
-}
-
 /// Returns how far a member is whose own message has this outcome.
 pub(super) fn after_replays(tables: &Tables, job: &Watched, own: Outcome) -> Fate {
     if !own.is_death() {
         return Fate::Ended(own);
     }
     let job = Job::new(job.tenant, &job.queue, job.message_id, job.group.as_deref());
-    match since_death(tables, &job, Question::OF_FLOW).map(|report| report.stage) {
+    match job_outcome::of(tables, &job, SINCE_DEATH).map(|report| report.stage) {
         Ok(Stage::Unknown) => Fate::Ended(own),
         Ok(Stage::Ended(ending)) => Fate::Ended(ending.outcome),
         Ok(Stage::Running) => Fate::Running,
@@ -127,6 +120,7 @@ pub(super) fn await_replays(tables: &Tables, flow: &mut Counting) -> bool {
 fn uncount(tables: &Tables, flow: &mut Counting, (tid, member): (Tid, Listed)) {
     let Listed { flow_id, message_id, tenant, outcome, .. } = member;
     outcome.into_iter().for_each(|outcome| flow.counts.remove(outcome));
+    flow.changed_at = clock::now();
     let (queue, group) = (member.queue.clone(), flow.group.clone());
     watched_job::insert(
         tables,
@@ -160,7 +154,7 @@ pub(super) fn judge_end(tables: &Tables, flow: &mut Counting) -> Verdict {
     failed.rotate_left(first);
     for (tid, member) in failed.into_iter().take(MAX_FAILED) {
         let job = Job::new(member.tenant, &member.queue, member.message_id, flow.group.as_deref());
-        let Ok(report) = since_death(tables, &job, Question::OF_FLOW) else { continue };
+        let Ok(report) = job_outcome::of(tables, &job, SINCE_DEATH) else { continue };
         if !matches!(report.stage, Stage::Unknown) && !report.outcome().is_some_and(Outcome::is_death) {
             // A seek has given it another chance.
             uncount(tables, flow, (tid, member));

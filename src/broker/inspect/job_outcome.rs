@@ -60,7 +60,7 @@ pub struct Report {
     pub is_replayable: bool,
     /// Whether nothing is left but a cancellation in the audit log.
     pub is_only_logged: bool,
-    /// Whether the group does not read its partition.
+    /// Whether the group does not read its partition, or does not exist.
     pub is_unread: bool,
 }
 
@@ -114,6 +114,8 @@ pub enum Groups {
     Usual,
     /// All that read the message.
     All,
+    /// These, and the dropped ones in which it has died. Only for the members that a flow keeps.
+    AlsoDropped,
     /// Those that have completed it, if any have.
     Completed,
 }
@@ -138,8 +140,15 @@ pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
     let visit = |job: &Job| {
         redacting.extend(queue::find(tables, job.tenant, &job.queue)?.filter(|_| question.is_redacted));
         let mut groups = job.groups(tables)?;
+        if question.groups == Groups::AlsoDropped && job.group.is_none() {
+            for kept in kept_outcome::find(tables, job.tenant, &job.queue, job.message_id) {
+                if kept.ending.outcome.is_death() && !groups.contains(&kept.group) {
+                    groups.push(kept.group);
+                }
+            }
+        }
         if job.group.is_some() || groups.is_empty() {
-            let report = job.report(tables)?;
+            let report = job.report_for(tables, question)?;
             return Ok((
                 matches!(report.stage, Stage::Unknown) || report.outcome().is_some_and(Outcome::is_death),
                 report,
@@ -166,7 +175,7 @@ pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
             .into_iter()
             .filter(|(queue, _)| *queue == asked.queue)
         {
-            let other = Job { message_id, ..asked.clone() }.report(tables)?;
+            let other = Job { message_id, ..asked.clone() }.report_for(tables, question)?;
             let is_open = matches!(other.stage, Stage::Waiting | Stage::Running) && !other.is_unread;
             if other.outcome() == Some(Outcome::Completed) || (is_open && report.outcome() != Some(Outcome::Completed))
             {
@@ -179,6 +188,24 @@ pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
 }
 
 impl Job {
+    /// What a drop has kept counts until a group of that name gets the message again.
+    fn report_for(&self, tables: &Tables, question: Question) -> Result<Report> {
+        let report = self.report(tables)?;
+        let is_known = !matches!(report.stage, Stage::Unknown) && !report.is_unread && !report.is_only_logged;
+        if question.groups != Groups::AlsoDropped || (is_known && report.outcome().is_none_or(Outcome::shows_handling))
+        {
+            return Ok(report);
+        }
+        let (tenant, queue, group) = (self.tenant, &self.queue, self.group.as_deref());
+        let mut kept = kept_outcome::find(tables, tenant, queue, self.message_id).into_iter();
+        let Some(kept) = kept.find(|kept| kept.is_of_dropped && Some(&*kept.group) == group) else { return Ok(report) };
+        let mut report = Report::at(Stage::Ended(kept.ending));
+        if report.outcome().is_some_and(Outcome::is_death) {
+            report.add_failure(message_fate::death(tenant, queue, self.message_id, group).map(|(_, failure)| failure));
+        }
+        Ok(report)
+    }
+
     fn report(&self, tables: &Tables) -> Result<Report> {
         if let Some(report) = self.stored(tables)? {
             return Ok(report);
@@ -210,6 +237,7 @@ impl Job {
             payload: is_shown.then(|| plain(frame.payload, frame.encrypted)).flatten(),
             enqueued_at: Some(stored.created_at),
             attempts: Some(0),
+            is_unread: self.group.is_some(),
             ..Report::at(Stage::Waiting)
         };
         // A group that does not exist yet may still come.
@@ -231,7 +259,7 @@ impl Job {
         let mut report = Report::default();
         let kept = kept_outcome::find(tables, tenant, queue, message_id)
             .into_iter()
-            .filter(|kept| group.is_none_or(|name| name == kept.group));
+            .filter(|kept| !kept.is_of_dropped && group.is_none_or(|name| name == kept.group));
         if let Some(kept) = kept.max_by_key(|kept| kept.ending.rank()) {
             report.stage = Stage::Ended(kept.ending);
             kept.result.into_iter().for_each(|result| report.add_result(result));

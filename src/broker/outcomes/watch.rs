@@ -1,5 +1,6 @@
 //! Finds out how far [watched jobs](watched_job) are, and keeps their outcome when its evidence is deleted.
 
+use super::dropped_groups;
 use super::judge::{Judge, Place};
 use crate::broker::position::progress::{Readers, State};
 use crate::broker::position::{self, Consumer};
@@ -21,7 +22,7 @@ use queen_core::jobs::outcome::Outcome;
 use std::collections::{BTreeSet, HashMap};
 
 /// Number of rows that are in memory at once.
-const PAGE: usize = 1000;
+pub(super) const PAGE: usize = 1000;
 
 /// How far a stored message is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,7 +151,7 @@ impl<'a> Lookout<'a> {
                 let ending = if is_settled { judge.ending(reader, place)? } else { if_unfinished.into() };
                 let result =
                     job_value::find(reader.tables, reader.ids(), place.offset, Kind::Result).filter(|_| is_settled);
-                let kept = KeptOutcome { group: reader.group.name.clone(), ending, result };
+                let kept = KeptOutcome { group: reader.group.name.clone(), ending, result, is_of_dropped: false };
                 kept_outcome::insert(reader.tables, reader.queue, &partition.name, message_id, kept);
             }
             Ok(())
@@ -219,7 +220,10 @@ pub fn before_seek(queue: &Queue) {
 pub fn before_group_drop(tables: &Tables, queues: &[Queue], groups: &[Subscription], if_locked: IfLocked) {
     if queues.iter().any(|queue| Lookout::if_needed(tables, queue).is_some()) {
         position::lock_all(tables, groups);
-        queues.iter().for_each(|queue| keep(queue, |_| true, None, if_locked));
+        for queue in queues {
+            keep(queue, |_| true, None, if_locked);
+            dropped_groups::keep_endings(queue, groups);
+        }
     }
 }
 
@@ -228,6 +232,7 @@ pub fn before_queue_drop(tables: &Tables, queue: &Queue) {
     if let Some(lookout) = Lookout::if_needed(tables, queue) {
         position::lock_all(tables, &lookout.groups);
         keep(queue, |_| true, Some(Outcome::Cancelled), IfLocked::Wait);
+        dropped_groups::keep_endings(queue, &lookout.groups);
     }
 }
 

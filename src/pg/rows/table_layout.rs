@@ -109,7 +109,7 @@ pub static LAYOUTS: [Layout; 34] = [
     ),
     layout(
         c"kept_outcome",
-        &[UUID, UUID, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT],
+        &[UUID, UUID, TIME, BOOL, BOOL, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT],
         &[c"kept_outcome_idx"],
     ),
     layout(c"flow_wait", &[INT8, INT8, UUID, TEXT], &[c"flow_wait_idx"]),

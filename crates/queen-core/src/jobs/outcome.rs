@@ -54,6 +54,11 @@ impl Outcome {
         matches!(self, Self::Dead | Self::Expired)
     }
 
+    /// Returns `false` if the group may never have had the message.
+    pub fn shows_handling(self) -> bool {
+        !matches!(self, Self::Skipped | Self::Settled)
+    }
+
     /// Reads a stored word.
     pub fn from_stored(word: &str) -> Self {
         Self::ALL.into_iter().find(|outcome| outcome.as_str() == word).unwrap_or(Self::Settled)
