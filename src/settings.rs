@@ -383,6 +383,12 @@ pub fn key_ring() -> Result<Rc<KeyRing>> {
     if ring.is_empty() { Err(invalid("has no key".to_owned())) } else { Ok(ring) }
 }
 
+/// Returns `None` if the keys come from no file.
+pub fn key_file_changed_at() -> Option<std::time::SystemTime> {
+    let file = ENCRYPTION_KEY_FILE.get().filter(|_| ENCRYPTION_KEYS.get().is_none())?;
+    std::fs::metadata(file).and_then(|metadata| metadata.modified()).ok()
+}
+
 /// Parses the text only if it has changed, because preparing the ciphers costs a quarter of a push.
 fn parse_keys(text: &str) -> Result<Rc<KeyRing>> {
     thread_local! {

@@ -113,3 +113,21 @@ async fn the_key_file_may_have_lines_a_byte_order_mark_and_utf16() {
         assert_eq!(db.rows("SELECT payload FROM queen.messages('q')").await, "0", "{content:?}");
     }
 }
+
+#[tokio::test]
+async fn the_end_of_a_rotation_does_not_bring_back_the_alarm_of_an_early_removal() {
+    let db = Db::new().await;
+    db.run(&format!("SELECT queen.use_defaults('0.4'); SET queen.encryption_key_file = '{}'", mend_keys(&db))).await;
+    db.configure("q", r#"{"encryptionEnabled": true}"#).await;
+    db.push("q", "a").await;
+    let alarms = "SELECT count(*) FROM queen.key_problems()";
+    let file = std::fs::File::open(write_keys(&db, key("new", "2"))).unwrap();
+    // The clock of the file system may not advance during this test.
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(db.sqlstate(&format!("SELECT queen.pop({POP})")).await, "QN010");
+    assert_eq!(db.rows(alarms).await, "1");
+    write_keys(&db, format!("{}\n{}", key("new", "2"), key("old", "1")));
+    assert_eq!(db.rows(&format!("SELECT queen.ack_lease(lease_id) FROM queen.pop({POP})")).await, "1");
+    write_keys(&db, key("new", "2"));
+    assert_eq!(db.rows(alarms).await, "0");
+}

@@ -11,6 +11,7 @@ use queen_core::secrets::envelope::{KeyRing, is_envelope};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::rc::Rc;
+use std::time::UNIX_EPOCH;
 
 /// Returns the keys that encrypt the payloads of a queue, or `None` if the queue is not encrypted. Returns
 /// `EncryptionUnavailable` if the queue is encrypted and no key is configured, so that an encrypted queue never stores
@@ -77,16 +78,22 @@ pub fn required_keys() -> Result<Rc<KeyRing>> {
         .map_err(|e| e.with_hint("Correct the encryption keys, then repeat the call. No message is lost."))
 }
 
+/// Differs after each change of the key file, also after one that leads back to earlier keys, as the end of a rotation can.
+fn state_of_keys(ring: &KeyRing) -> u64 {
+    let time = settings::key_file_changed_at().and_then(|at| at.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
+    ring.fingerprint() ^ time.as_nanos() as u64
+}
+
 /// Lets [`queues_that_wait_for_a_key`] name a queue, until the keys change or nothing has needed that key for some minutes.
 pub fn note_missing_key(qid: i64) {
     if let Ok(ring) = settings::key_ring() {
-        missing_keys::note(qid, ring.fingerprint());
+        missing_keys::note(qid, state_of_keys(&ring));
     }
 }
 
 /// Returns the tenant's queues in which a pop or a timer has failed because `ring` lacks a key.
 pub fn queues_that_wait_for_a_key(tenant: u128, ring: &KeyRing) -> Vec<String> {
     let tables = Tables::default();
-    let queues = missing_keys::recent(ring.fingerprint()).filter_map(|qid| queue::name_of(&tables, qid));
+    let queues = missing_keys::recent(state_of_keys(ring)).filter_map(|qid| queue::name_of(&tables, qid));
     queues.filter(|(owner, _)| *owner == tenant).map(|(_, name)| name).collect()
 }

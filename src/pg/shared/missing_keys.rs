@@ -11,7 +11,7 @@ const SHOWN_FOR: i64 = 300_000_000;
 pub(in crate::pg) struct Refusal {
     database: AtomicU32,
     qid: AtomicI64,
-    /// The fingerprint of the keys that were configured.
+    /// The state of the keys that were configured.
     keys: AtomicU64,
     at: AtomicI64,
 }
