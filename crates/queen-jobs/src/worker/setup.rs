@@ -118,8 +118,8 @@ pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) ->
 pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
     tracing::warn!(
         "without the role queen_admin, the worker cannot set up its queues ({}). Ordered \
-         partitions keep their order. Deadlines, rate limits and the limit of deliveries \
-         apply only if `declare` has set up the queues",
+         partitions keep their order. Its rate limits and options, such as copies of dead \
+         letters, apply only if `declare` has set up the queues",
         queues.join(", ")
     );
 }
