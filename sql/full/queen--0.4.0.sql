@@ -7004,7 +7004,7 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- Kinds for the queues of the current tenant:
 --
 -- - no_retention: nothing deletes its messages.
--- - copies_kept: nothing deletes the copies in a queue QUEUE.dead that no group reads.
+-- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
 -- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
@@ -7196,7 +7196,7 @@ BEGIN
           FROM queen.queue q WHERE q.tenant = me),
     facts AS (
         SELECT q.name, q.options, o.*, g.*,
-               g.readers = 0 AND q.name LIKE '%.dead' AND q.name IN (
+               g.readers = 0 AND q.name IN (
                    SELECT CASE WHEN target LIKE '.%' THEN s.name || target ELSE target END
                      FROM stored s, concat(s.options ->> 'deadLetterTo') target) AS has_only_copies,
                -- As Setup::from_stored in queen-core.
@@ -7228,7 +7228,7 @@ BEGIN
             jsonb_build_object('retentionEnabled', true, 'retentionSeconds', 0,
                                'completedRetentionSeconds', greatest(q."completedRetentionSeconds", 604800))),
            (2, 'copies_kept', q.has_only_copies AND NOT q.has_age_limit,
-            'Copies of dead letters pile up. The statement DELETES old ones, read or not; the dead letters stay.',
+            'Copies of dead letters pile up. The statement DELETES all old messages of this queue, read or not; the dead letters stay.',
             jsonb_build_object('retentionEnabled', true, 'retentionSeconds', greatest(q."retentionSeconds", 2592000))),
            -- A queue without groups may still get a worker, which would not set it up if it had a limit.
            (3, 'no_max_deliveries',

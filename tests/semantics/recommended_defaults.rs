@@ -215,3 +215,19 @@ async fn problems_name_a_queue_that_the_reader_of_its_namespace_misses() {
     db.run(&db.rows(&format!("SELECT substring(description FROM 'SELECT .*') {problems}")).await).await;
     assert_eq!(db.rows(&format!("SELECT queue {problems}")).await, "");
 }
+
+#[tokio::test]
+async fn checkup_finds_the_copies_that_the_defaults_do_not_delete() {
+    let db = with_defaults().await;
+    for suffix in [".dead", ".failed"] {
+        db.configure(&suffix[1..], &format!(r#"{{"deadLetterTo": "{suffix}"}}"#)).await;
+        db.configure(&format!("{}{suffix}", &suffix[1..]), "{}").await;
+    }
+    let rows = "FROM queen.checkup() WHERE kind IN ('copies_kept', 'no_retention') AND subject <> 'old'";
+    assert_eq!(db.rows(&format!("SELECT kind, subject {rows}")).await, "copies_kept|failed.failed");
+    db.run(&db.rows(&format!("SELECT statement {rows}")).await).await;
+    db.push("failed.failed", "copy").await;
+    db.age("failed.failed", 31 * 86400).await;
+    db.run("SELECT queen.maintain()").await;
+    assert_eq!(db.rows(&format!("SELECT count(*), (SELECT sum(messages) FROM queen.queues) {rows}")).await, "0|0");
+}
