@@ -754,13 +754,13 @@ CREATE INDEX flow_member_queue_idx ON queen.flow_member (tenant, queue, message_
 ALTER TABLE queen.flow_member SET (vacuum_truncate = off);
 ALTER TABLE queen.flow_member REPLICA IDENTITY FULL;
 
--- What retention or a drop has deleted of the messages in flow_member, for each of their groups.
+-- What retention, a seek or a drop has deleted of the messages in flow_member, for each of their groups.
 CREATE TABLE queen.kept_outcome (
     tenant         uuid NOT NULL,
     message_id     uuid NOT NULL,
     at             timestamptz,
     is_encrypted   boolean NOT NULL,
-    is_of_dropped  boolean NOT NULL,       -- written by the drop of its group, without a partition or a result
+    is_former      boolean NOT NULL,       -- written by a seek or a drop, without a partition or a result
     queue          text COLLATE "C" NOT NULL,
     partition      text COLLATE "C" NOT NULL,
     consumer_group text COLLATE "C" NOT NULL,

@@ -1,4 +1,4 @@
-//! Stores the outcomes and results of [listed](super::flow_member) messages that retention or a drop has deleted.
+//! Stores the outcomes and results of [listed](super::flow_member) messages that retention, a seek or a drop has deleted.
 
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Key, Visibility, eq};
@@ -14,8 +14,8 @@ pub struct KeptOutcome {
     pub group: String,
     pub ending: Ending,
     pub result: Option<JobValue>,
-    /// Whether the drop of its group has kept it. The message may still be stored, and a group of this name read it again.
-    pub is_of_dropped: bool,
+    /// Whether a seek or a drop has kept it. The message may still be stored, and the group may read it again.
+    pub is_former: bool,
 }
 
 fn keys(tenant: u128, queue: &str, message_id: u128) -> [Key<'_>; 3] {
@@ -29,7 +29,7 @@ pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128,
         Value::Uuid(message_id),
         Value::opt_time(kept.ending.at),
         Value::Bool(result.is_encrypted),
-        Value::Bool(kept.is_of_dropped),
+        Value::Bool(kept.is_former),
         Value::Text(&queue.name),
         Value::Text(partition),
         Value::Text(&kept.group),
@@ -40,7 +40,7 @@ pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128,
     ]);
 }
 
-/// Returns a row for each group that retention has found, and one for each that was dropped.
+/// Returns a row for each group that retention has found, and the former outcomes.
 pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<KeptOutcome> {
     read(tables, tenant, queue, message_id).into_iter().map(|(_, kept)| kept).collect()
 }
@@ -58,20 +58,20 @@ fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Ti
             ..JobValue::default()
         });
         let ending = Ending { outcome: Outcome::from_stored(row.text(8)), by, at: row.opt_int8(2) };
-        Some((row.tid, KeptOutcome { group: row.text(7).to_owned(), ending, result, is_of_dropped: row.bool(4) }))
+        Some((row.tid, KeptOutcome { group: row.text(7).to_owned(), ending, result, is_former: row.bool(4) }))
     };
     std::iter::from_fn(next).collect()
 }
 
-/// Replaces what the drop of an earlier group with this name has kept. The caller has locked the group.
-pub fn set_for_dropped(tables: &Tables, queue: &Queue, message_id: u128, group: &str, ending: Option<Ending>) {
+/// Replaces or deletes the former outcome of a group.
+pub fn set_former(tables: &Tables, queue: &Queue, message_id: u128, group: &str, ending: Option<Ending>) {
     for (tid, kept) in read(tables, queue.tenant, &queue.name, message_id) {
-        if kept.is_of_dropped && kept.group == group {
+        if kept.is_former && kept.group == group {
             tables.kept_outcome().borrow().delete_unless_locked(tid);
         }
     }
     if let Some(ending) = ending {
-        let kept = KeptOutcome { group: group.to_owned(), ending, result: None, is_of_dropped: true };
+        let kept = KeptOutcome { group: group.to_owned(), ending, result: None, is_former: true };
         insert(tables, queue, "", message_id, kept);
     }
 }

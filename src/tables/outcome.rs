@@ -24,6 +24,11 @@ impl Ending {
     pub fn rank(&self) -> (Outcome, Outcome) {
         self.outcome.rank(self.by.is_some())
     }
+
+    /// Returns `false` if the group may only have begun behind the message.
+    pub fn shows_handling(&self) -> bool {
+        self.rank().0.shows_handling()
+    }
 }
 
 impl From<Outcome> for Ending {

@@ -220,7 +220,7 @@ async fn a_replay_counts_as_it_has_ended_in_a_dropped_group() {
 }
 
 #[queen_tests::on_both_engines]
-async fn a_flow_does_not_wait_for_the_replay_to_a_dropped_group() {
+async fn the_groups_that_get_the_replay_stand_in_for_a_dropped_one() {
     let db = Db::new().await;
     db.flow_with("stop_on_failure", 1).await;
     db.settle_for_other("dlq").await;
@@ -228,8 +228,55 @@ async fn a_flow_does_not_wait_for_the_replay_to_a_dropped_group() {
     db.run("SELECT queen.drop_consumer_group('other', 'q', true)").await;
     assert_eq!(db.last_jobs().await, "");
     db.replay_open().await;
+    assert_eq!(db.last_jobs().await, "");
     db.return_next(7).await;
     assert_eq!(db.last_jobs().await, "1 completed, 1 total");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_death_stands_if_its_group_is_dropped_before_it_has_used_its_second_chance() {
+    let (drop, replay) = ("queen.drop_consumer_group('other', 'q')", "queen.dlq_move_v1(id) FROM queen.dlq()");
+    let come_back = |mode: &str| format!("queen.configure_group('q', 'other', subscription_mode => '{mode}')");
+    for calls in [
+        &[drop][..],
+        &[replay, drop],
+        &[replay, drop, &come_back("new")],
+        &[drop, &come_back("all"), drop],
+        &["queen.seek('q', 'other', to_timestamp => '-infinity')", drop],
+    ] {
+        for is_completed_first in [false, true] {
+            let db = Db::new().await;
+            db.configure("q", r#"{"replayTo": "group"}"#).await;
+            db.run("SELECT queen.configure_group('q', 'g', subscription_mode => 'all')").await;
+            let flow = db.flow_with("keep_members", 1).await;
+            db.settle_for_other("dlq").await;
+            if is_completed_first {
+                db.return_next(7).await;
+            }
+            for call in calls {
+                db.run(&format!("SELECT {call}")).await;
+            }
+            if !is_completed_first {
+                db.return_next(7).await;
+            }
+            assert_eq!(db.last_jobs().await, "1 dead, 1 total", "{calls:?}");
+            assert!(db.members_of(&flow).await.starts_with("dead"), "{calls:?}");
+        }
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_replay_into_another_queue_counts_although_both_groups_were_dropped() {
+    let db = Db::new().await;
+    let flow = db.flow_with("stop_on_failure", 1).await;
+    db.settle_next("dlq").await;
+    db.run("SELECT queen.drop_consumer_group('g'), queen.configure_group('q', 'g', subscription_mode => 'new')").await;
+    assert_eq!(db.last_jobs().await, "");
+    db.run("SELECT queen.dlq_move_v1(id, 'r') FROM queen.dlq()").await;
+    db.run("SELECT queen.ack_lease(lease_id) FROM queen.pop('r', 'w', subscription_mode => 'all')").await;
+    db.run("SELECT queen.drop_consumer_group('w')").await;
+    assert_eq!(db.last_jobs().await, "1 completed, 1 total");
+    assert_eq!(db.members_of(&flow).await, "completed");
 }
 
 #[tokio::test]

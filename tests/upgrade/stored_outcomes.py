@@ -79,6 +79,8 @@ def fill_kept_flow(db, facts):
         )
         push = "SELECT message_id FROM queen.push('later', '1', delay => '9 years', timer_key => 'k')"
         replaced = [str(db.one(push)) for _ in range(3)][:2]
+        # The seek keeps the member's death.
+        db.rows("SELECT queen.seek('steps', 'g', to_end => true)")
         db.configure("steps", retentionSeconds=1)
         while db.one("SELECT count(*) FROM queen.messages('steps')"):
             db.rows("SELECT pg_sleep(0.3), queen.maintain()")

@@ -20,6 +20,7 @@ use queen_core::jobs::flow::pause_after;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::jobs::stall::STALL_TIME;
 use queen_core::options::Interface;
+use std::cell::LazyCell;
 use std::time::Duration;
 
 /// Length of a turn, during which no timer fires, in microseconds.
@@ -106,7 +107,7 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
     let members = watched_job::of_watcher(tables, flow.flow_id, flow.next_member..=u128::MAX, MAX_MEMBERS);
     flow.next_member = members.get(MAX_MEMBERS - 1).map_or(0, |(_, last)| last.message_id + 1);
     let mut count = |tid, job: &Watched, outcome| {
-        let is_listed = flow.options.keeps_members && outcome != Outcome::Completed;
+        let is_listed = flow.options.keeps_members;
         // Whoever deletes the evidence of an outcome changes the row, so a stale verdict is not counted.
         if let Fate::Ended(outcome) =
             if is_listed { members::after_replays(tables, job, outcome) } else { Fate::Ended(outcome) }
@@ -152,15 +153,15 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
 pub fn is_last_job_near(tables: &Tables, tenant: u128, queue: &str) -> bool {
     let mut queues = Lookouts::new(tables);
     flow::awaited_by(tenant, queue).into_iter().any(|flow_id| {
+        let keeps_members = LazyCell::new(|| flow::find(tenant, flow_id).is_some_and(|flow| flow.keeps_members));
         let mut from = 0;
         loop {
             pgrx::check_for_interrupts!();
             let Some((_, job)) = watched_job::of_watcher(tables, flow_id, from..=u128::MAX, 1).pop() else {
                 return true;
             };
-            let keeps_members = || flow::find(tenant, flow_id).is_some_and(|flow| flow.keeps_members);
             let waits = match job.outcome.map(Fate::Ended).or_else(|| queues.fate(&job)) {
-                Some(Fate::Ended(outcome)) if outcome.is_death() && keeps_members() => {
+                Some(Fate::Ended(outcome)) if *keeps_members => {
                     members::after_replays(tables, &job, outcome) == Fate::Waiting
                 }
                 Some(fate) => fate == Fate::Waiting,

@@ -12,8 +12,8 @@ use crate::pg::values::row::Tid;
 use crate::tables::flow::{self, Found};
 use crate::tables::flow_member::{self, Kind, Listed};
 use crate::tables::flow_turn::Counting;
-use crate::tables::message_fate;
 use crate::tables::watched_job::{self, Watched};
+use crate::tables::{kept_outcome, message_fate};
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
 
@@ -24,7 +24,7 @@ const MAX_REPLAYS: usize = 2000;
 const MAX_FAILED: usize = 20;
 
 /// For a member that is known to have died.
-const SINCE_DEATH: Question = Question { groups: Groups::AlsoDropped, ..Question::OF_FLOW };
+const SINCE_DEATH: Question = Question { groups: Groups::AlsoFormer, ..Question::OF_FLOW };
 
 /// Finds a flow by its id, or by that of a replay of its last job.
 pub fn find_flow(tenant: u128, asked: u128) -> Result<Found> {
@@ -61,7 +61,7 @@ pub fn each(flow: &Found, is_redacted: bool, mut visit: impl FnMut(&Listed, &Rep
 fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> Result<Report> {
     let Listed { flow_id, message_id, .. } = *member;
     let counted = match watched_job::of_watcher(tables, flow_id, message_id..=message_id, 1).pop() {
-        Some((_, job)) => job.outcome,
+        Some((_, job)) => job.outcome.map(|own| or_kept_death(tables, &job, own)),
         // The flow may have counted it since the list was read.
         None => Some(
             flow_member::failed_member(tables, member)
@@ -72,22 +72,28 @@ fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> 
     let groups = match counted {
         // A group that has come since then takes no result away.
         Some(Outcome::Completed) => Groups::Completed,
-        Some(outcome) if outcome.is_death() => Groups::AlsoDropped,
-        _ => Groups::All,
+        Some(outcome) if !outcome.is_death() => Groups::All,
+        _ => Groups::AlsoFormer,
     };
     let job = Job::new(member.tenant, &member.queue, message_id, flow.group.as_deref());
     let report = job_outcome::of(tables, &job, Question { groups, is_redacted, ..Question::OF_FLOW })?;
-    Ok(match (&report.stage, counted) {
-        (Stage::Unknown, Some(outcome)) => {
-            let result_error = (outcome == Outcome::Completed).then(|| "its queue or its group was dropped".to_owned());
-            Report { result_error, ..Report::at(Stage::Ended(outcome.into())) }
-        }
+    Ok(match counted {
+        Some(outcome) if matches!(report.stage, Stage::Unknown) => Report::of_dropped(outcome.into()),
+        Some(Outcome::Completed) if !report.shows_handling() => Report::of_dropped(Outcome::Completed.into()),
         _ => report,
     })
 }
 
-/// Returns how far a member is whose own message has this outcome.
+/// A group in which the member has died may have been dropped before the others have settled it.
+fn or_kept_death(tables: &Tables, job: &Watched, own: Outcome) -> Outcome {
+    let kept = kept_outcome::find(tables, job.tenant, &job.queue, job.message_id).into_iter();
+    let of_groups = kept.filter(|kept| job.group.as_ref().is_none_or(|name| *name == kept.group));
+    of_groups.map(|kept| kept.ending.outcome).filter(|outcome| outcome.is_death()).fold(own, Outcome::max)
+}
+
+/// Returns how far a kept member is whose own message has this outcome.
 pub(super) fn after_replays(tables: &Tables, job: &Watched, own: Outcome) -> Fate {
+    let own = or_kept_death(tables, job, own);
     if !own.is_death() {
         return Fate::Ended(own);
     }

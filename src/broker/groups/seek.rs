@@ -37,7 +37,7 @@ pub enum Target {
 /// Returns the number of partitions in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> Result<i64> {
     let actor = settings::actor()?;
-    watch::before_seek(queue);
+    watch::before_seek(queue, group_name);
     let start = match target {
         Target::End => Start::New,
         Target::Time(i64::MIN) => Start::All,

@@ -55,10 +55,11 @@ impl Job {
         else {
             return Ok(None);
         };
-        // After a seek, the message itself may have ended in another way.
+        // After a seek, the message itself may have ended in another way. A flow keeps its death if a new group only begins behind it.
         if let Some(queue) = queue::find(tables, tenant, &self.queue)?
             && let Some(Fate::Ended(outcome)) = Lookout::new(tables, queue).fate(self.message_id, group)?
             && !outcome.is_death()
+            && (replacements == Replacements::Follow || outcome.shows_handling())
         {
             return Ok(None);
         }

@@ -1,6 +1,6 @@
 //! Finds out how far [watched jobs](watched_job) are, and keeps their outcome when its evidence is deleted.
 
-use super::dropped_groups;
+use super::former;
 use super::judge::{Judge, Place};
 use crate::broker::position::progress::{Readers, State};
 use crate::broker::position::{self, Consumer};
@@ -151,7 +151,7 @@ impl<'a> Lookout<'a> {
                 let ending = if is_settled { judge.ending(reader, place)? } else { if_unfinished.into() };
                 let result =
                     job_value::find(reader.tables, reader.ids(), place.offset, Kind::Result).filter(|_| is_settled);
-                let kept = KeptOutcome { group: reader.group.name.clone(), ending, result, is_of_dropped: false };
+                let kept = KeptOutcome { group: reader.group.name.clone(), ending, result, is_former: false };
                 kept_outcome::insert(reader.tables, reader.queue, &partition.name, message_id, kept);
             }
             Ok(())
@@ -211,8 +211,9 @@ impl<'a> Lookouts<'a> {
 
 /// Stores the outcomes of the members of flows that have ended, before a group is moved. A job whose acknowledgment is
 /// still open either stays completed, or is delivered again. A schedule's run that is repeated gets its new outcome.
-pub fn before_seek(queue: &Queue) {
+pub fn before_seek(queue: &Queue, group: &str) {
     keep(queue, |job| job.watcher != watched_job::SCHEDULES, None, IfLocked::Wait);
+    former::keep_endings(queue, &[group]);
 }
 
 /// Like [`before_seek`], for all watched jobs, before `groups` of the `queues` are dropped. Waits for their open acknowledgments.
@@ -222,7 +223,8 @@ pub fn before_group_drop(tables: &Tables, queues: &[Queue], groups: &[Subscripti
         position::lock_all(tables, groups);
         for queue in queues {
             keep(queue, |_| true, None, if_locked);
-            dropped_groups::keep_endings(queue, groups);
+            let names = groups.iter().filter(|group| group.qid == queue.qid).map(|group| &*group.name);
+            former::keep_endings(queue, &Vec::from_iter(names));
         }
     }
 }
@@ -232,7 +234,7 @@ pub fn before_queue_drop(tables: &Tables, queue: &Queue) {
     if let Some(lookout) = Lookout::if_needed(tables, queue) {
         position::lock_all(tables, &lookout.groups);
         keep(queue, |_| true, Some(Outcome::Cancelled), IfLocked::Wait);
-        dropped_groups::keep_endings(queue, &lookout.groups);
+        former::keep_endings(queue, &Vec::from_iter(lookout.groups.iter().map(|group| &*group.name)));
     }
 }
 

@@ -123,6 +123,10 @@ impl State {
         let mut places = self.places_of_partition(member.queue, member.partition);
         places.retain(|place| flow.group.is_none_or(|name| name == place.group));
         let outcomes = |place: &Place| Some(self.ending(place, message)?.outcomes);
+        if flow.keeps_members {
+            // One group's death counts even if that group is dropped before the others have settled the member.
+            member.outcomes.extend(places.iter().filter_map(outcomes).flatten().filter(|&one| one >= Outcome::Expired));
+        }
         let readers = places.iter().filter(|place| flow.group.is_some() || self.is_reader(place));
         let least: Option<Outcomes> = readers.map(|place| outcomes(place)?.pop_first()).collect();
         if let Some(least) = &least {

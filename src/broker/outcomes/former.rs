@@ -1,4 +1,4 @@
-//! Keeps the deaths of kept members when their group is dropped, so that the other groups' outcomes do not hide them.
+//! Keeps the deaths of kept members when their group is moved or dropped, so that other groups' outcomes do not hide them.
 
 use super::watch::{Lookout, PAGE};
 use crate::broker::position::progress::State;
@@ -7,40 +7,38 @@ use crate::pg::rows::table::Tables;
 use crate::tables::flow_member::{self, Kind};
 use crate::tables::kept_outcome;
 use crate::tables::queue::Queue;
-use crate::tables::subscription::Subscription;
 
-/// Stores the deaths in those of `groups` that belong to the queue, and how replays have ended in them.
-pub(super) fn keep_endings(queue: &Queue, groups: &[Subscription]) {
+/// Stores the deaths in these groups, and how replays have ended in them.
+pub(super) fn keep_endings(queue: &Queue, groups: &[&str]) {
     let (mut from, memory) = (Some(0), TemporaryContext::new());
     while let Some(first) = from {
         from = memory.run(|| {
             let tables = Tables::default();
             let page = flow_member::of_queue(&tables, queue.tenant, &queue.name, first..=u128::MAX, PAGE);
+            let next = page.last()?.1.message_id.checked_add(1);
             let mut lookout = Lookout::new(&tables, queue.clone());
             for same in page.chunk_by(|(_, a), (_, b)| a.message_id == b.message_id) {
                 let message_id = same[0].1.message_id;
                 // The page may end within the rows of a message.
                 let listed = flow_member::of_message(&tables, queue.tenant, &queue.name, message_id);
                 let is_replay = listed.iter().any(|(_, one)| matches!(one.kind, Kind::NewReplay | Kind::Replay));
-                for group in groups.iter().filter(|group| group.qid == queue.qid) {
-                    keep_ending(&mut lookout, message_id, &group.name, is_replay);
-                }
+                groups.iter().for_each(|group| keep_ending(&mut lookout, message_id, group, is_replay));
             }
-            page.last()?.1.message_id.checked_add(1)
+            next
         });
         pgrx::check_for_interrupts!();
     }
 }
 
+/// Leaves an earlier death alone unless the group has handled the message since.
 fn keep_ending(lookout: &mut Lookout<'_>, message_id: u128, group: &str, is_replay: bool) {
     // A damaged message has nothing to keep.
     _ = lookout.visit(message_id, Some(group), |_, place, readers, judge| {
-        for reader in readers {
-            let is_settled = matches!(reader.delivery_state_of(place.offset), State::Settled);
-            let ending = is_settled.then(|| judge.ending(reader, place)).transpose()?;
-            if ending.as_ref().is_none_or(|ending| ending.outcome.shows_handling()) {
-                let ending = ending.filter(|ending| is_replay || ending.outcome.is_death());
-                kept_outcome::set_for_dropped(reader.tables, reader.queue, message_id, group, ending);
+        for reader in readers.iter().filter(|reader| matches!(reader.delivery_state_of(place.offset), State::Settled)) {
+            let ending = judge.ending(reader, place)?;
+            if ending.shows_handling() {
+                let ending = Some(ending).filter(|ending| is_replay || ending.outcome.is_death());
+                kept_outcome::set_former(reader.tables, reader.queue, message_id, group, ending);
             }
         }
         Ok(())

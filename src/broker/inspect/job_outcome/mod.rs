@@ -1,5 +1,7 @@
 //! Tells a producer what became of one job, without locks and without writing.
 
+mod former;
+
 use crate::broker::inspect::message_redaction;
 use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::outcomes::judge::{Judge, Place};
@@ -62,6 +64,8 @@ pub struct Report {
     pub is_only_logged: bool,
     /// Whether the group does not read its partition, or does not exist.
     pub is_unread: bool,
+    /// Whether the message is still stored, and came after the group's start.
+    pub is_after_start: bool,
 }
 
 impl Report {
@@ -71,6 +75,13 @@ impl Report {
 
     pub fn outcome(&self) -> Option<Outcome> {
         if let Stage::Ended(ending) = &self.stage { Some(ending.outcome) } else { None }
+    }
+
+    fn death(&self) -> Option<Ending> {
+        match &self.stage {
+            Stage::Ended(ending) if ending.outcome.is_death() => Some(ending.clone()),
+            _ => None,
+        }
     }
 
     /// Orders the reports of several groups. Among equal ones, that with a result counts.
@@ -114,9 +125,9 @@ pub enum Groups {
     Usual,
     /// All that read the message.
     All,
-    /// These, and the dropped ones in which it has died. Only for the members that a flow keeps.
-    AlsoDropped,
-    /// Those that have completed it, if any have.
+    /// These, and those whose outcome a seek, a drop or retention has kept. Only for the members that a flow keeps.
+    AlsoFormer,
+    /// Of these, those that have completed it, if any have.
     Completed,
 }
 
@@ -132,27 +143,26 @@ impl Question {
         Self { groups: Groups::Usual, replacements: Replacements::Follow, is_redacted: false };
     /// A flow counts a replaced member as cancelled.
     pub const OF_FLOW: Self = Self { groups: Groups::All, replacements: Replacements::Ignore, is_redacted: false };
+
+    fn includes_former(self) -> bool {
+        matches!(self.groups, Groups::AlsoFormer | Groups::Completed)
+    }
 }
 
 /// Reports the message to which a job's id leads.
 pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
-    let mut redacting = Vec::new();
+    let (mut redacting, mut last_death) = (Vec::new(), None);
     let visit = |job: &Job| {
         redacting.extend(queue::find(tables, job.tenant, &job.queue)?.filter(|_| question.is_redacted));
         let mut groups = job.groups(tables)?;
-        if question.groups == Groups::AlsoDropped && job.group.is_none() {
-            for kept in kept_outcome::find(tables, job.tenant, &job.queue, job.message_id) {
-                if kept.ending.outcome.is_death() && !groups.contains(&kept.group) {
-                    groups.push(kept.group);
-                }
-            }
+        if question.includes_former() {
+            former::add_groups(tables, job, &mut groups);
         }
         if job.group.is_some() || groups.is_empty() {
-            let report = job.report_for(tables, question)?;
-            return Ok((
-                matches!(report.stage, Stage::Unknown) || report.outcome().is_some_and(Outcome::is_death),
-                report,
-            ));
+            let report = former::report(tables, job, question)?;
+            last_death = report.death().or(last_death.take());
+            let may_go_on = matches!(report.stage, Stage::Unknown) || report.death().is_some();
+            return Ok((may_go_on, job.clone(), report));
         }
         if question.groups == Groups::Usual && groups.iter().any(|name| name == QUEUE_MODE) {
             groups = vec![QUEUE_MODE.to_owned()];
@@ -166,16 +176,20 @@ pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
             .into_iter()
             .rev()
             .max_by_key(|report| (is_preferred(report), report.rank()));
-        Ok((false, worst.unwrap_or_default()))
+        Ok((false, job.clone(), worst.unwrap_or_default()))
     };
-    let (_, mut report) = job_id::resolve(tables, asked, question.replacements, visit, |&(may_go_on, _)| may_go_on)?;
+    let (_, last, mut report) =
+        job_id::resolve(tables, asked, question.replacements, visit, |&(may_go_on, ..)| may_go_on)?;
+    if let Some(death) = last_death.filter(|_| question.includes_former() && !report.shows_handling()) {
+        report = former::unclaimed_replay(tables, last, death, question)?;
+    }
     // For a flow, it is enough that the group has got the replay of another group's dead letter.
     if question.groups != Groups::Usual && asked.group.is_some() && report.outcome().is_some_and(Outcome::is_death) {
         for (_, message_id) in message_fate::all_replays(asked.tenant, asked.message_id)
             .into_iter()
             .filter(|(queue, _)| *queue == asked.queue)
         {
-            let other = Job { message_id, ..asked.clone() }.report_for(tables, question)?;
+            let other = former::report(tables, &Job { message_id, ..asked.clone() }, question)?;
             let is_open = matches!(other.stage, Stage::Waiting | Stage::Running) && !other.is_unread;
             if other.outcome() == Some(Outcome::Completed) || (is_open && report.outcome() != Some(Outcome::Completed))
             {
@@ -188,24 +202,6 @@ pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
 }
 
 impl Job {
-    /// What a drop has kept counts until a group of that name gets the message again.
-    fn report_for(&self, tables: &Tables, question: Question) -> Result<Report> {
-        let report = self.report(tables)?;
-        let is_known = !matches!(report.stage, Stage::Unknown) && !report.is_unread && !report.is_only_logged;
-        if question.groups != Groups::AlsoDropped || (is_known && report.outcome().is_none_or(Outcome::shows_handling))
-        {
-            return Ok(report);
-        }
-        let (tenant, queue, group) = (self.tenant, &self.queue, self.group.as_deref());
-        let mut kept = kept_outcome::find(tables, tenant, queue, self.message_id).into_iter();
-        let Some(kept) = kept.find(|kept| kept.is_of_dropped && Some(&*kept.group) == group) else { return Ok(report) };
-        let mut report = Report::at(Stage::Ended(kept.ending));
-        if report.outcome().is_some_and(Outcome::is_death) {
-            report.add_failure(message_fate::death(tenant, queue, self.message_id, group).map(|(_, failure)| failure));
-        }
-        Ok(report)
-    }
-
     fn report(&self, tables: &Tables) -> Result<Report> {
         if let Some(report) = self.stored(tables)? {
             return Ok(report);
@@ -245,6 +241,7 @@ impl Job {
             let place = Place { offset, stored_at: stored.created_at };
             add_work(&mut report, &Consumer { tables, queue, partition, group }, place, self.message_id)?;
             report.is_unread = Readers::of(tables, queue, partition, std::slice::from_ref(group)).all.is_empty();
+            report.is_after_start = stored.created_at >= group.start_at;
         }
         // Retention or a drop may have deleted the outcome and the result while they were read.
         Ok(segment::at_or_before(tables, partition.pid, offset).map(|_| report))
@@ -259,7 +256,7 @@ impl Job {
         let mut report = Report::default();
         let kept = kept_outcome::find(tables, tenant, queue, message_id)
             .into_iter()
-            .filter(|kept| !kept.is_of_dropped && group.is_none_or(|name| name == kept.group));
+            .filter(|kept| !kept.is_former && group.is_none_or(|name| name == kept.group));
         if let Some(kept) = kept.max_by_key(|kept| kept.ending.rank()) {
             report.stage = Stage::Ended(kept.ending);
             kept.result.into_iter().for_each(|result| report.add_result(result));
