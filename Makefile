@@ -57,6 +57,8 @@ test-assert: assert-prerequisites ## run tests on a PostgreSQL with assertions, 
 	scripts/test-assert.sh
 
 test-versions: prerequisites python-packages ## run tests on PostgreSQL 16 to 18, pg_upgrade, and the libraries' lowest versions; needs micromamba
+	@scripts/prerequisites.sh chromium node
+	@$(MAKE) --silent console-packages
 	scripts/test-versions.sh
 
 test-sdk: install ## run the tests of the published SDKs against the sidecar; needs network
