@@ -229,5 +229,6 @@ async fn checkup_finds_the_copies_that_the_defaults_do_not_delete() {
     db.push("failed.failed", "copy").await;
     db.age("failed.failed", 31 * 86400).await;
     db.run("SELECT queen.maintain()").await;
-    assert_eq!(db.rows(&format!("SELECT count(*), (SELECT sum(messages) FROM queen.queues) {rows}")).await, "0|0");
+    assert_eq!(db.rows("SELECT count(*) FROM queen.messages('failed.failed')").await, "0");
+    assert_eq!(db.rows(&format!("SELECT count(*) {rows}")).await, "0");
 }
