@@ -298,8 +298,8 @@ class Worker:
         if others:
             logger.warning(
                 "without the role queen_admin, the worker cannot set up its queues (%s), which lack its rate limits or "
-                "options, such as parallel partitions or copies of dead letters. Declare them with the command's option "
-                "--declare, or with Worker.declare. Ordered partitions keep their order",
+                "options, such as parallel partitions or copies of dead letters. Declare them with the command's "
+                "option --declare, or with Worker.declare. Ordered partitions keep their order",
                 ", ".join(others),
             )
 
