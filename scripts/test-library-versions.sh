@@ -43,7 +43,7 @@ test_python() {
 }
 
 test_typescript() (
-    local lowest
+    local lowest file status=0
     enter_copy && cd clients/typescript || exit
     mapfile -t lowest < <(sed -nE 's/ *"(.*)": "\^(.*)",?/\1@\2/p' package.json)
     # The SDKs of the tests are compiled with their own version of OpenTelemetry's API.
@@ -51,7 +51,11 @@ test_typescript() (
         npm install --silent --ignore-scripts --no-save --legacy-peer-deps "${lowest[@]}" || exit
     # These install the package into other projects.
     rm build/{builds,examples,orders}.test.js
-    DATABASE_URL=$(new_database) node --test --test-reporter=dot build/*.test.js
+    # Each file gets its own database, because some change its defaults.
+    for file in build/*.test.js; do
+        DATABASE_URL=$(new_database) node --test --test-reporter=dot "$file" || status=1
+    done
+    exit $status
 )
 
 test_rust() (
