@@ -171,6 +171,14 @@ impl Play {
             self.pop
         );
         let mut rows = self.db.read_rows(&query);
+        // A message that must come alone ends a pop, and which partition comes first is left open.
+        let mut may_have_more = !rows.is_empty() && self.partitions.len() > 1;
+        while may_have_more {
+            let more = self.db.read_rows(&query);
+            self.statements.push(query.clone());
+            may_have_more = !more.is_empty();
+            rows.extend(more);
+        }
         self.statements.push(query);
         rows.sort_by_key(|row| row["payload"]["key"].to_string());
         let seen = rows.iter().map(|row| json!([row["payload"], row["delivery_attempt"], row["failures"]]));
