@@ -341,7 +341,8 @@ async fn restore_without_triggers_is_left_alone_in_a_database_that_has_had_a_que
     let rest = load_until(&mut psql, &script, "INSERT INTO queen.cursor ", &session).await;
     assert_held(&session, "the positions").await;
     psql.finish(rest);
-    assert_complete(&session).await;
+    // A restored group has the id of a dropped one, so the first session sees its hints only at its next full scan.
+    assert_complete(&Session::open(cluster, &copy).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
