@@ -1,6 +1,5 @@
 //! What became of messages, and what builds on that. See `docs/internals/outcomes.md`.
 
-mod former;
 pub mod job_id;
 pub mod judge;
 pub mod results;

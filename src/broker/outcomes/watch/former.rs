@@ -1,6 +1,6 @@
 //! Keeps the deaths of kept members when their group is moved or dropped, so that other groups' outcomes do not hide them.
 
-use super::watch::{Lookout, PAGE};
+use super::{Lookout, PAGE};
 use crate::broker::position::progress::State;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::rows::table::Tables;

@@ -1,6 +1,7 @@
 //! Finds out how far [watched jobs](watched_job) are, and keeps their outcome when its evidence is deleted.
 
-use super::former;
+mod former;
+
 use super::judge::{Judge, Place};
 use crate::broker::position::progress::{Readers, State};
 use crate::broker::position::{self, Consumer};
@@ -22,7 +23,7 @@ use queen_core::jobs::outcome::Outcome;
 use std::collections::{BTreeSet, HashMap};
 
 /// Number of rows that are in memory at once.
-pub(super) const PAGE: usize = 1000;
+const PAGE: usize = 1000;
 
 /// How far a stored message is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
