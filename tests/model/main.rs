@@ -24,7 +24,7 @@ use std::time::{Duration, Instant, SystemTime};
 const FIXED_SEEDS: u64 = 28;
 
 /// Further seeds whose histories have found a fault. They find it only as long as steps are drawn in the same way.
-const REGRESSIONS: &[u64] = &[29, 34, 42];
+const REGRESSIONS: &[u64] = &[29, 34, 42, 1798669643966];
 
 /// One history with parallel partitions only, one with both kinds, and one with flows under retention.
 const OUTAGE_SEEDS: [u64; 3] = [2, 11, 16];

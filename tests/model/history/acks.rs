@@ -5,6 +5,7 @@ use super::timers::timers_in_order;
 use super::work::Hold;
 use super::{History, Ticket, literal};
 use crate::connection::Json;
+use crate::reference::duplicates::is_unique_key;
 use crate::reference::failures::{Ack, Fate, HOPELESS, Status};
 use crate::reference::ordered_acks::{self, AckResult, Call, ERRORS};
 use crate::reference::outcomes::Outcome;
@@ -344,10 +345,6 @@ impl History {
             self.write_progress(&place, offset, Progress::settled());
         }
     }
-}
-
-fn is_unique_key(key: &str) -> bool {
-    ["settled", "started"].contains(&key)
 }
 
 /// Returns the arguments that `ack` and `nack` share.

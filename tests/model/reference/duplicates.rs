@@ -77,3 +77,7 @@ impl State {
         has_reader.and(behind.map(is_reader).fold(Answer::No, Answer::or).negated())
     }
 }
+
+pub fn is_unique_key(key: &str) -> bool {
+    ["settled", "started"].contains(&key)
+}

@@ -1,5 +1,6 @@
 //! The exact results of acknowledgments in an ordered partition.
 
+use super::duplicates::is_unique_key;
 use super::failures::{Ack, Failures, Fate, Status};
 use super::position::Position;
 use super::{Place, State};
@@ -53,12 +54,19 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     }
     let stored = state.partition(call.place).stored();
     let offsets = |ack: &Ack| stored.iter().filter(|m| m.key == ack.key).map(|m| m.offset).collect::<Vec<_>>();
+    let conflates = state.group_at(call.place).conflates;
+    let was_settled = |ack: &Ack| {
+        let remembered = if is_unique_key(&ack.key) { &state.partition(call.place).messages[..] } else { stored };
+        remembered.iter().any(|m| m.key == ack.key && m.offset <= before.floor)
+    };
     let offset_of = |ack: &Ack| {
         let mut open = offsets(ack);
         open.retain(|&offset| offset > before.floor && offset <= call.last_offset);
         // A conflating consumer has got only the last message of its lease.
-        let delivered = open.last().filter(|&&last| state.group_at(call.place).conflates && last == call.last_offset);
-        delivered.or(open.first()).copied()
+        let delivered = open.last().filter(|&&last| conflates && last == call.last_offset);
+        // The ack of a settled key may be a repeat, so it reaches none of the skipped messages.
+        let may_be_repeat = conflates && call.last_offset != i64::MAX && was_settled(ack);
+        delivered.or(open.first().filter(|_| !may_be_repeat)).copied()
     };
     let found = || call.acks.iter().filter_map(|ack| Some((offset_of(ack)?, ack)));
     // The first failure decides about the messages after it.
