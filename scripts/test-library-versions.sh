@@ -55,7 +55,7 @@ test_typescript() (
     for file in build/*.test.js; do
         DATABASE_URL=$(new_database) node --test --test-reporter=dot "$file" || status=1
     done
-    exit $status
+    exit "$status"
 )
 
 test_rust() (
