@@ -430,3 +430,40 @@ async fn one_replay_serves_two_groups_and_a_cancel_finds_the_replays_of_both() {
     assert_eq!(db.cancel_whole(&flow).await, "4|{}");
     assert_eq!(in_both("last", "completed").await, "0");
 }
+
+#[queen_tests::on_both_engines]
+async fn a_skipped_or_cancelled_second_chance_does_not_become_a_completion_when_its_group_is_dropped() {
+    let (rewind, skip) = ("seek('q', 'other', to_timestamp => '-infinity')", "seek('q', 'other', to_end => true)");
+    let (drop, cancel) =
+        ("drop_consumer_group('other', 'q')", r#"cancel_jobs('{"queue": "q", "consumerGroup": "other"}')"#);
+    for (calls, outcome) in [
+        ([rewind, skip], "dead"),
+        ([rewind, cancel], "dead"),
+        ([drop, skip], "dead"),
+        (["dlq_move_v1(id) FROM queen.dlq()", skip], "skipped"),
+    ] {
+        let db = Db::new().await;
+        db.configure("q", r#"{"replayTo": "group"}"#).await;
+        db.run("SELECT queen.configure_group('q', 'g', subscription_mode => 'all')").await;
+        let flow = db.flow_with("keep_members", 1).await;
+        db.settle_for_other("dlq").await;
+        for call in calls.into_iter().chain([drop]) {
+            db.run(&format!("SELECT queen.{call}")).await;
+        }
+        db.return_next(7).await;
+        assert_eq!(db.last_jobs().await, format!("1 {outcome}, 1 total"), "{calls:?}");
+        assert!(db.members_of(&flow).await.starts_with(outcome), "{calls:?}");
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn members_that_have_ended_do_not_wait_again_when_the_last_group_is_dropped() {
+    let db = Db::new().await;
+    let flow = db.flow_with("keep_members", 3).await;
+    db.return_next(7).await;
+    db.settle_next("dlq").await;
+    db.run("SELECT queen.seek('q', 'g', to_end => true)").await;
+    db.last_jobs().await;
+    db.run("SELECT queen.drop_consumer_group('g', 'q')").await;
+    assert_eq!(db.members_of(&flow).await, "completed, dead no mailbox, skipped");
+}

@@ -69,16 +69,20 @@ fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> 
                 .unwrap_or(Outcome::Completed),
         ),
     };
-    let groups = match counted {
-        // A group that has come since then takes no result away.
-        Some(Outcome::Completed) => Groups::Completed,
-        Some(outcome) if !outcome.is_death() => Groups::All,
-        _ => Groups::AlsoFormer,
-    };
+    // A group that has come since then takes no result away.
+    let groups = if counted == Some(Outcome::Completed) { Groups::Completed } else { Groups::AlsoFormer };
     let job = Job::new(member.tenant, &member.queue, message_id, flow.group.as_deref());
     let report = job_outcome::of(tables, &job, Question { groups, is_redacted, ..Question::OF_FLOW })?;
+    let is_forgotten = match report.stage {
+        Stage::Unknown => true,
+        // A dead member may wait as a replay in another queue.
+        Stage::Waiting if counted.is_some_and(|outcome| !outcome.is_death()) => {
+            report.is_unread || (job.group.is_none() && job.groups(tables)?.is_empty())
+        }
+        _ => false,
+    };
     Ok(match counted {
-        Some(outcome) if matches!(report.stage, Stage::Unknown) => Report::of_dropped(outcome.into()),
+        Some(outcome) if is_forgotten => Report::of_dropped(outcome.into()),
         Some(Outcome::Completed) if !report.shows_handling() => Report::of_dropped(Outcome::Completed.into()),
         _ => report,
     })

@@ -7,6 +7,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::flow_member::{self, Kind};
 use crate::tables::kept_outcome;
 use crate::tables::queue::Queue;
+use queen_core::jobs::outcome::Outcome;
 
 /// Stores the deaths in these groups, and how replays have ended in them.
 pub(super) fn keep_endings(queue: &Queue, groups: &[&str]) {
@@ -30,15 +31,15 @@ pub(super) fn keep_endings(queue: &Queue, groups: &[&str]) {
     }
 }
 
-/// Leaves an earlier death alone unless the group has handled the message since.
+/// Only a completion takes a member's earlier death back.
 fn keep_ending(lookout: &mut Lookout<'_>, message_id: u128, group: &str, is_replay: bool) {
     // A damaged message has nothing to keep.
     _ = lookout.visit(message_id, Some(group), |_, place, readers, judge| {
         for reader in readers.iter().filter(|reader| matches!(reader.delivery_state_of(place.offset), State::Settled)) {
             let ending = judge.ending(reader, place)?;
-            if ending.shows_handling() {
-                let ending = Some(ending).filter(|ending| is_replay || ending.outcome.is_death());
-                kept_outcome::set_former(reader.tables, reader.queue, message_id, group, ending);
+            let is_kept = ending.outcome.is_death() || (is_replay && ending.shows_handling());
+            if is_kept || ending.outcome == Outcome::Completed {
+                kept_outcome::set_former(reader.tables, reader.queue, message_id, group, is_kept.then_some(ending));
             }
         }
         Ok(())
