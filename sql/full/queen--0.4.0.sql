@@ -7005,6 +7005,7 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 --
 -- - no_retention: nothing deletes its messages.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
+-- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
 -- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
@@ -7192,13 +7193,18 @@ BEGIN
     WITH stored AS MATERIALIZED (
         -- The queues of older releases lack newer options.
         SELECT q.qid, q.name,
-               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "owner": "", "replayTo": "all"}' || q.options::jsonb AS options
+               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "maxElapsedSeconds": 0, "owner": "", "replayTo": "all"}'
+               || q.options::jsonb AS options
           FROM queen.queue q WHERE q.tenant = me),
+    sources AS MATERIALIZED (
+        SELECT CASE WHEN target LIKE '.%' THEN s.name || target ELSE target END AS target,
+               s.options ->> 'namespace' AS namespace, s.options ->> 'task' AS task
+          FROM stored s, concat(s.options ->> 'deadLetterTo') target WHERE target NOT IN ('', s.name)),
     facts AS (
         SELECT q.name, q.options, o.*, g.*,
-               g.readers = 0 AND q.name IN (
-                   SELECT CASE WHEN target LIKE '.%' THEN s.name || target ELSE target END
-                     FROM stored s, concat(s.options ->> 'deadLetterTo') target) AS has_only_copies,
+               g.readers = 0 AND q.name IN (SELECT s.target FROM sources s) AS has_only_copies,
+               (q.name, q.options ->> 'namespace') IN (SELECT s.target, s.namespace FROM sources s WHERE s.namespace <> '')
+               OR (q.name, q.options ->> 'task') IN (SELECT s.target, s.task FROM sources s WHERE s.task <> '') AS is_beside_source,
                -- As Setup::from_stored in queen-core.
                CASE WHEN q.options ? 'jobSetup' THEN q.options #>> '{jobSetup,setUpAs}' IS NOT NULL
                     ELSE o."maxDeliveries" > 0 AND q.options @> '{"parallel": "all", "deadlines": true}' END AS has_jobs,
@@ -7207,9 +7213,10 @@ BEGIN
           FROM stored q,
                jsonb_to_record(q.options) o("retentionEnabled" boolean, "retentionSeconds" bigint, "completedRetentionSeconds" bigint,
                                             "maxWaitTimeSeconds" bigint, "maxDeliveries" bigint, "retryLimit" bigint, "retryDelay" bigint,
-                                            "retryMaxDelay" bigint, "retryBackoff" text, "maxSize" bigint, owner text),
+                                            "retryMaxDelay" bigint, "maxElapsedSeconds" bigint, "retryBackoff" text, "maxSize" bigint, owner text),
                -- The groups of subscribers bring their own limit and retries.
-               LATERAL (SELECT count(*) AS readers, count(*) FILTER (WHERE concat(s.options) !~ '"maxDeliveries": ?[0-9]') AS plain_readers
+               LATERAL (SELECT count(*) AS readers, count(*) FILTER (WHERE concat(s.options) !~ '"maxDeliveries": ?[0-9]') AS unlimited_readers,
+                               count(*) FILTER (WHERE concat(s.options) !~ '"declared": ?[{][^}]*"maxDeliveries": ?[0-9]') AS plain_readers
                           FROM queen.subscription s WHERE s.qid = q.qid) g)
     SELECT f.kind, q.name COLLATE "default", f.harm,
            format('SELECT queen.configure(%L, %s)%s;', q.name,
@@ -7230,28 +7237,34 @@ BEGIN
            (2, 'copies_kept', q.has_only_copies AND NOT q.has_age_limit,
             'Copies of dead letters pile up. The statement DELETES all old messages of this queue, read or not; the dead letters stay.',
             jsonb_build_object('retentionEnabled', true, 'retentionSeconds', greatest(q."retentionSeconds", 2592000))),
+           (3, 'copies_in_namespace', q.is_beside_source AND q.options #>> '{jobSetup,defaults}' IS NOT NULL,
+            'A group that reads the namespace or the task gets the copies of its own dead letters as new work. After the statement, '
+            'consumers must name this queue.',
+            '{"namespace": "", "task": ""}'),
            -- A queue without groups may still get a worker, which would not set it up if it had a limit.
-           (3, 'no_max_deliveries',
-            q."maxDeliveries" = 0 AND q.plain_readers > 0 AND NOT q.options @> '{"deadLetterQueue": false, "dlqAfterMaxRetries": false}',
-            'A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter.',
+           (4, 'no_max_deliveries',
+            q."maxDeliveries" = 0 AND q.unlimited_readers > 0 AND NOT q.options @> '{"deadLetterQueue": false, "dlqAfterMaxRetries": false}',
+            'A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter. If you plan a '
+            'worker of a library, start it first: it does not set up a queue that has a limit.',
             jsonb_build_object('maxDeliveries', least(greatest(q."retryLimit" + 8, 20), 2147483647))),
-           (4, 'short_retries',
+           (5, 'short_retries',
             NOT q.has_only_copies AND NOT q.has_jobs AND (q.readers = 0 OR q.plain_readers > 0) AND q.retries > 0
             AND least(q."retryDelay" * CASE q."retryBackoff" WHEN 'none' THEN 0 WHEN 'fixed' THEN q.retries ELSE 2 ^ least(q.retries, 30) - 1 END,
-                      nullif(q."retryMaxDelay", 0) * q.retries) < 300000,
+                      nullif(q."retryMaxDelay", 0) * q.retries, nullif(q."maxElapsedSeconds", 0) * 1000) < 300000,
             'An outage of five minutes uses up all retries. After the statement, they last about an hour, during which an ordered '
             'partition waits.',
             '{"retryLimit": 12, "retryBackoff": "exponential", "retryDelay": 1000, "retryMaxDelay": 0}'
-            || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END)),
+            || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END,
+                                  'maxElapsedSeconds', CASE WHEN q."maxElapsedSeconds" > 0 THEN greatest(q."maxElapsedSeconds", 3600) ELSE 0 END)),
            -- With the recommended defaults, somebody has chosen this value.
-           (5, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
+           (6, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
             'The replay of one group''s dead letter reaches the other groups, too, which handle the message twice. After the '
             'statement, only the group that has failed gets it, except from a plan that exists already.',
             '{"replayTo": "group"}'),
-           (6, 'ineffective_max_size', q."maxSize" > 0,
+           (7, 'ineffective_max_size', q."maxSize" > 0,
             'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
             '{"maxSize": 0}'),
-           (7, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
+           (8, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
             'Alerts about its dead letters name nobody. The statement names your login; a team is better.',
             NULL)) f(place, kind, applies, harm, wanted)
      WHERE f.applies

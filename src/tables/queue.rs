@@ -14,6 +14,7 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::{compatible_release, new_name};
 use foldhash::HashMap;
+use queen_core::defaults::Defaults;
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::RefCell;
@@ -185,12 +186,33 @@ pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Inte
         Some(queue) => queue,
         None => {
             let defaults = compatible_release::defaults();
-            let options = compatible_release::pushed_queue_defaults(name, interface, defaults)?;
+            let options = match defaults {
+                Some(_) => default_options(tables, tenant, name, interface, defaults)?,
+                None => compatible_release::pushed_queue_defaults(name, interface, None)?,
+            };
             create(tables, tenant, name, options, Setup::new(defaults))?
         }
     };
     unlock(name_lock(tenant, name));
     Ok(queue)
+}
+
+/// Returns the default options of a queue. If a suffix in `deadLetterTo` leads to it, it gets no namespace and no task,
+/// because their readers would take the copies of their own dead letters for new work.
+pub fn default_options(
+    tables: &Tables,
+    tenant: u128,
+    name: &str,
+    interface: Interface,
+    defaults: Option<Defaults>,
+) -> Result<QueueOptions> {
+    let mut options = compatible_release::queue_defaults(name, interface, defaults)?;
+    let mut sources = name.match_indices('.').filter_map(|(end, _)| find(tables, tenant, &name[..end]).ok()?);
+    if defaults.is_some() && sources.any(|one| one.options.dead_letter_destination(&one.name).as_deref() == Some(name))
+    {
+        (options.namespace, options.task) = Default::default();
+    }
+    Ok(options)
 }
 
 /// Prevents other transactions from dropping the queue until this transaction ends, by locking the queue's row.

@@ -232,3 +232,54 @@ async fn checkup_finds_the_copies_that_the_defaults_do_not_delete() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('failed.failed')").await, "0");
     assert_eq!(db.rows(&format!("SELECT count(*) {rows}")).await, "0");
 }
+
+/// Runs the statements of this kind, and returns their subjects.
+async fn mend(db: &Db, kind: &str) -> String {
+    let rows = format!("FROM queen.checkup() WHERE kind = '{kind}' AND subject <> 'old'");
+    let subjects = db.rows(&format!("SELECT string_agg(subject, ' ') {rows}")).await;
+    db.run(&db.rows(&format!("SELECT coalesce(string_agg(statement, ' '), '') {rows}")).await).await;
+    assert_eq!(db.rows(&format!("SELECT count(*) {rows}")).await, "0");
+    subjects
+}
+
+#[tokio::test]
+async fn the_reader_of_a_namespace_gets_no_copy_of_its_dead_letters() {
+    let db = with_defaults().await;
+    for (queue, creation) in [("shop.a", "configure"), ("shop.b", "pop"), ("shop.c", "declare_jobs")] {
+        db.configure(queue, r#"{"deadLetterTo": ".failed"}"#).await;
+        db.run(&format!("SELECT queen.{creation}('{queue}.failed'); SELECT queen.{creation}('{queue}.eu')")).await;
+        assert_eq!(options(&db, &format!("{queue}.failed"), "namespace task").await, "|");
+        assert_eq!(options(&db, &format!("{queue}.eu"), "namespace").await, "shop");
+    }
+    db.run("SELECT queen.configure('shop.it''s')").await;
+    db.run(r#"SELECT queen.configure('shop.d', '{"deadLetterTo": "shop.it''s"}')"#).await;
+    assert_eq!(mend(&db, "copies_in_namespace").await, "shop.it's");
+
+    let pop = "queen.pop_matching('shop', consumer_group => 'g')";
+    let fail = format!("SELECT queue FROM {pop} m, queen.nack(m.lease_id, m.transaction_id, 'no', 'dlq')");
+    for queue in ["shop.a", "shop.d"] {
+        db.push(queue, "a").await;
+        assert_eq!((&*db.rows(&fail).await, &*db.rows(&fail).await), (queue, ""));
+    }
+}
+
+#[tokio::test]
+async fn checkup_finds_short_retries_beside_other_limits() {
+    let db = with_defaults().await;
+    db.configure("elapsed", r#"{"maxElapsedSeconds": 1}"#).await;
+    for queue in ["limited", "subscribed"] {
+        db.configure(queue, r#"{"retryLimit": 3}"#).await;
+    }
+    db.run(r#"SELECT queen.configure_group('limited', 'g', '{"maxDeliveries": 50}')"#).await;
+    db.run(r#"SELECT queen.declare_events('subscribed', 'g', '{"handlers": [{"types": ["*"]}]}')"#).await;
+    assert_eq!(mend(&db, "short_retries").await, "elapsed limited");
+    assert_eq!(options(&db, "elapsed", "maxElapsedSeconds").await, "3600");
+}
+
+#[tokio::test]
+async fn an_explicit_limit_stays_in_a_call_like_that_of_the_first_libraries() {
+    let db = with_defaults().await;
+    db.configure("q", r#"{"maxDeliveries": 0}"#).await;
+    db.configure("q", r#"{"maxDeliveries": 6, "parallel": "all", "deadlines": true, "deadLetterTo": ".dead"}"#).await;
+    assert_eq!(options(&db, "q", "maxDeliveries").await, "6");
+}

@@ -76,6 +76,11 @@ pub fn each_statement_ends_its_finding() {
     assert_eq!(cluster.psql(ODD, "SELECT sum(messages) FROM queen.queues"), "1", "the event reaches its reader");
 
     cluster.psql(ODD, &format!("CREATE ROLE {name} LOGIN IN ROLE queen_producer"));
+    let copies = format!(
+        r#"SET standard_conforming_strings = on;
+           SELECT queen.configure('{queue}.new.failed'), queen.configure('{queue}.new', '{{"deadLetterTo": ".failed"}}');"#
+    );
+    paste(&cluster, ODD, &copies);
     cluster.psql(ODD, "ALTER SYSTEM SET shared_preload_libraries = plpgsql, queen");
     cluster.restart();
     kinds.extend(mend_all(&cluster));

@@ -36,7 +36,7 @@ pub fn configure(
     let found = queue::find(tables, tenant, name)?;
     let setup = found.as_ref().map_or_else(|| Setup::new(compatible_release::defaults()), |queue| queue.setup);
     let (compatibility, defaults) =
-        (compatible_release::read(), compatible_release::queue_defaults(name, interface, setup.defaults)?);
+        (compatible_release::read(), queue::default_options(tables, tenant, name, interface, setup.defaults)?);
     let Some(queue) = found else {
         let mut options = compatibility.change_options(&defaults, changes, mode, &defaults)?;
         if governance == Governance::Refused && !options.dead_letter_effect.is_empty() {

@@ -26,7 +26,7 @@ fn with_queue<T>(
         Some(queue) => (queue.options.as_ref().clone(), queue.setup),
         None => {
             let defaults = compatible_release::defaults();
-            (compatible_release::queue_defaults(name, Interface::Sql, defaults)?, Setup::new(defaults))
+            (queue::default_options(tables, tenant, name, Interface::Sql, defaults)?, Setup::new(defaults))
         }
     };
     let groups: Vec<_> = found.iter().flat_map(|queue| subscription::of_queue(tables, queue.qid)).collect();

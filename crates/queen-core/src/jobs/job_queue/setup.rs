@@ -123,7 +123,9 @@ impl Setup {
             && ["parallel", "deadLetterTo", "deadlines"].iter().all(|key| changes.contains_key(*key));
         match Self::implied_by(after) {
             implied if has_their_keys && before.max_deliveries == 0 && implied.set_up_as.is_some() => {
-                Self { defaults: self.defaults, ..implied }
+                // The recommended defaults would raise a limit that nobody has chosen.
+                let has_own_limit = implied.has_own_limit || self.defaults.is_some();
+                Self { defaults: self.defaults, has_own_limit, ..implied }
             }
             _ => Self { has_own_limit: !limit.is_null(), ..setup },
         }
