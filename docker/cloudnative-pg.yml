@@ -14,7 +14,7 @@ spec:
     extensions:
       - name: queen
         image:
-          reference: REGISTRY/queen-files:0.4.0-pg18
+          reference: REGISTRY/queen-files:0.5.0-pg18
     shared_preload_libraries: [queen]
     # Without a synchronous standby, a failover can lose confirmed pushes and acks.
     synchronous: { method: any, number: 1 }
@@ -32,4 +32,4 @@ spec:
   name: shop
   owner: shop
   extensions:
-    - { name: queen, version: "0.4.0" }
+    - { name: queen, version: "0.5.0" }
