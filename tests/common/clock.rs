@@ -4,7 +4,7 @@
 //! once, a minute later. Sessions also draw their random numbers from it. `clock.c` is the part inside PostgreSQL.
 
 use crate::folders::{Folder, ON_DISK};
-use crate::{Cluster, databases, run};
+use crate::{Cluster, oid_of, run};
 use std::fs::{File, Permissions};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -127,7 +127,7 @@ impl Clock {
 }
 
 fn file_of(cluster: &Cluster, database: &str) -> PathBuf {
-    cluster.socket_dir().join(format!("clock-{}", databases::oid_of(database)))
+    cluster.socket_dir().join(format!("clock-{}", oid_of(database)))
 }
 
 pub(crate) static LIBRARY_FOLDER: OnceLock<Folder> = OnceLock::new();

@@ -58,7 +58,6 @@ impl Frozen {
     }
 
     /// Returns whether another process has woken this one. PostgreSQL does that with SIGURG, which stays pending.
-    /// The test needs a cluster of its own, because a commit in another database can wake a consumer, too.
     pub fn is_woken(&self) -> bool {
         let pending = u64::from_str_radix(&self.status("ShdPnd").expect("a process"), 16).expect("a mask of signals");
         pending & (1 << (libc::SIGURG - 1)) != 0

@@ -1,6 +1,6 @@
 //! Throw-away PostgreSQL clusters with the extension preloaded, for the integration tests.
 //!
-//! Most tests take a fresh database of the cluster that the tests of a process share:
+//! Most tests take a fresh database of a cluster from the [`pool`]:
 //!
 //! ```no_run
 //! # async fn test() {
@@ -22,18 +22,18 @@
 //! PostgreSQL's log, and prints its path.
 //!
 //! A test fails if the log of its cluster shows a failed assertion, a crash, a leak or a lost delivery hint: see
-//! [`defects`]. The log of the shared cluster is checked when the test process exits.
+//! [`defects`]. The logs of the shared clusters are checked when the test process exits.
 
 pub mod browser;
 pub mod clock;
 pub mod compare;
 pub mod contract;
-pub mod databases;
 mod engine;
 mod folders;
 pub mod frozen;
 pub mod libraries;
 pub mod pgbouncer;
+pub mod pool;
 pub mod relay;
 pub mod releases;
 pub mod session;
@@ -55,6 +55,7 @@ use std::sync::{LazyLock, Mutex, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 pub use engine::{Engine, by_engine};
+pub use pool::shared_cluster;
 pub use queen_test_macros::{on_both_engines, on_ordered_engine, on_parallel_engine};
 pub use tokio_postgres::Client;
 
@@ -81,8 +82,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("timezone", "UTC"),
 ];
 
-/// The setting for a cluster whose tests run maintenance, replays or timers themselves. The shared cluster has it,
-/// because most of its tests check the state before and after such a call, and workers would visit hundreds of databases.
+/// The setting for a cluster whose tests run maintenance, replays or timers themselves. Shared clusters have it,
+/// because most of their tests check the state before and after such a call.
 pub const NO_BACKGROUND_WORKER: (&str, &str) = ("queen.background_worker", "off");
 
 /// Defaults that an administrator may choose, and on which nothing in queen may depend. With `QUEEN_TEST_UNUSUAL=1`,
@@ -120,24 +121,21 @@ pub struct Cluster {
     dir: PathBuf,
     template: Once,
     next_number: AtomicU32,
-    logins: Mutex<HashSet<String>>,
+    /// What [`Self::once`] has done.
+    done: Mutex<HashSet<String>>,
+    /// Those of the running test.
+    databases: Mutex<Vec<String>>,
     is_shared: bool,
     expects_lost_hints: bool,
     guard: Folder,
 }
 
-static SHARED: OnceLock<Cluster> = OnceLock::new();
-
 static PLAIN: OnceLock<Folder> = OnceLock::new();
 static WITH_TEMPLATE: OnceLock<Cluster> = OnceLock::new();
 
-/// Returns the cluster that the tests of this process share. It starts at the first call and stops at exit.
-pub fn shared_cluster() -> &'static Cluster {
-    SHARED.get_or_init(|| {
-        let mut cluster = Cluster::start_from(&plain_data(), &[NO_BACKGROUND_WORKER]);
-        cluster.is_shared = true;
-        cluster
-    })
+/// Returns the OID with which a test's database is created. Its name is a letter and a number.
+fn oid_of(database: &str) -> u32 {
+    1_000_000_000 + database[1..].parse::<u32>().expect("the database of a test")
 }
 
 /// Returns a folder from which PostgreSQL can load libraries. That of a cluster may forbid it.
@@ -212,7 +210,8 @@ impl Cluster {
             bin,
             template: Once::new(),
             next_number: AtomicU32::new(0),
-            logins: Mutex::default(),
+            done: Mutex::default(),
+            databases: Mutex::default(),
             is_shared: false,
             expects_lost_hints: false,
         }
@@ -242,7 +241,7 @@ impl Cluster {
 
     /// [`Self::fresh_database`] for tests that are not async.
     pub fn fresh_database_blocking(&self) -> String {
-        let name = format!("t{}", self.next_number.fetch_add(1, Relaxed));
+        let name = format!("t{}", self.database_number());
         self.template.call_once(|| self.create_template());
         // Copying files is faster than writing their pages to the WAL, but its checkpoints would weaken crash tests.
         let strategy = if self.is_shared { "FILE_COPY" } else { "WAL_LOG" };
@@ -259,38 +258,42 @@ impl Cluster {
 
     /// Creates a database without the extension, and returns its name.
     pub fn empty_database(&self) -> String {
-        let name = format!("e{}", self.next_number.fetch_add(1, Relaxed));
+        let name = format!("e{}", self.database_number());
         self.create_database(&name, "");
         name
     }
 
+    fn database_number(&self) -> u32 {
+        // Tests name files after their databases, so no two shared clusters use the same name.
+        static OF_SHARED: AtomicU32 = AtomicU32::new(0);
+        if self.is_shared { &OF_SHARED } else { &self.next_number }.fetch_add(1, Relaxed)
+    }
+
     /// Creates a database with the engine of the running test.
     fn create_database(&self, name: &str, options: &str) {
-        let mut statements = vec![format!("CREATE DATABASE {name} OID {} {options}", databases::oid_of(name))];
+        let mut statements = vec![format!("CREATE DATABASE {name} OID {} {options}", oid_of(name))];
         if let Some(engine) = Engine::current() {
             statements.push(alter_database(name, &[("queen.default_parallel", engine.option())]));
         }
         if has_unusual_defaults() {
             statements.push(alter_database(name, UNUSUAL_DEFAULTS));
         }
-        let mut unused = Vec::new();
-        if self.is_shared {
-            databases::drop_after_test(name);
-            unused = databases::take_unused();
-        }
-        let create = async || {
-            let client = self.client(SUPERUSER).await;
-            for database in &unused {
-                // One with a prepared transaction cannot be dropped, and stays.
-                _ = client.batch_execute(&format!("DROP DATABASE {database} WITH (FORCE)")).await;
-            }
+        self.databases.lock().unwrap_or_else(|e| e.into_inner()).push(name.to_owned());
+        self.administer(async |client| {
             for sql in &statements {
                 client.batch_execute(sql).await.unwrap_or_else(|e| panic!("{sql}\n{}", session::describe(&e)));
             }
+        });
+    }
+
+    /// Works with a superuser's connection, and blocks meanwhile. Starting psql would take as long as the statements.
+    fn administer<T: Send>(&self, work: impl AsyncFnOnce(&Client) -> T + Send) -> T {
+        let run = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+            runtime.block_on(async { work(&self.client(SUPERUSER).await).await })
         };
-        // The caller's thread may be in a runtime already. Starting psql would take as long as the statements.
-        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        std::thread::scope(|scope| _ = scope.spawn(|| runtime().block_on(create())));
+        // The caller's thread may be in a runtime already.
+        std::thread::scope(|scope| scope.spawn(run).join()).expect("the statements have run")
     }
 
     fn create_template(&self) {
@@ -327,16 +330,19 @@ impl Cluster {
         Ok(client)
     }
 
+    /// Prepares the cluster, unless an earlier test has done so under this name.
+    pub fn once(&self, name: &str, prepare: impl FnOnce()) {
+        let mut done = self.done.lock().unwrap_or_else(|e| e.into_inner());
+        if done.insert(name.to_owned()) {
+            prepare();
+        }
+    }
+
     /// Creates a login that is a member of these roles. The runs of a test on both engines share it.
     pub fn create_login(&self, login: &str, roles: &[&str]) {
-        let mut logins = self.logins.lock().unwrap_or_else(|e| e.into_inner());
-        if !logins.insert(format!("{login} {roles:?}")) {
-            return;
-        }
-        self.psql(SUPERUSER, &format!("CREATE ROLE \"{login}\" LOGIN"));
-        for role in roles {
-            self.psql(SUPERUSER, &format!("GRANT \"{role}\" TO \"{login}\""));
-        }
+        let grants: String = roles.iter().map(|role| format!("; GRANT \"{role}\" TO \"{login}\"")).collect();
+        let create = format!("CREATE ROLE \"{login}\" LOGIN{grants}");
+        self.once(&create, || _ = self.psql(SUPERUSER, &create));
     }
 
     /// Runs SQL through psql and returns the output, unaligned and without headers. Panics at the first error.
@@ -587,15 +593,15 @@ fn data_with_template() -> PathBuf {
 
 extern "C" fn release_statics() {
     let mut log = String::new();
-    if let Some(cluster) = SHARED.get() {
-        log = cluster.log();
+    for cluster in pool::started() {
+        log += &cluster.log();
         cluster.guard.release();
     }
     let folders = [PLAIN.get(), WITH_TEMPLATE.get().map(|cluster| &cluster.guard), clock::LIBRARY_FOLDER.get()];
     folders.into_iter().flatten().for_each(Folder::release);
     let defects = defects(&log);
     if !defects.is_empty() {
-        eprintln!("FAILED: defects in the log of the shared cluster:\n{}", defects.join("\n"));
+        eprintln!("FAILED: defects in the log of a shared cluster:\n{}", defects.join("\n"));
         // SAFETY: ends the process without running other exit handlers. The guards have cleaned up above.
         unsafe { libc::_exit(101) };
     }

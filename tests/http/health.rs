@@ -45,8 +45,6 @@ async fn health_reports_the_versions_of_api_extension_and_server() {
 #[tokio::test]
 async fn missing_extension_is_reported_until_it_is_created() {
     let cluster = shared_cluster();
-    // The sidecar's role belongs to the cluster, and exists only after a database has the extension.
-    cluster.fresh_database().await;
     let database = tokio::task::spawn_blocking(|| cluster.empty_database()).await.unwrap();
     let http = Sidecar::start(cluster, &database);
     let sentence = "the database has no extension queen: CREATE EXTENSION queen";

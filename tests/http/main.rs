@@ -72,7 +72,9 @@ mod versions;
 
 use queen_tests::shared_cluster;
 use queen_tests::sidecar::{Sidecar, Value};
-use std::sync::LazyLock;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 /// Starts a sidecar with its own database.
@@ -86,15 +88,12 @@ async fn sidecar_with(environment: &[(&str, &str)]) -> Sidecar {
     Sidecar::start_with(shared_cluster(), &database, environment)
 }
 
-/// Returns the sidecar that tests share. Each test uses its own queues: see [`unique_queue`].
+/// Returns the sidecar that the tests of a cluster share in turn. Each test uses its own queues: see [`unique_queue`].
 fn shared_sidecar() -> &'static Sidecar {
-    static SHARED: LazyLock<Sidecar> = LazyLock::new(|| Sidecar::start(shared_cluster(), &database_for_many()));
-    &SHARED
-}
-
-/// Creates a database that outlives the running test.
-fn database_for_many() -> String {
-    queen_tests::databases::keeping(|| shared_cluster().fresh_database_blocking())
+    static OF_CLUSTER: Mutex<BTreeMap<&Path, &Sidecar>> = Mutex::new(BTreeMap::new());
+    let cluster = shared_cluster();
+    let start = || &*Box::leak(Box::new(Sidecar::start(cluster, &queen_tests::pool::lasting_database(cluster))));
+    OF_CLUSTER.lock().unwrap_or_else(|e| e.into_inner()).entry(cluster.socket_dir()).or_insert_with(start)
 }
 
 /// Returns a queue name that no other test uses.

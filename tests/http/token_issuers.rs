@@ -41,9 +41,9 @@ fn publish(document: String) -> String {
 }
 
 fn sidecar_with_tokens(settings: &[(&str, &str)]) -> Sidecar {
-    static DATABASE: LazyLock<String> = LazyLock::new(crate::database_for_many);
+    let database = shared_cluster().fresh_database_blocking();
     let common = [("JWT_ENABLED", "1"), ("JWT_JWKS_TIMEOUT_MS", "120000")];
-    Sidecar::start_with(shared_cluster(), &DATABASE, &[&common, settings].concat())
+    Sidecar::start_with(shared_cluster(), &database, &[&common, settings].concat())
 }
 
 fn sidecar_with_keys(keys: &[Value], settings: &[(&str, &str)]) -> Sidecar {

@@ -4,7 +4,6 @@
 //! compares a small case with a large one, for example a short backlog with a long one, by the ratio of their medians.
 
 use queen_tests::{Client, Cluster, shared_cluster};
-use std::sync::Once;
 use std::time::Duration;
 use tokio_postgres::Statement;
 use tokio_postgres::types::ToSql;
@@ -27,8 +26,7 @@ pub async fn skip_recent_hints(call: impl AsyncFn()) {
 /// Returns the shared cluster with enough memory for the large cases. Sessions count their accesses only in
 /// [`Backend::cost`]. Without these counts there is no autovacuum, so tests run VACUUM where it matters.
 pub fn cluster() -> &'static Cluster {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
+    shared_cluster().once("settings for large cases", || {
         shared_cluster().configure(&[
             ("shared_buffers", "512MB"),
             ("synchronous_commit", "off"),

@@ -37,8 +37,6 @@ fn start_replay(release: &str) -> Child {
 
 #[test]
 fn the_requests_that_a_release_accepted_get_the_same_status_and_keys() {
-    // The first installation creates queen's roles, and two must not do that at once.
-    shared_cluster().fresh_database_blocking();
     let replays: Vec<Child> = releases().into_iter().filter(|r| *r != WITHOUT_RECORDING).map(start_replay).collect();
     let mut failures = Vec::new();
     for replay in replays {

@@ -17,7 +17,6 @@ use queen_tests::releases::{frozen, older as releases};
 use queen_tests::{Cluster, SUPERUSER, shared_cluster};
 use std::path::Path;
 use std::process::{Command, Output};
-use std::sync::Once;
 
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 const UPDATE: &str = "ALTER EXTENSION queen UPDATE";
@@ -40,10 +39,8 @@ fn restored(release: &str) -> String {
 
 /// Loads the dump with psql, and returns the errors.
 fn load_frozen_dump(release: &str, database: &str) -> Vec<String> {
-    static ROLES: Once = Once::new();
     let cluster = shared_cluster();
-    ROLES.call_once(|| {
-        cluster.fresh_database_blocking();
+    cluster.once("roles of the dumps", || {
         cluster.psql(SUPERUSER, "CREATE ROLE upg_app; CREATE ROLE upg_operator IN ROLE queen_operator");
     });
     let dump = Command::new("gzip").arg("-dc").arg(frozen(release, "dump.sql.gz")).output().expect("gzip");

@@ -99,7 +99,7 @@ fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send +
     Trial::test(name, move || {
         // Relays run on the other thread, so they go on while a case waits for pg_ctl.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        queen_tests::databases::dropping_afterwards(|| runtime.block_on(case()));
+        queen_tests::pool::returning_afterwards(|| runtime.block_on(case()));
         Ok(())
     })
 }
