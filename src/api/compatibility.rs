@@ -55,7 +55,10 @@ pub fn use_defaults(call: &Call, args: UseDefaultsArguments<'_>) -> Result<Datum
         if compatible_release::defaults() != new {
             transaction::fail_to_serialize("another transaction has chosen the defaults");
         }
-        dlq_event::note("defaults_chosen", None, None, &json!({"from": old, "to": new}));
+        // A dump may still be loaded into an unused database, and its audit log needs the first number.
+        if dlq_event::is_database_in_use() {
+            dlq_event::note("defaults_chosen", None, None, &json!({"from": old, "to": new}));
+        }
     }
     let first = match new {
         Some(new) => format!("The defaults are those of {}.", new.version()),

@@ -55,6 +55,7 @@ async fn a_queue_keeps_its_defaults_and_explicit_values() {
 #[tokio::test]
 async fn the_call_names_deletions_is_audited_and_leaves_the_compatibility_alone() {
     let db = Db::new().await;
+    db.run("SELECT queen.configure('q')").await;
     let choices = "SELECT queen.compatibility(), queen.defaults() IS NOT NULL";
     db.run(&format!("SELECT queen.set_compatibility('0.0.1'); COMMIT; BEGIN; {USE}; ROLLBACK")).await;
     assert_eq!(db.sqlstate("SELECT queen.use_defaults('0.5')").await, "22023");
