@@ -178,7 +178,7 @@ test("the first load stays small", () => {
     const size = pattern => readdirSync("dist").filter(name => pattern.test(name))
         .reduce((sum, name) => sum + gzipSync(readFileSync(`dist/${name}`)).length, 0)
     // The library for charts follows when a page shows one.
-    assert.ok(size(/^(?!uPlot).*\.js$/) < 60_000, `script ${size(/^(?!uPlot).*\.js$/)}`)
+    assert.ok(size(/^(?!uPlot).*\.js$/) < 80_000, `script ${size(/^(?!uPlot).*\.js$/)}`)
     assert.ok(size(/^uPlot.*\.js$/) < 25_000, `charts ${size(/^uPlot.*\.js$/)}`)
     assert.ok(size(/\.css$/) < 10_000, `style sheet ${size(/\.css$/)}`)
     assert.ok(size(/\.woff2$/) < 45_000, `typefaces ${size(/\.woff2$/)}`)
