@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Runs named steps, goes on after a failed one, and lists their times at the end. Source it, call `step` for each step,
 # and end with `finish_steps`. The steps of scripts that a script starts appear in its list.
+# QUEEN_STEP_LIMIT   the time after which a step is ended, such as 90s or 2h (default: 30m, and 4h with QUEEN_LONG=1)
 
 failed_steps=0
 owns_step_list=no
@@ -12,9 +13,46 @@ fi
 
 minutes_and_seconds() { printf '%3d:%02d' $(($1 / 60)) $(($1 % 60)); }
 
+# Prints a process and its descendants in the same process group. That spares the guards of the tests' clusters, which
+# must live to clean up.
+process_tree() {
+    { cat /proc/[0-9]*/stat 2>/dev/null || true; } | sed -E 's/ \(.*\) . / /' | awk -v root="$1" '
+        { parent[$1] = $2; group[$1] = $3 }
+        END {
+            for (pid in parent) {
+                for (ancestor = pid; ancestor != root && ancestor in parent;) ancestor = parent[ancestor]
+                if (ancestor == root && group[pid] == group[root]) print pid
+            }
+        }'
+}
+
+# end_at_limit NAME PID
+end_at_limit() {
+    local limit=30m status=0
+    if [ "${QUEEN_LONG:-}" = 1 ]; then limit=4h; fi
+    limit=${QUEEN_STEP_LIMIT:-$limit}
+    timeout "$limit" tail --pid="$2" --sleep-interval=0.2 --follow /dev/null || status=$?
+    # A limit that timeout cannot read ends the step, too.
+    if [ $status != 124 ] && [ $status != 125 ]; then return; fi
+    echo "FAILED: the step \"$1\" was ended by its time limit, QUEEN_STEP_LIMIT=$limit"
+    # shellcheck disable=SC2046 # a word for each process
+    kill -KILL $(process_tree "$2") 2>/dev/null
+}
+
+# with_time_limit NAME COMMAND...
+with_time_limit() (
+    runner=$BASHPID
+    # The extra subshell keeps the watcher out of the tree that it ends.
+    (end_at_limit "$1" "$runner" &)
+    "${@:2}"
+)
+
 # step NAME COMMAND...
-# `set -e` has no effect inside of a function that is the command.
-step() {
+# The command runs in a subshell. `set -e` has no effect inside of a function that is the command.
+step() { record_step "$1" with_time_limit "$@"; }
+
+# As `step`, in this shell and without a time limit.
+record_step() {
     local name=$1 begun=$SECONDS result=ok
     shift
     echo "=== $name"

@@ -30,7 +30,7 @@ if [ "${1:-}" != --isolated ]; then
         "$packages/queen-$version"-pg15-*.tar.gz target/image/src
     target/python/bin/pip install --quiet --disable-pip-version-check --target target/image/src/python \
         --python-version 3.11 --only-binary :all: "$packages/queen_jobs-$version-py3-none-any.whl[django]" 'psycopg[binary]'
-    unshare --mount --pid --net --fork --kill-child tests/install/images.sh --isolated
+    unshare --mount-proc --pid --net --fork --kill-child tests/install/images.sh --isolated
     exit
 fi
 

@@ -47,9 +47,9 @@ check() {
     # In the background, because `set -e` has no effect in the command of a step.
     (
         cd "$(mktemp -d -p "$work")"
-        "${@:2}"
+        with_time_limit "$@"
     ) &
-    step "$1" wait $!
+    record_step "$1" wait $!
 }
 
 # await TEXT COMMAND...: runs a program in the background until it has printed TEXT. It is stopped when the step ends.

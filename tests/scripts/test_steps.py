@@ -1,0 +1,32 @@
+"""The steps of the test commands end at their time limit."""
+
+import os
+import subprocess
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def run_steps(steps):
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("QUEEN_")}
+    script = f"set -euo pipefail; source scripts/steps.sh; {steps}; finish_steps"
+    # The output ends only when every process that has inherited it is gone.
+    return subprocess.run(
+        ["bash", "-c", script], cwd=ROOT, env=environment, capture_output=True, text=True, timeout=100, check=False
+    )
+
+
+def test_a_step_that_hangs_is_ended_with_its_children_and_the_next_one_runs():
+    result = run_steps("hang() { sh -c 'sleep 200 & wait'; }; QUEEN_STEP_LIMIT=2s step first hang; step second true")
+    assert result.returncode == 1
+    assert 'the step "first" was ended by its time limit' in result.stdout
+    assert "FAILED  first" in result.stdout
+    assert "ok      second" in result.stdout
+
+
+def test_a_step_within_its_limit_keeps_its_result():
+    assert run_steps("step only sleep 0.5").returncode == 0
+    failed = run_steps("required_step first false; step second true")
+    assert failed.returncode == 1
+    assert "time limit" not in failed.stdout
+    assert "second" not in failed.stdout
