@@ -6,7 +6,7 @@
 use crate::pg::commit::turn;
 use crate::pg::rows::direct_writer::DirectWriter;
 use crate::pg::rows::scan_state::ScanState;
-use crate::pg::rows::table_layout::{LAYOUTS, Layout};
+use crate::pg::rows::table_layout::{Layout, LazyTables, Open};
 use crate::pg::rows::table_shape;
 use crate::pg::rows::table_writer::{Insertion, TableWriter, has_row_triggers, refuse_unsupported};
 use crate::pg::values::datum::{RowBuffer, Value};
@@ -372,22 +372,12 @@ impl Drop for Page {
 }
 
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
-pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 34],
-}
+pub type Tables = LazyTables<RefCell<Table>>;
 
-impl Default for Tables {
-    fn default() -> Self {
-        Self { slots: std::array::from_fn(|_| OnceCell::new()) }
+impl Open for RefCell<Table> {
+    fn open(layout: &'static Layout) -> Self {
+        RefCell::new(Table::open(layout))
     }
-}
-
-macro_rules! tables {
-    ($($n:literal $method:ident;)*) => {$(
-        pub fn $method(&self) -> &RefCell<Table> {
-            self.slots[$n].get_or_init(|| RefCell::new(Table::open(&LAYOUTS[$n])))
-        }
-    )*};
 }
 
 impl Tables {
@@ -420,42 +410,5 @@ impl Tables {
     /// Opens what every append needs, so that it holds its partition for less time.
     pub fn open_for_append(&self) {
         self.segment().borrow().direct();
-    }
-
-    tables! {
-        0 queue;
-        1 partition;
-        2 segment;
-        3 trimmed;
-        4 transaction_id;
-        5 subscription;
-        6 cursor;
-        7 ready;
-        8 dropped_duplicate;
-        9 dead_letter_record;
-        10 dlq_tally_filed;
-        11 parallel_cursor;
-        12 delivery;
-        13 compatible_release;
-        14 group_activity;
-        15 first_wait;
-        16 failed_attempt;
-        17 worker_report;
-        18 rate_window;
-        19 outcome;
-        20 job_value;
-        21 watched_job;
-        22 start_offset;
-        23 first_poll;
-        24 duplicate_commit;
-        25 stored_time;
-        26 missed_count;
-        27 group_replay;
-        28 event_type;
-        29 job_alias;
-        30 flow_member;
-        31 kept_outcome;
-        32 flow_wait;
-        33 refused_job;
     }
 }

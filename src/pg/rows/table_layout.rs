@@ -4,6 +4,7 @@
 use pgrx::pg_sys::{self, Datum, Oid};
 use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8};
 use pgrx::pg_sys::{TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
+use std::cell::OnceCell;
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
@@ -20,107 +21,108 @@ pub struct Layout {
     oids: [AtomicU32; 6],
 }
 
-const fn layout(name: &'static CStr, types: &'static [Oid], indexes: &'static [&'static CStr]) -> Layout {
+const fn layout(name_with_nul: &'static str, types: &'static [Oid], indexes: &'static [&'static CStr]) -> Layout {
+    let Ok(name) = CStr::from_bytes_with_nul(name_with_nul.as_bytes()) else { panic!("the name must end with NUL") };
     Layout { name, types, indexes, oids: [const { AtomicU32::new(0) }; 6] }
 }
 
-pub static LAYOUTS: [Layout; 34] = [
-    layout(c"queue", &[INT8, UUID, TEXT, TIME, TEXT], &[c"queue_tenant_name_key", c"queue_pkey"]),
-    layout(
-        c"partition",
-        &[INT8, INT8, TEXT, UUID, TIME],
-        &[
-            c"partition_qid_name_key",
-            c"partition_pkey",
-            c"partition_partition_id_key",
-            c"partition_qid_pid_idx",
-            c"partition_tag_idx",
-        ],
-    ),
-    layout(c"segment", &[INT8, INT8, INT4, TIME, BYTEA], &[c"segment_pkey"]),
-    layout(c"trimmed", &[INT8, INT8], &[c"trimmed_pid_upto_idx"]),
-    layout(c"transaction_id", &[INT8, INT8, INT8], &[c"transaction_id_pid_hash_idx"]),
-    layout(
-        c"subscription",
-        &[INT8, INT8, TEXT, BOOL, TEXT, TIME, TIME, BOOL, TIME, TEXT, TIME],
-        &[c"subscription_qid_name_key", c"subscription_pkey"],
-    ),
-    layout(
-        c"cursor",
-        &[INT8, INT8, INT8, INT8, INT4, UUID, INT8, TIME, BYTEA, TIME, TIME, TIME, UUID],
-        &[c"cursor_pkey", c"cursor_indexed_lease_id_idx"],
-    ),
-    layout(c"ready", &[INT8, TIME, INT8], &[c"ready_gid_due_at_pid_idx"]),
-    layout(c"dropped_duplicate", &[INT8, INT8], &[c"dropped_duplicate_qid_idx"]),
-    layout(
-        c"dead_letter_record",
-        &[
-            UUID, UUID, INT8, TEXT, TEXT, UUID, TEXT, INT8, UUID, TEXT, BYTEA, BYTEA, UUID, TEXT, TEXT, TEXT, INT4,
-            TIME, TIME, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, INT4, TEXT, TEXT, TEXT, TEXT, INT4, INT8, UUID,
-        ],
-        &[
-            c"dead_letter_record_message_key",
-            c"dead_letter_record_pkey",
-            c"dead_letter_record_failed_at_idx",
-            c"dead_letter_record_kind_idx",
-            c"dead_letter_record_message_id_idx",
-        ],
-    ),
-    layout(c"dlq_tally_filed", &[UUID, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, UUID, TIME, INT8, INT8, INT8, INT8], &[]),
-    layout(c"parallel_cursor", &[INT8, INT8, INT8, INT8, BYTEA, INT8], &[c"parallel_cursor_gid_pid_seq_idx"]),
-    layout(
-        c"delivery",
-        &[INT8, INT8, TIME, INT8, INT8, UUID, INT4, INT4, INT4, TIME],
-        &[c"delivery_partition_idx", c"delivery_lease_idx"],
-    ),
-    layout(c"compatible_release", &[TEXT], &[c"compatible_release_idx"]),
-    layout(c"group_activity", &[INT8, TIME], &[c"group_activity_gid_at_idx"]),
-    layout(c"first_wait", &[UUID, TEXT, TEXT, TIME], &[c"first_wait_group_idx"]),
-    layout(c"failed_attempt", &[INT8, INT8, INT8, TIME, INT8, TEXT, TEXT, TEXT], &[c"failed_attempt_message_idx"]),
-    layout(
-        c"worker_report",
-        &[UUID, TIME, TIME, TEXT, TEXT, BOOL, INT4, INT4, TEXT, TEXT, TEXT, INT4, BYTEA],
-        &[c"worker_report_name_idx"],
-    ),
-    layout(c"rate_window", &[INT8, INT8, INT8, TIME, INT8], &[c"rate_window_gid_total_idx"]),
-    layout(c"outcome", &[INT8, INT8, INT8, INT8, TIME, TEXT, TEXT], &[c"outcome_offset_idx"]),
-    layout(c"job_value", &[INT8, INT8, INT8, TIME, TIME, INT4, BOOL, BOOL, TEXT, TEXT], &[c"job_value_offset_idx"]),
-    layout(
-        c"watched_job",
-        &[UUID, UUID, UUID, BOOL, TEXT, TEXT, TEXT],
-        &[c"watched_job_watcher_idx", c"watched_job_queue_idx"],
-    ),
-    layout(c"start_offset", &[INT8, INT8, INT8], &[c"start_offset_idx"]),
-    layout(c"first_poll", &[UUID, TEXT, INT8, TEXT, TEXT, TIME, INT8], &[c"first_poll_group_idx"]),
-    layout(c"duplicate_commit", &[INT8, INT8, BOOL], &[c"duplicate_commit_idx"]),
-    layout(c"stored_time", &[INT8, INT8, TIME], &[c"stored_time_idx"]),
-    layout(c"missed_count", &[INT8, TEXT, TIME, INT8], &[c"missed_count_gid_idx"]),
-    layout(c"group_replay", &[INT8, INT8, INT8, TEXT], &[c"group_replay_idx"]),
-    layout(c"event_type", &[INT8, TEXT], &[c"event_type_gid_idx"]),
-    layout(
-        c"job_alias",
-        &[UUID, UUID, UUID, TIME, INT8, INT8, TEXT],
-        &[c"job_alias_id_idx", c"job_alias_series_idx", c"job_alias_check_at_idx"],
-    ),
-    layout(
-        c"flow_member",
-        &[UUID, UUID, UUID, UUID, TIME, INT8, TEXT, TEXT, BOOL],
-        &[c"flow_member_flow_idx", c"flow_member_queue_idx"],
-    ),
-    layout(
-        c"kept_outcome",
-        &[UUID, UUID, TIME, BOOL, BOOL, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT],
-        &[c"kept_outcome_idx"],
-    ),
-    layout(c"flow_wait", &[INT8, INT8, UUID, TEXT], &[c"flow_wait_idx"]),
-    layout(c"refused_job", &[INT8, INT8, INT8, TIME, TIME, UUID], &[c"refused_job_idx"]),
-];
+pub trait Open {
+    fn open(layout: &'static Layout) -> Self;
+}
+
+/// Has a method with the name of each table, which opens it on first use.
+pub struct LazyTables<T> {
+    slots: [OnceCell<T>; TABLE_COUNT],
+}
+
+impl<T> Default for LazyTables<T> {
+    fn default() -> Self {
+        Self { slots: std::array::from_fn(|_| OnceCell::new()) }
+    }
+}
+
+/// Declares [`LAYOUTS`] and the methods of [`LazyTables`], from lines of the form `table: [types], [indexes];`.
+macro_rules! layouts {
+    ($($table:ident: $types:expr, $indexes:expr;)*) => {
+        #[allow(non_camel_case_types, reason = "the variants are the names of the tables")]
+        enum Position {
+            $($table,)*
+        }
+
+        const TABLE_COUNT: usize = [$(Position::$table,)*].len();
+
+        pub static LAYOUTS: [Layout; TABLE_COUNT] = [$(layout(concat!(stringify!($table), "\0"), &$types, &$indexes),)*];
+
+        impl<T: Open> LazyTables<T> {
+            $(pub fn $table(&self) -> &T {
+                const POSITION: usize = Position::$table as usize;
+                self.slots[POSITION].get_or_init(|| T::open(&LAYOUTS[POSITION]))
+            })*
+        }
+    };
+}
+
+layouts! {
+    queue: [INT8, UUID, TEXT, TIME, TEXT], [c"queue_tenant_name_key", c"queue_pkey"];
+    partition:
+        [INT8, INT8, TEXT, UUID, TIME],
+        [c"partition_qid_name_key", c"partition_pkey", c"partition_partition_id_key", c"partition_qid_pid_idx",
+         c"partition_tag_idx"];
+    segment: [INT8, INT8, INT4, TIME, BYTEA], [c"segment_pkey"];
+    trimmed: [INT8, INT8], [c"trimmed_pid_upto_idx"];
+    transaction_id: [INT8, INT8, INT8], [c"transaction_id_pid_hash_idx"];
+    subscription:
+        [INT8, INT8, TEXT, BOOL, TEXT, TIME, TIME, BOOL, TIME, TEXT, TIME],
+        [c"subscription_qid_name_key", c"subscription_pkey"];
+    cursor:
+        [INT8, INT8, INT8, INT8, INT4, UUID, INT8, TIME, BYTEA, TIME, TIME, TIME, UUID],
+        [c"cursor_pkey", c"cursor_indexed_lease_id_idx"];
+    ready: [INT8, TIME, INT8], [c"ready_gid_due_at_pid_idx"];
+    dropped_duplicate: [INT8, INT8], [c"dropped_duplicate_qid_idx"];
+    dead_letter_record:
+        [UUID, UUID, INT8, TEXT, TEXT, UUID, TEXT, INT8, UUID, TEXT, BYTEA, BYTEA, UUID, TEXT, TEXT, TEXT, INT4, TIME,
+         TIME, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, INT4, TEXT, TEXT, TEXT, TEXT, INT4, INT8, UUID],
+        [c"dead_letter_record_message_key", c"dead_letter_record_pkey", c"dead_letter_record_failed_at_idx",
+         c"dead_letter_record_kind_idx", c"dead_letter_record_message_id_idx"];
+    dlq_tally_filed: [UUID, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, UUID, TIME, INT8, INT8, INT8, INT8], [];
+    parallel_cursor: [INT8, INT8, INT8, INT8, BYTEA, INT8], [c"parallel_cursor_gid_pid_seq_idx"];
+    delivery:
+        [INT8, INT8, TIME, INT8, INT8, UUID, INT4, INT4, INT4, TIME],
+        [c"delivery_partition_idx", c"delivery_lease_idx"];
+    compatible_release: [TEXT], [c"compatible_release_idx"];
+    group_activity: [INT8, TIME], [c"group_activity_gid_at_idx"];
+    first_wait: [UUID, TEXT, TEXT, TIME], [c"first_wait_group_idx"];
+    failed_attempt: [INT8, INT8, INT8, TIME, INT8, TEXT, TEXT, TEXT], [c"failed_attempt_message_idx"];
+    worker_report:
+        [UUID, TIME, TIME, TEXT, TEXT, BOOL, INT4, INT4, TEXT, TEXT, TEXT, INT4, BYTEA],
+        [c"worker_report_name_idx"];
+    rate_window: [INT8, INT8, INT8, TIME, INT8], [c"rate_window_gid_total_idx"];
+    outcome: [INT8, INT8, INT8, INT8, TIME, TEXT, TEXT], [c"outcome_offset_idx"];
+    job_value: [INT8, INT8, INT8, TIME, TIME, INT4, BOOL, BOOL, TEXT, TEXT], [c"job_value_offset_idx"];
+    watched_job: [UUID, UUID, UUID, BOOL, TEXT, TEXT, TEXT], [c"watched_job_watcher_idx", c"watched_job_queue_idx"];
+    start_offset: [INT8, INT8, INT8], [c"start_offset_idx"];
+    first_poll: [UUID, TEXT, INT8, TEXT, TEXT, TIME, INT8], [c"first_poll_group_idx"];
+    duplicate_commit: [INT8, INT8, BOOL], [c"duplicate_commit_idx"];
+    stored_time: [INT8, INT8, TIME], [c"stored_time_idx"];
+    missed_count: [INT8, TEXT, TIME, INT8], [c"missed_count_gid_idx"];
+    group_replay: [INT8, INT8, INT8, TEXT], [c"group_replay_idx"];
+    event_type: [INT8, TEXT], [c"event_type_gid_idx"];
+    job_alias:
+        [UUID, UUID, UUID, TIME, INT8, INT8, TEXT],
+        [c"job_alias_id_idx", c"job_alias_series_idx", c"job_alias_check_at_idx"];
+    flow_member:
+        [UUID, UUID, UUID, UUID, TIME, INT8, TEXT, TEXT, BOOL],
+        [c"flow_member_flow_idx", c"flow_member_queue_idx"];
+    kept_outcome: [UUID, UUID, TIME, BOOL, BOOL, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT], [c"kept_outcome_idx"];
+    flow_wait: [INT8, INT8, UUID, TEXT], [c"flow_wait_idx"];
+    refused_job: [INT8, INT8, INT8, TIME, TIME, UUID], [c"refused_job_idx"];
+}
 
 /// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].
-pub const QUEUE: usize = 0;
-pub const PARTITION: usize = 1;
-pub const SUBSCRIPTION: usize = 5;
-pub const COMPATIBLE_RELEASE: usize = 13;
+pub const QUEUE: usize = Position::queue as usize;
+pub const PARTITION: usize = Position::partition as usize;
+pub const SUBSCRIPTION: usize = Position::subscription as usize;
+pub const COMPATIBLE_RELEASE: usize = Position::compatible_release as usize;
 
 /// Clears the cached oids when the catalog `pg_class` changes, because the extension may have been created again.
 unsafe extern "C-unwind" fn forget_oids(_arg: Datum, _cache: std::ffi::c_int, _hash: u32) {
