@@ -417,6 +417,7 @@ COMMENT ON COLUMN queen.dlq_depth.replayed IS 'Dead letters whose message was re
 COMMENT ON COLUMN queen.dlq_depth.discarded IS 'Dead letters that were discarded.';
 GRANT SELECT ON queen.dlq_depth TO queen_viewer, queen_sidecar;
 
+-- Inherits: dlq_depth since 0.3.0
 CREATE VIEW queen.dlq_classes WITH (security_barrier) AS
 SELECT t.queue, t.consumer_group, t.failure_class, sum(t.n)::bigint AS pending
   FROM queen.dlq_tally t
@@ -456,6 +457,7 @@ COMMENT ON COLUMN queen.actor_names.name IS 'The last known name.';
 COMMENT ON COLUMN queen.actor_names.as_of IS 'When the person was last known to have it.';
 GRANT SELECT ON queen.actor_names TO queen_viewer, queen_sidecar;
 
+-- Inherits: dlq_list since 0.1.0
 CREATE VIEW queen.dlq_partitions WITH (security_barrier) AS
 SELECT r.queue, r.partition_id, count(*) AS dead_letters
   FROM queen.dead_letter_record r
@@ -549,6 +551,7 @@ COMMENT ON COLUMN queen.timers.created_at IS 'When a message was first scheduled
 COMMENT ON COLUMN queen.timers.updated_at IS 'When the message was last replaced.';
 GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
 
+-- Inherits: timers since 0.2.0
 CREATE VIEW queen.schedules WITH (security_barrier) AS
 SELECT t.queue,
        substr(t.timer_key, 2) AS name,
@@ -607,6 +610,7 @@ COMMENT ON COLUMN queen.schedules.declared_by IS 'The queen.actor of its last ch
 COMMENT ON COLUMN queen.schedules.failed_message_id IS 'The newest run that has ended, if it has died or expired. It stays while later runs wait or run.';
 GRANT SELECT ON queen.schedules TO queen_viewer, queen_sidecar;
 
+-- Inherits: schedules since 0.3.0
 CREATE VIEW queen.schedule_runs WITH (security_barrier) AS
 SELECT r.queue,
        r.name,

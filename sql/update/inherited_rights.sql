@@ -1,52 +1,8 @@
 -- A login with single grants must keep working when a view, a library or the sidecar begins to use another function or
--- view. Each line names the version since which it does, that heir, and the object whose changed rights the heir gets.
+-- view. Each row names the version since which it does, that heir, and the object whose changed rights the heir gets.
+-- The rows come from the field "Inherits:" in the heirs' headers, oldest version first.
 FOR item IN SELECT h.since, 'queen.' || h.heir AS heir, 'queen.' || h.source AS source FROM (VALUES
-    ('0.1.0', 'depth',            'queues'),
-    ('0.1.0', 'depth',            'consumer_groups'),
-    ('0.1.0', 'depths',           'queues'),
-    ('0.1.0', 'offset_before',    'partitions'),
-    ('0.1.0', 'offset_before',    'group_partitions'),
-    ('0.1.0', 'partition_list',   'group_partitions'),
-    ('0.1.0', 'configure_json',   'configure'),
-    ('0.1.0', 'dlq_failures',     'dlq_list'),
-    ('0.1.0', 'dlq_partitions',   'dlq_list'),
-    ('0.1.0', 'message_groups',   'messages'),
-    ('0.1.0', 'messages_at',      'messages'),
-    ('0.1.0', 'run_maintenance',  'maintain'),
-    ('0.2.0', 'push_items',       'push'),
-    ('0.2.0', 'schedule',         'push'),
-    ('0.2.0', 'report_worker',    'pop'),
-    ('0.2.0', 'declare_jobs',     'configure'),
-    ('0.2.0', 'compatibility',    'configure_json'),
-    ('0.2.0', 'shorten_texts',    'dlq_list_json'),
-    ('0.2.0', 'dlq_matches',      'dlq_list_json'),
-    ('0.2.0', 'payload_filter',   'search_messages'),
-    ('0.2.0', 'key_problems',     'status'),
-    ('0.2.0', 'schedules',        'timers'),
-    ('0.3.0', 'run_state',        'schedules'),
-    ('0.3.0', 'schedule_runs',    'schedules'),
-    ('0.3.0', 'current_tenant',   'maintenance'),
-    ('0.3.0', 'pop_each',         'pop'),
-    ('0.3.0', 'has_handler',      'pop'),
-    ('0.3.0', 'has_work',         'pop'),
-    ('0.3.0', 'keep_schedule',    'schedule'),
-    ('0.3.0', 'keep_rate',        'configure'),
-    ('0.3.0', 'message_outcomes', 'message_groups'),
-    ('0.3.0', 'list_jobs',        'jobs'),
-    ('0.3.0', 'count_jobs',       'jobs'),
-    ('0.3.0', 'dlq_classes',      'dlq_depth'),
-    ('0.4.0', 'defaults',         'pop'),
-    ('0.4.0', 'defaults',         'pop_each'),
-    ('0.4.0', 'defaults',         'declare_jobs'),
-    ('0.4.0', 'defaults',         'configure_json'),
-    ('0.4.0', 'checkup',          'configure_json'),
-    ('0.4.0', 'stalls',           'dlq_stats'),
-    ('0.4.0', 'refuse_job',       'pop'),
-    ('0.4.0', 'refuse_job',       'pop_each'),
-    ('0.4.0', 'job_setup',        'pop'),
-    ('0.4.0', 'job_setup',        'pop_each'),
-    ('0.4.0', 'pop_jobs',         'pop'),
-    ('0.4.0', 'pop_jobs',         'pop_each')) h(since, heir, source)
+    @HEIRS@) h(since, heir, source)
 LOOP
     DECLARE
         is_new constant boolean := string_to_array(from_release, '.')::int[] < string_to_array(item.since, '.')::int[];

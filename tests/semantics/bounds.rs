@@ -1,66 +1,12 @@
-//! Nothing grows without a way to bound it.
+//! Nothing grows without a way to bound it. The header of each table in `sql/20-tables.sql` names that way.
 
 use crate::support::Db;
-
-/// Each table, with what limits its size. docs/guides/operate.md tells users the same.
-const BOUNDS: &[(&str, &str)] = &[
-    ("segment transaction_id outcome job_value", "the retention options of the queue"),
-    (
-        "partition trimmed",
-        "with a retention, empty partitions go, unless a dead letter, a canary or a reader by name needs them",
-    ),
-    ("queue dropped_duplicate", "drop_queue; housekeeping merges the counts of a queue"),
-    ("subscription group_activity", "groupIdleSeconds, or drop_consumer_group"),
-    ("cursor parallel_cursor ready", "a few rows for each group and partition; housekeeping deletes the others"),
-    ("delivery failed_attempt", "the messages that are not settled"),
-    ("rate_window", "the pops of one ratePeriodSeconds"),
-    ("start_offset", "with its group or partition"),
-    ("first_poll", "with the last subscription of its group"),
-    ("duplicate_commit", "housekeeping, once all snapshots see the row"),
-    ("stored_time", "housekeeping, with its messages or when the clock has caught up"),
-    ("missed_count", "housekeeping merges its rows"),
-    ("group_replay", "goes after its message"),
-    ("event_type", "the types that the subscribers of a group have declared"),
-    ("early_loss", "one for each queue and each group of first_poll or first_wait"),
-    ("job_alias", "ends with the job to which it leads, or seven days after the time of its timer"),
-    ("flow_member", "ends with its flow"),
-    ("kept_outcome", "ends with the last flow that has the job"),
-    ("flow_wait", "ends when its message is reached or deleted"),
-    ("group_pace", "at most a row for each group, for half an hour"),
-    ("refused_job", "ends a day after the last refusal"),
-    ("first_wait", "groupIdleSeconds, or drop_consumer_group"),
-    ("worker_report worker_claim", "housekeeping deletes those of workers that are gone"),
-    ("dead_letter_record dlq_tally dlq_tally_filed", "dlq_delete_row and dlq_purge; housekeeping merges the counts"),
-    ("dlq_event", "queen.audit_log_days; decisions about dead letters stay by design"),
-    ("replay_plan replay_item", "queen.audit_log_days"),
-    ("discard_request", "its decision, or housekeeping after a day"),
-    ("actor_name", "one row for each person who may change something; set_actor_name deletes it"),
-    ("processed_message", "queen.processed_message_days"),
-    ("trace trace_name", "queen.trace_days"),
-    ("timer", "queen.timer_horizon_days, and unschedule"),
-    ("flow cancelled_timer", "housekeeping deletes them seven days after their end; cancel ends an open flow"),
-    ("schedule_run watched_job", "eleven runs for each schedule, and the members of flows until they are counted"),
-    ("count_history", "record_counts thins it out"),
-    (
-        "compatible_release maintenance_progress reserve restored_table version_history",
-        "a fixed size, or a row for each update",
-    ),
-];
 
 const ROUND: &str = "UPDATE queen.maintenance_progress SET due_at = '-infinity', tidied_at = NULL";
 
 async fn run_round(db: &Db) {
     db.run(ROUND).await;
     db.run("CALL queen.run_maintenance(600000)").await;
-}
-
-#[tokio::test]
-async fn each_table_is_listed_with_what_bounds_it() {
-    let mut listed: Vec<&str> = BOUNDS.iter().flat_map(|(tables, _)| tables.split(' ')).collect();
-    listed.sort_unstable();
-    let tables = "SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class
-                   WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r'";
-    assert_eq!(Db::new().await.rows(tables).await, listed.join(" "));
 }
 
 #[tokio::test]

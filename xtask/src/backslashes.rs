@@ -10,10 +10,8 @@ use std::path::Path;
 
 /// Fails if the install scripts, the steps of the update or the sidecar's queries have such a literal.
 pub fn check(root: &Path) -> Result<()> {
-    let mut scripts = vec![
-        ("sql/".to_owned(), schema::assemble(&root.join("sql"))?),
-        ("shards/".to_owned(), install::shards_script(&root.join("shards"))?),
-    ];
+    let mut scripts =
+        vec![("sql/".to_owned(), schema::assemble(root)?), ("shards/".to_owned(), install::shards_script(root)?)];
     for folder in ["sql/update", "sidecar/sql"] {
         for entry in fs::read_dir(root.join(folder))? {
             let path = entry?.path();

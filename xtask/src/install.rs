@@ -1,5 +1,7 @@
 //! Installs the extension into a PostgreSQL.
 
+use crate::declarations::{inheritance, router};
+use crate::reference::Catalog;
 use crate::released::{self, Release};
 use crate::{NAME, VERSION, build, postgres::Postgres, schema, update};
 use eyre::{Context, Result};
@@ -31,8 +33,9 @@ pub fn run(root: &Path, postgres: &Postgres, profile: &str) -> Result<()> {
 /// Returns the files of PostgreSQL's `extension` folder for `queen` and `queen_shards`: the control files, the install
 /// scripts of all versions, and a script that leads from each release to this version.
 pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
-    let queen = (NAME, "queen.control", schema::assemble(&root.join("sql"))?);
-    let shards = ("queen_shards", "shards/queen_shards.control", shards_script(&root.join("shards"))?);
+    let queen = (NAME, "queen.control", schema::assemble(root)?);
+    let shards = ("queen_shards", "shards/queen_shards.control", shards_script(root)?);
+    let heirs = inheritance::rows(root, &Catalog::read(&root.join("sql"))?)?;
     let mut files = Vec::new();
     for (name, control, script) in [queen, shards] {
         let current = Release { version: VERSION.to_owned(), script };
@@ -40,9 +43,9 @@ pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
         releases.retain(|release| release.version != VERSION);
         for release in &releases {
             let update = match name {
-                NAME => {
-                    update::of_queen(&root.join("sql/update"), &releases, &current)?.replace("@FROM@", &release.version)
-                }
+                NAME => update::of_queen(&root.join("sql/update"), &releases, &current)?
+                    .replace("@FROM@", &release.version)
+                    .replace("@HEIRS@", &heirs),
                 _ => update::of_shards(release, &current)?,
             };
             files.push((format!("{name}--{}--{VERSION}.sql", release.version), update));
@@ -56,12 +59,13 @@ pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
     Ok(files.into_iter().map(|(name, text)| (name, text.into_bytes())).collect())
 }
 
-/// Returns the install script of `queen_shards`: the scripts in `folder`, in the order of their names.
-pub fn shards_script(folder: &Path) -> Result<String> {
-    let mut files = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+/// Returns the install script of `queen_shards`: the scripts in `shards/`, in the order of their names.
+pub fn shards_script(root: &Path) -> Result<String> {
+    let mut files = fs::read_dir(root.join("shards"))?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     files.retain(|file| file.extension().is_some_and(|extension| extension == "sql"));
     files.sort();
-    Ok(files.iter().map(fs::read_to_string).collect::<std::io::Result<Vec<_>>>()?.join("\n"))
+    let script = files.iter().map(fs::read_to_string).collect::<std::io::Result<Vec<_>>>()?.join("\n");
+    Ok(script.replace("@RULES@", &router::rules(&Catalog::read(&root.join("sql"))?)?))
 }
 
 /// Writes a new file, and renames it over the old one. So a running PostgreSQL keeps the library that it has loaded,

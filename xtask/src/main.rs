@@ -16,7 +16,9 @@
 
 mod backslashes;
 mod build;
+mod declarations;
 mod documents;
+mod fields;
 mod install;
 mod layers;
 mod licences;
@@ -63,7 +65,7 @@ fn run() -> Result<()> {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let root = root();
     match args.as_slice() {
-        ["schema"] => print!("{}", schema::assemble(&root.join("sql"))?),
+        ["schema"] => print!("{}", schema::assemble(&root)?),
         ["schema", "--write"] => schema::write(&root).and_then(|()| released::check(&root))?,
         ["schema", "--check"] => {
             released::check(&root)?;

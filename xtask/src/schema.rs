@@ -7,8 +7,10 @@
 //! - `full/`, which has the assembled script of each version, so that reviewers see changes of the schema
 //!
 //! The GRANT statements of all files are moved to the end, because `90-revoke-default-rights.sql` first revokes all rights that come
-//! from default privileges. `reference/` adds the comments of the functions and the list of `queen.help`.
+//! from default privileges. `reference/` adds the comments of the functions and the list of `queen.help`, and
+//! `declarations/` the lists of tables.
 
+use crate::declarations::{self, table};
 use crate::reference::{self, Catalog};
 use crate::sql_files::{all_scripts, folder_scripts};
 use crate::{NAME, VERSION};
@@ -25,8 +27,11 @@ fn file_name() -> String {
 }
 
 /// Returns the install script.
-pub fn assemble(sql: &Path) -> Result<String> {
-    Catalog::read(sql)?.complete(concatenate(sql)?)
+pub fn assemble(root: &Path) -> Result<String> {
+    let sql = root.join("sql");
+    let catalog = Catalog::read(&sql)?;
+    declarations::check(root, &catalog)?;
+    table::complete(root, &catalog.complete(concatenate(&sql)?)?)
 }
 
 fn concatenate(sql: &Path) -> Result<String> {
@@ -60,7 +65,7 @@ fn without_grants(script: &str, grants: &mut String) -> String {
     rest
 }
 
-/// Writes the install script to `sql/full/`, the reference pages, and the schemas of the queue options.
+/// Writes the install script to `sql/full/`, the reference pages, the list of tables, and the schemas of the queue options.
 pub fn write(root: &Path) -> Result<()> {
     for (path, text) in generated_files(root)? {
         fs::write(&path, text).wrap_err_with(|| format!("cannot write {}", path.display()))?;
@@ -84,7 +89,7 @@ pub fn check(root: &Path) -> Result<()> {
 
 fn generated_files(root: &Path) -> Result<Vec<(PathBuf, String)>> {
     let sql = root.join("sql");
-    let mut files = vec![(sql.join("full").join(file_name()), assemble(&sql)?)];
+    let mut files = vec![(sql.join("full").join(file_name()), assemble(root)?), table::storage_page(root)?];
     files.extend(reference::files(root)?);
     Ok(files)
 }

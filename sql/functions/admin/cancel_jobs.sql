@@ -21,6 +21,8 @@
 -- Example: SELECT queen.cancel_jobs('{"queue": "emails", "job": "send_newsletter"}', reason => 'wrong link');
 -- Tables: Those of cancel.
 -- Locks: The changed jobs and their batches, until the transaction ends. Pops of a partition wait while the call writes there.
+-- Read-only: no
+-- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
 CREATE FUNCTION queen.cancel_jobs(
     filter jsonb,
     dry_run boolean DEFAULT false,

@@ -15,6 +15,8 @@
 -- Example: SELECT queen.configure_group('orders', 'mailer', '{"parallel": "none", "rateLimit": 14}');
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.dlq_event (written).
 -- Locks: The names of the queue and of the group, until the transaction ends. Pushes and pops do not wait for them.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.configure_group(
     queue text,
     consumer_group text,

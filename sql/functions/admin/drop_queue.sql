@@ -13,6 +13,9 @@
 --        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
 --        wait for the call. If it has to wait, it lets go after half of deadlock_timeout and begins again, so that they do not
 --        fail. After 30 seconds of that, it waits longer each time.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.drop_queue('nowhere');
 CREATE FUNCTION queen.drop_queue(queue text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

@@ -14,6 +14,9 @@
 -- Example: SELECT * FROM queen.keep_rate('web-1 4711', true, 'newsletters', 14, 1);
 -- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).
 -- Locks: At the start, or if the queue has another limit: the name of the queue, as in declare_jobs.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: configure since 0.3.0
 CREATE FUNCTION queen.keep_rate(worker text, is_start boolean, queue text, rate_limit integer, period_seconds integer)
     RETURNS TABLE (status text, again_in double precision)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000 ROWS 1

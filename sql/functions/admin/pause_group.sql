@@ -14,6 +14,9 @@
 -- Tables: queen.subscription (updated); queen.dlq_event (written).
 -- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
 --        group (its first pop) or pauses it (an ack), but not for other pops and acks.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.pause_group('orders', 'nobody');
 CREATE FUNCTION queen.pause_group(
     queue text,
     consumer_group text,

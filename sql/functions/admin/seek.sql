@@ -19,6 +19,9 @@
 --         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.seek('orders', 'billing', to_end => true);
 CREATE FUNCTION queen.seek(
     queue text,
     consumer_group text,

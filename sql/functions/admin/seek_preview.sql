@@ -8,6 +8,8 @@
 -- Example: SELECT * FROM queen.seek_preview('orders', 'billing', to_end => true);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.seek_preview(
     queue text,
     consumer_group text,

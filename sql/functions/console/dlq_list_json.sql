@@ -21,6 +21,8 @@
 -- Example: SELECT queen.dlq_list_json('orders', max_rows => 10)::json -> 'next';
 -- Tables: The same as in queen.dlq_list.
 -- Locks: The same as in queen.dlq_list.
+-- Read-only: yes
+-- Router: all; queen_shards.of_queue_or_all({queue})
 CREATE FUNCTION queen.dlq_list_json(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

@@ -16,6 +16,10 @@
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Inherits: messages since 0.1.0
+-- Test: SELECT queen.message_groups(:id, 0);
 CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
     RETURNS TABLE (consumer_group text, state text, first_unsettled bigint, lease_expires_at timestamptz, due_at timestamptz,
                    is_settled boolean, outcome text, ended_by text, ended_at timestamptz)

@@ -22,6 +22,9 @@
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.replay_item, queen.trace
 --         (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Test: SELECT queen.message_life(:id, 0);
 CREATE FUNCTION queen.message_life(partition_id uuid, at_offset bigint, redacted boolean DEFAULT false)
     RETURNS json
     LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10000

@@ -6,6 +6,10 @@
 -- Example: SELECT o.* FROM queen.partitions p, queen.message_outcomes(p.partition_id, 0) o WHERE p.queue = 'orders';
 -- Tables: Those of job_result.
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Inherits: message_groups since 0.3.0
+-- Test: SELECT queen.message_outcomes(:id, 0);
 CREATE FUNCTION queen.message_outcomes(partition_id uuid, at_offset bigint)
     RETURNS TABLE (consumer_group text, outcome text, ended_by text, ended_at timestamptz)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 1

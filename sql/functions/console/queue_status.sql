@@ -24,6 +24,8 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
 --         queen.dead_letter_record, queen.dlq_event (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.queue_status(
     queue text,
     consumer_group text DEFAULT NULL,

@@ -10,6 +10,9 @@
 -- Example: SELECT queen.record_reveal(partition_id, 0) FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.queue, queen.partition (read); queen.dlq_event (written).
 -- Locks: None.
+-- Read-only: no
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Test: SELECT queen.record_reveal(:id, 0);
 CREATE FUNCTION queen.record_reveal(partition_id uuid, at_offset bigint)
     RETURNS boolean
     LANGUAGE sql VOLATILE SECURITY DEFINER

@@ -16,6 +16,9 @@
 -- Example: SELECT m.* FROM queen.tail_messages('orders') t, queen.messages_at(t.partition_ids, t.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.segment (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.tail_messages('orders');
 CREATE FUNCTION queen.tail_messages(
     queue text,
     partition text DEFAULT NULL,

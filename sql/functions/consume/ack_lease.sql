@@ -7,6 +7,9 @@
 -- Example: SELECT queen.ack_lease(lease_id) FROM (SELECT DISTINCT lease_id FROM queen.pop('orders', 'billing', batch => 10)) p;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+-- Read-only: no
+-- Router: one; queen_shards.of_lease({lease_id})
+-- Test: SELECT queen.ack_lease(:id);
 CREATE FUNCTION queen.ack_lease(lease_id uuid)
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50

@@ -22,6 +22,8 @@
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
 -- Tables: queen.queue, queen.subscription, queen.event_type, queen.ready (written).
 -- Locks: Those of queen.configure_group.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.declare_events(
     queue text,
     consumer_group text,

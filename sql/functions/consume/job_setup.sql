@@ -10,6 +10,9 @@
 -- Example: SELECT queen.job_setup('emails');
 -- Tables: queen.queue, queen.subscription, queen.first_wait (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop, pop_each since 0.4.0
 CREATE FUNCTION queen.job_setup(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

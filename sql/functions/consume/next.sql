@@ -33,6 +33,9 @@
 -- Example: CALL queen.next('orders', 'billing', batch => 10, timeout_ms => 5000);
 -- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
 -- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
+-- Read-only: no
+-- Router: refused; a router offers wait and pop instead
+-- Test: CALL queen.next('orders', 'billing', timeout_ms => 0);
 CREATE PROCEDURE queen.next(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

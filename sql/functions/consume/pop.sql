@@ -67,6 +67,9 @@
 -- Locks: The group's cursor in each ordered partition that the call reads, and the delivered messages of a parallel
 --        one, until the transaction ends. The call skips what another transaction has locked. A pop that subscribes the
 --        group also locks the group.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.pop('orders', 'billing');
 CREATE FUNCTION queen.pop(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

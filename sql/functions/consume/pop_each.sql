@@ -19,6 +19,10 @@
 -- Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop_each('emails', batch => 10);
 -- Tables: Those of pop.
 -- Locks: Those of pop.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop since 0.3.0
+-- Test: SELECT queen.pop_each('nowhere');
 CREATE FUNCTION queen.pop_each(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

@@ -20,6 +20,9 @@
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
 -- Tables: Those of pop and declare_events; queen.missed_count (written).
 -- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.pop_events('events', 'g', '{"handlers": [{"types": ["a"]}]}');
 CREATE FUNCTION queen.pop_events(
     queue text,
     consumer_group text,

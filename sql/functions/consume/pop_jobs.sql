@@ -17,6 +17,10 @@
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs('emails', batch => 10);
 -- Tables: Those of pop and declare_jobs.
 -- Locks: Those of pop, and of declare_jobs if it sets the queue up. The call waits for neither.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop, pop_each since 0.4.0
+-- Test: SELECT queen.pop_jobs('nowhere');
 CREATE FUNCTION queen.pop_jobs(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

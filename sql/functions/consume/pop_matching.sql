@@ -22,6 +22,9 @@
 -- Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop_matching(namespace => 'shop', consumer_group => 'audit');
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
+-- Read-only: no
+-- Router: any; shard
+-- Test: SELECT queen.pop_matching('nowhere');
 CREATE FUNCTION queen.pop_matching(
     namespace text DEFAULT NULL,
     task text DEFAULT NULL,

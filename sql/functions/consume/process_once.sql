@@ -19,6 +19,9 @@
 -- Example: SELECT queen.process_once('billing', message_id) FROM queen.pop('orders', 'billing');
 -- Tables: queen.processed_message (written).
 -- Locks: The entry for this consumer and message, for all groups, until the transaction ends.
+-- Read-only: no
+-- Router: refused; its mark must commit with the caller's work
+-- Test: SELECT queen.process_once('c', :id);
 CREATE FUNCTION queen.process_once(consumer text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS boolean
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER

@@ -9,6 +9,9 @@
 -- Example: SELECT queen.release(lease_id) FROM queen.pop('orders', 'billing') LIMIT 1;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+-- Read-only: no
+-- Router: one; queen_shards.of_lease({lease_id})
+-- Test: SELECT queen.release(:id);
 CREATE FUNCTION queen.release(lease_id uuid)
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50

@@ -17,6 +17,9 @@
 -- Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop('orders', 'billing') LIMIT 1), 300);
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
+-- Read-only: no
+-- Router: repeatable; ARRAY(SELECT DISTINCT queen_shards.of_lease(id) FROM unnest({lease_ids}) id)
+-- Test: SELECT queen.renew_leases(ARRAY[:id]);
 CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
     RETURNS TABLE (lease_id uuid, partition_id uuid, first_offset bigint, last_offset bigint, expires_at timestamptz)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10

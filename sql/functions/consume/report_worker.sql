@@ -15,6 +15,9 @@
 -- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
 -- Tables: queen.worker_report (written).
 -- Locks: The call never waits for a lock.
+-- Read-only: no
+-- Router: repeatable; coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), '{}'), '{0}')
+-- Inherits: pop since 0.2.0
 CREATE FUNCTION queen.report_worker(worker text, consumer_group text, queues text[], details jsonb DEFAULT '{}')
     RETURNS void
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

@@ -23,6 +23,9 @@
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
+-- Read-only: yes
+-- Router: own
+-- Test: CALL queen.wait('orders', 'billing', 0);
 CREATE PROCEDURE queen.wait(
     queue text,
     consumer_group text,

@@ -8,6 +8,8 @@
 -- Example: SELECT queen.actor();
 -- Tables: None.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
 CREATE FUNCTION queen.actor()
     RETURNS text
     LANGUAGE c STABLE PARALLEL RESTRICTED

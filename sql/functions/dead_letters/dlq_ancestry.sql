@@ -9,6 +9,9 @@
 -- Example: SELECT a.* FROM queen.messages('orders') m, queen.dlq_ancestry(m.message_id) a;
 -- Tables: queen.dlq_event (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
+-- Test: SELECT queen.dlq_ancestry(:id);
 CREATE FUNCTION queen.dlq_ancestry(message_id uuid)
     RETURNS SETOF queen.replay_ancestor
     LANGUAGE sql STABLE SECURITY DEFINER ROWS 10

@@ -21,6 +21,9 @@
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue,
 --         queen.dlq_event (read).
 -- Locks: The call never waits for a lock.
+-- Read-only: yes
+-- Router: all; queen_shards.of_queue_or_all({queue})
+-- Inherits: dlq_list since 0.1.0
 CREATE FUNCTION queen.dlq_failures(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

@@ -21,6 +21,8 @@
 -- Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list('orders', failure_class => 'poison');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
+-- Read-only: yes
+-- Router: all; queen_shards.of_queue_or_all({queue}); failed_at DESC, id DESC
 CREATE FUNCTION queen.dlq_list(
     queue text DEFAULT NULL,
     consumer_group text DEFAULT NULL,

@@ -22,6 +22,9 @@
 -- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
 -- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
+-- Read-only: no
+-- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])
+-- Test: SELECT queen.dlq_repair(:id, '1', 'reason');
 CREATE FUNCTION queen.dlq_repair(
     dlq_id uuid,
     payload json,

@@ -13,6 +13,9 @@
 -- Example: SELECT queen.dlq_request_discard(ARRAY[id], 'test', 'sent by the load test') FROM queen.dlq('orders') WHERE error = 'test';
 -- Tables: queen.dead_letter_record (read); queen.discard_request, queen.dlq_event (written).
 -- Locks: None.
+-- Read-only: no
+-- Router: one; queen_shards.of_selection({ids}, {filter})
+-- Test: SELECT queen.dlq_request_discard('{}', 'test', 'n');
 CREATE FUNCTION queen.dlq_request_discard(ids uuid[] DEFAULT NULL, cause text DEFAULT NULL, note text DEFAULT NULL, filter jsonb DEFAULT NULL)
     RETURNS jsonb
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER

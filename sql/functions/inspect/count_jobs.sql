@@ -10,6 +10,9 @@
 -- Example: SELECT queen.count_jobs('{"queue": "emails", "job": "send_email"}');
 -- Tables: Those of jobs.
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
+-- Inherits: jobs since 0.3.0
 CREATE FUNCTION queen.count_jobs(
     filter jsonb,
     max_ms int DEFAULT NULL,

@@ -19,6 +19,9 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.worker_report (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
+-- Inherits: queues since 0.1.0
 CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
                              OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
                              OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,

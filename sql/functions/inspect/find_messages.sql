@@ -11,6 +11,9 @@
 -- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.of_queue_or_all({queue})
+-- Test: SELECT queen.find_messages('a');
 CREATE FUNCTION queen.find_messages(
     id text,
     queue text DEFAULT NULL,

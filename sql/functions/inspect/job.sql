@@ -13,6 +13,9 @@
 -- Example: SELECT queen.job(queue, message_id) FROM queen.jobs('scheduled', max_rows => 1);
 -- Tables: Those of jobs; queen.transaction_id (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.job('orders', :id);
 CREATE FUNCTION queen.job(queue text, message_id uuid, redacted boolean DEFAULT false)
     RETURNS json
     LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10000

@@ -16,6 +16,8 @@
 -- Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs('retrying', 'orders');
 -- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.worker_report (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.of_queue_or_all({queue}); page_cursor COLLATE "C"
 CREATE FUNCTION queen.jobs(
     state text,
     queue text DEFAULT NULL,

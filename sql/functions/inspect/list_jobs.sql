@@ -25,6 +25,9 @@
 -- Example: SELECT queen.list_jobs('{"queue": "emails", "text": "ada@example.com"}');
 -- Tables: Those of jobs.
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
+-- Inherits: jobs since 0.3.0
 CREATE FUNCTION queen.list_jobs(
     filter jsonb,
     after text DEFAULT NULL,

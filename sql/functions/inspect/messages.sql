@@ -32,6 +32,9 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.dead_letter_record (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.of_list({queue}, {partition_ids}, NULL); page_cursor COLLATE "C" DESC
+-- Test: SELECT queen.messages();
 CREATE FUNCTION queen.messages(
     queue text DEFAULT NULL,
     partition text DEFAULT NULL,

@@ -16,6 +16,10 @@
 -- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: complete; ARRAY(SELECT DISTINCT queen_shards.of_partition(id::text) FROM unnest({partition_ids}) id)
+-- Inherits: messages since 0.1.0
+-- Test: SELECT queen.messages_at('{}', '{}');
 CREATE FUNCTION queen.messages_at(
     partition_ids uuid[],
     offsets bigint[],

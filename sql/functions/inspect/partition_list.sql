@@ -21,6 +21,9 @@
 -- Example: SELECT partition, pending FROM queen.partition_list('orders', after => 'customer-17', max_rows => 100);
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: group_partitions since 0.1.0
 CREATE FUNCTION queen.partition_list(
     queue text,
     consumer_group text DEFAULT NULL,

@@ -6,6 +6,9 @@
 -- Example: SELECT severity, kind, queue, count, description FROM queen.problems() WHERE severity <> 'info';
 -- Tables: Those of status.
 -- Locks: The call never waits for a lock.
+-- Read-only: yes
+-- Router: local
+-- Test: SELECT queen.problems();
 CREATE FUNCTION queen.problems()
     RETURNS TABLE (severity text, kind text, queue text, consumer_group text, count bigint, since timestamptz, description text,
                    details jsonb)

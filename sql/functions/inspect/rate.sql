@@ -16,6 +16,9 @@
 -- Example: SELECT * FROM queen.rate('orders', now() - interval '1 day', '1 hour');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.rate('orders');
 CREATE FUNCTION queen.rate(
     queue text,
     since timestamptz DEFAULT now() - interval '1 hour',

@@ -19,6 +19,9 @@
 -- Example: SELECT m.* FROM queen.search_messages('$.id == 1', 'orders') s, queen.messages_at(s.partition_ids, s.offsets) m;
 -- Tables: The same as in queen.messages.
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.of_queue_or_all({queue})
+-- Test: SELECT queen.search_messages('$');
 CREATE FUNCTION queen.search_messages(
     condition jsonpath,
     queue text DEFAULT NULL,

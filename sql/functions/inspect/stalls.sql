@@ -14,6 +14,9 @@
 -- Example: SELECT what, queue, cause, since FROM queen.stalls();
 -- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
+-- Inherits: dlq_stats since 0.4.0
 CREATE FUNCTION queen.stalls(
     of_queues text[] DEFAULT NULL
 )

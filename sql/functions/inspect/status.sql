@@ -84,6 +84,8 @@
 -- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready,
 --         queen.failed_attempt, queen.discard_request, and those of the views schedules and flows (read).
 -- Locks: The call never waits for a lock.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
     RETURNS json
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000

@@ -4,6 +4,7 @@
 -- Example: SELECT * FROM queen.background_problems();
 -- Tables: Those of queen.hold_reason.
 -- Locks: None.
+-- Read-only: yes
 CREATE FUNCTION queen.background_problems()
     RETURNS TABLE (kind text, problem text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1

@@ -12,6 +12,9 @@
 -- Example: SELECT pending FROM queen.depth(1, NULL);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
+-- Inherits: queues, consumer_groups since 0.1.0
 CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
                             OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
                             OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,

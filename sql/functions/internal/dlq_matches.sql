@@ -8,6 +8,10 @@
 -- Example: SELECT queen.dlq_matches(d, NULL, 'timeout', '$.order == 1040') FROM queen.dlq_list() d;
 -- Tables: None.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
+-- Inherits: dlq_list_json since 0.2.0
+-- Test: SELECT queen.dlq_matches(NULL, NULL, NULL, NULL);
 CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text, path jsonpath)
     RETURNS boolean
     LANGUAGE sql STABLE

@@ -8,6 +8,7 @@
 -- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, pg_stat_activity (read).
 -- Locks: None.
+-- Read-only: yes
 CREATE FUNCTION queen.hold_reason()
     RETURNS TABLE (sign text, subject text)
     LANGUAGE plpgsql VOLATILE ROWS 1
@@ -31,13 +32,7 @@ BEGIN
     RETURN QUERY
     WITH dumped AS (
         SELECT r.release, t.name, t.name IN (SELECT l.name FROM queen.restored_table l) AS is_loaded
-          FROM (VALUES ('{0,0,1}'::int[], '{cursor, dead_letter_record, dlq_event, dlq_tally, dlq_tally_filed, dropped_duplicate,
-                                            partition, queue, ready, replay_item, replay_plan, segment, subscription,
-                                            transaction_id, trimmed}'::text[]),
-                       ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
-                       ('{0,2,0}', '{compatible_release, first_wait, version_history}'),
-                       ('{0,3,0}', '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'),
-                       ('{0,4,0}', '{kept_outcome, flow_member, job_alias, early_loss, event_type, group_replay, missed_count, first_poll, start_offset}')) r(release, names)
+          FROM (VALUES @AWAITED_TABLES@) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d

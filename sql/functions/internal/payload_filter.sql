@@ -6,6 +6,9 @@
 -- Example: SELECT queen.payload_filter('$.order == 1040');
 -- Tables: None.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
+-- Inherits: search_messages since 0.2.0
 CREATE FUNCTION queen.payload_filter(path text)
     RETURNS jsonpath
     LANGUAGE plpgsql STABLE STRICT

@@ -5,6 +5,7 @@
 -- Example: SELECT queen.time_key(now());
 -- Tables: None.
 -- Locks: None.
+-- Test: SELECT queen.time_key('2026-01-01');
 CREATE FUNCTION queen.time_key(at timestamptz)
     RETURNS text
     LANGUAGE sql STABLE

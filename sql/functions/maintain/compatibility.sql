@@ -4,6 +4,9 @@
 -- Example: SELECT queen.compatibility();
 -- Tables: queen.compatible_release (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.first_answering()
+-- Inherits: configure_json since 0.2.0
 CREATE FUNCTION queen.compatibility()
     RETURNS text
     LANGUAGE c STABLE PARALLEL UNSAFE

@@ -8,6 +8,9 @@
 -- Example: SELECT queen.current_tenant();
 -- Tables: None.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
+-- Inherits: maintenance since 0.3.0
 CREATE FUNCTION queen.current_tenant()
     RETURNS uuid
     LANGUAGE c STABLE PARALLEL SAFE

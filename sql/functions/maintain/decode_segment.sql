@@ -12,6 +12,9 @@
 -- Example: SELECT f.* FROM queen.segment s, queen.decode_segment(s.data) f LIMIT 10;  -- as the owner of the tables
 -- Tables: None.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
+-- Test: SELECT queen.decode_segment(NULL);
 CREATE FUNCTION queen.decode_segment(segment bytea)
     RETURNS SETOF queen.frame
     LANGUAGE c IMMUTABLE STRICT PARALLEL UNSAFE COST 100 ROWS 100

@@ -11,6 +11,8 @@
 -- Example: SELECT queen.help('push');
 -- Tables: None. The function reads PostgreSQL's catalog.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
 CREATE FUNCTION queen.help(name text DEFAULT NULL)
     RETURNS SETOF text
     LANGUAGE plpgsql STABLE ROWS 100

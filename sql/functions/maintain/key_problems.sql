@@ -9,6 +9,9 @@
 -- Example: SELECT * FROM queen.key_problems();
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
+-- Inherits: status since 0.2.0
 CREATE FUNCTION queen.key_problems()
     RETURNS TABLE (kind text, problem text)
     LANGUAGE c STABLE PARALLEL UNSAFE ROWS 1

@@ -6,6 +6,8 @@
 -- Result: The time since the transaction began. NULL if there is none.
 -- Example: SELECT queen.oldest_transaction();
 -- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
 CREATE FUNCTION queen.oldest_transaction()
     RETURNS interval
     LANGUAGE sql VOLATILE SECURITY DEFINER

@@ -12,6 +12,9 @@
 -- Example: SELECT * FROM queen.verify('orders');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: complete; queen_shards.of_queue_or_all({queue})
+-- Test: SELECT queen.verify();
 CREATE FUNCTION queen.verify(queue text DEFAULT NULL)
     RETURNS TABLE (partition_id uuid, base_offset bigint, problem text)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 10

@@ -13,6 +13,9 @@
 -- Example: SELECT a.success FROM queen.pop('exports') m, queen.ack_with_result(m.lease_id, m.transaction_id, '{"rows": 7}') a;
 -- Tables: Those of ack; queen.job_value (written).
 -- Locks: Those of ack.
+-- Read-only: no
+-- Router: one; queen_shards.of_lease({lease_id})
+-- Test: SELECT queen.ack_with_result(:id, 'a', '1');
 CREATE FUNCTION queen.ack_with_result(lease_id uuid, transaction_id text, result text)
     RETURNS queen.ack_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50

@@ -8,6 +8,9 @@
 -- Example: SELECT queen.seal_flow(queen.open_flow('reports', '{}'));
 -- Tables: queen.flow (written).
 -- Locks: The flow is not counted until the transaction ends. Others can add members meanwhile.
+-- Read-only: no
+-- Router: refused; a flow and its members must be in one database
+-- Test: SELECT queen.seal_flow(:flow_id);
 CREATE FUNCTION queen.seal_flow(flow_id uuid)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

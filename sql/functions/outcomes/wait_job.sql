@@ -14,6 +14,9 @@
 -- Example: CALL queen.wait_job('exports', '00000000-0000-0000-0000-000000000000', 5000);
 -- Tables: Those of job_result.
 -- Locks: None.
+-- Read-only: yes
+-- Router: own
+-- Test: CALL queen.wait_job('nowhere', :id, 0);
 CREATE PROCEDURE queen.wait_job(
     queue text,
     message_id uuid,

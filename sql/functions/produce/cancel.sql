@@ -27,6 +27,9 @@
 -- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
 -- Locks: The message, until the transaction ends. The call waits for a transaction that has acknowledged or cancelled
 --        it or one beside it, or is moving the group, and for a single statement that has popped with auto_ack.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.cancel('orders', :id);
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

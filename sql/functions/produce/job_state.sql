@@ -20,6 +20,9 @@
 -- Tables: queen.timer, queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.job_alias (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.job_state('orders', :id);
 CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

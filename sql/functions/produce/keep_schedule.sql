@@ -20,6 +20,9 @@
 -- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report"}');
 -- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
 -- Locks: Those of schedule.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: schedule since 0.3.0
 CREATE FUNCTION queen.keep_schedule(
     worker text,
     is_start boolean,

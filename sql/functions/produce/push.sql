@@ -63,6 +63,8 @@
 --        row of the timer until the transaction ends, so two transactions that take two keys in opposite order can
 --        deadlock. With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.push(
     queue text,
     payload jsonb,

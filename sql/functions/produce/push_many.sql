@@ -13,6 +13,8 @@
 -- Example: SELECT * FROM queen.push_many('orders', ARRAY['{"id": 1}', '{"id": 2}']::jsonb[]);
 -- Tables: The same as in queen.push.
 -- Locks: The same as in queen.push.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.push_many(
     queue text,
     payloads jsonb[],

@@ -29,6 +29,9 @@
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
 --        and other changes of the tenant's schedules wait. So transactions can declare several in any order. Sessions
 --        with queen.lock_each_schedule wait for each other only at the same schedule, and must keep one order, as for rows.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: push since 0.2.0
 CREATE FUNCTION queen.schedule(
     queue text,
     name text,

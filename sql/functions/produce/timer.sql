@@ -12,6 +12,8 @@
 -- Example: SELECT payload FROM queen.timer('reminders', 'invoice-7');
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
     RETURNS queen.stored_message
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100

@@ -19,6 +19,8 @@
 -- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
 --        ascending order, until the transaction ends.
+-- Read-only: no
+-- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.transaction(operations json)
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200

@@ -65,6 +65,9 @@
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
 --         (written).
 -- Locks: No other call waits for the locks of this call.
+-- Read-only: no
+-- Router: one; queen_shards.of_selection({ids}, {filter})
+-- Test: SELECT queen.dlq_plan('reason', 'change', ids => ARRAY[:id]);
 CREATE FUNCTION queen.dlq_plan(
     reason text,
     remediation text,

@@ -20,6 +20,9 @@
 -- Example: SELECT queen.dlq_plan_for('group', 'warehouse was down', 'change 4711', filter => '{"queue": "orders"}', dry_run => true);
 -- Tables: Those of queen.dlq_plan.
 -- Locks: No other call waits for the locks of this call.
+-- Read-only: no
+-- Router: one; queen_shards.of_selection({ids}, {filter})
+-- Test: SELECT queen.dlq_plan_for('group', 'reason', 'change', ids => ARRAY[:id]);
 CREATE FUNCTION queen.dlq_plan_for(
     replay_to text,
     reason text,

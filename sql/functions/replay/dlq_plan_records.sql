@@ -11,6 +11,9 @@
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.dlq_event, queen.partition, queen.queue,
 --         queen.subscription, queen.cursor, queen.parallel_cursor, queen.delivery, queen.trimmed (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_plan({plan_id})
+-- Test: SELECT queen.dlq_plan_records(:id);
 CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NULL, after int DEFAULT NULL, max_rows int DEFAULT 100)
     RETURNS SETOF queen.replay_record
     LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 100

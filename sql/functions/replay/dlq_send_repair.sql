@@ -9,6 +9,9 @@
 -- Example: SELECT queen.dlq_send_repair(plan_id) FROM queen.replay_plans WHERE state = 'approved';
 -- Tables: Those of queen.dlq_repair.
 -- Locks: The plan, then the locks of queen.dlq_move_v1.
+-- Read-only: no
+-- Router: one; queen_shards.of_plan({plan_id})
+-- Test: SELECT queen.dlq_send_repair(:id);
 CREATE FUNCTION queen.dlq_send_repair(plan_id uuid)
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

@@ -15,6 +15,8 @@
 -- Locks: The cursors of all groups and partitions that the requests name, until the transaction ends. The call locks
 --        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
 --        order, so such calls cannot deadlock.
+-- Read-only: no
+-- Router: items; acknowledgments; queen.ack_many_json({part})
 CREATE FUNCTION queen.ack_many_json(requests text)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200

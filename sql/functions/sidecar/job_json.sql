@@ -6,6 +6,9 @@
 -- Example: SELECT queen.job_json(j) FROM queen.jobs('running') j;
 -- Tables: None.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
+-- Test: SELECT queen.job_json(NULL);
 CREATE FUNCTION queen.job_json(job queen.job_entry)
     RETURNS json
     LANGUAGE sql STABLE

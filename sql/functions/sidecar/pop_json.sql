@@ -27,6 +27,8 @@
 -- Example: SELECT queen.pop_json('orders', 'billing', batch => 10);
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.pop_json(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

@@ -11,6 +11,8 @@
 -- Example: SELECT queen.set_actor_name('6f1c0b0e', 'ada@shop.example');
 -- Tables: queen.actor_name (written).
 -- Locks: The person's row.
+-- Read-only: no
+-- Router: one; 0
 CREATE FUNCTION queen.set_actor_name(actor text, name text, as_of timestamptz DEFAULT NULL)
     RETURNS boolean
     LANGUAGE plpgsql VOLATILE SECURITY DEFINER

@@ -8,6 +8,10 @@
 -- Example: SELECT queen.shorten_texts(detail, 100) FROM queen.dlq_events();
 -- Tables: None.
 -- Locks: None.
+-- Read-only: yes
+-- Router: local
+-- Inherits: dlq_list_json since 0.2.0
+-- Test: SELECT queen.shorten_texts('1', 1);
 CREATE FUNCTION queen.shorten_texts(item jsonb, items bigint)
     RETURNS jsonb
     LANGUAGE plpgsql IMMUTABLE STRICT

@@ -16,6 +16,8 @@
 -- Example: SELECT queen.timers_json('[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]');
 -- Tables: queen.timer (written, deleted from); queen.queue (read).
 -- Locks: The rows of the timers, in ascending order, until the transaction ends.
+-- Read-only: no
+-- Router: one; queen_shards.of_operations({operations}::text)
 CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200

@@ -22,6 +22,9 @@
 -- Example: CALL queen.wait_changes(NULL, 5000);
 -- Tables: queen.queue (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: own
+-- Test: CALL queen.wait_changes(NULL, 0);
 CREATE PROCEDURE queen.wait_changes(
     since text,
     timeout_ms int,

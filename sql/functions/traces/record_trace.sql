@@ -17,6 +17,9 @@
 -- Example: SELECT queen.record_trace(partition_id, transaction_id, '{"step": "paid"}', trace_names => ARRAY['order-1']) FROM queen.pop('orders', 'billing');
 -- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
 -- Locks: No other call waits for the locks of this call.
+-- Read-only: no
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Test: SELECT queen.record_trace(:partition_id, 'a', '1');
 CREATE FUNCTION queen.record_trace(
     partition_id uuid,
     transaction_id text,

@@ -8,6 +8,9 @@
 -- Example: SELECT t.* FROM queen.partitions p, queen.traces(p.partition_id, 'order-1') t WHERE p.queue = 'orders';
 -- Tables: queen.trace (read).
 -- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Test: SELECT queen.traces(:id, 'a');
 CREATE FUNCTION queen.traces(partition_id uuid, transaction_id text)
     RETURNS SETOF queen.trace_event
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 10

@@ -74,23 +74,28 @@ impl Catalog {
 
     /// Adds the generated parts to the install script: each function's `COMMENT`, and the list of `queen.help`.
     pub fn complete(&self, mut script: String) -> Result<String> {
-        for entry in self.chapters.iter().flat_map(|chapter| &chapter.entries) {
-            if let Entry::Function(function) = entry {
-                let revoke = format!("REVOKE ALL ON {}", function.identity);
-                let at = script.find(&revoke).ok_or_eyre(format!("write this on one line: {revoke}"))?;
-                script.insert_str(at, &function.comment());
-            }
+        for function in self.functions() {
+            let revoke = format!("REVOKE ALL ON {}", function.identity);
+            let at = script.find(&revoke).ok_or_eyre(format!("write this on one line: {revoke}"))?;
+            script.insert_str(at, &function.comment());
         }
         Ok(script.replace("@TASKS@", &self.tasks()))
     }
 
-    pub fn essentials(&self) -> impl Iterator<Item = &Function> {
-        ESSENTIALS.iter().filter_map(|name| {
-            self.chapters.iter().flat_map(|chapter| &chapter.entries).find_map(|entry| match entry {
-                Entry::Function(function) if function.name == *name => Some(function),
-                _ => None,
-            })
+    pub fn functions(&self) -> impl Iterator<Item = &Function> {
+        self.chapters.iter().flat_map(|chapter| &chapter.entries).filter_map(|entry| match entry {
+            Entry::Function(function) => Some(function),
+            Entry::View(_) => None,
         })
+    }
+
+    /// Returns the names of the functions and the public views.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.chapters.iter().flat_map(|chapter| &chapter.entries).map(Entry::name)
+    }
+
+    pub fn essentials(&self) -> impl Iterator<Item = &Function> {
+        ESSENTIALS.iter().filter_map(|name| self.functions().find(|function| function.name == *name))
     }
 
     /// Returns rows of `VALUES` with the number, the title and the names of each chapter that `queen.help` lists.
@@ -117,7 +122,8 @@ impl Chapter {
         let mut entries: Vec<Entry> =
             views.extract_if(.., |view| first.contains(&view.name.as_str())).map(Entry::View).collect();
         for file in folder_scripts(sql, &format!("functions/{folder}"))? {
-            let function = Function::parse(&read(&sql.join(&file))?).wrap_err_with(|| format!("sql/{file}"))?;
+            let path = format!("sql/{file}");
+            let function = Function::parse(&path, &read(&sql.join(&file))?).wrap_err(path)?;
             entries.push(Entry::Function(function));
         }
         if let Some(name) = first.iter().find(|name| entries.iter().all(|entry| entry.name() != **name)) {

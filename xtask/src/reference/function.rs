@@ -7,6 +7,8 @@ use eyre::{OptionExt, Result, ensure};
 const ROUTINE: &[&str] = &["CREATE FUNCTION", "CREATE PROCEDURE"];
 
 pub struct Function {
+    /// The path from the workspace's folder.
+    pub file: String,
     /// Without the schema.
     pub name: String,
     pub header: Header,
@@ -19,10 +21,12 @@ pub struct Function {
     pub roles: Vec<String>,
     /// Its name in other statements, such as `FUNCTION queen.release(uuid)`.
     pub identity: String,
+    /// Its name in the library, if it is written in Rust.
+    pub symbol: Option<String>,
 }
 
 impl Function {
-    pub fn parse(script: &str) -> Result<Function> {
+    pub fn parse(file: &str, script: &str) -> Result<Function> {
         let statements = split(script);
         let (create, name) =
             statements.iter().find_map(|s| Some((s, s.name_after(ROUTINE)?))).ok_or_eyre("it creates no function")?;
@@ -35,7 +39,9 @@ impl Function {
             "remove the COMMENT, because it is generated from the header"
         );
         let (outputs, inputs): (Vec<&str>, Vec<&str>) = create.list().into_iter().partition(|p| p.starts_with("OUT "));
+        let symbol = create.words.split_once("'MODULE_PATHNAME', '").and_then(|(_, rest)| rest.split('\'').next());
         let function = Function {
+            file: file.to_owned(),
             name: name.trim_start_matches("queen.").to_owned(),
             header: Header::parse(script)?,
             is_procedure: create.starts_with("CREATE PROCEDURE"),
@@ -43,6 +49,7 @@ impl Function {
             result: result(create, &outputs),
             roles: statements.iter().flat_map(grantees).collect(),
             identity: identity.to_owned(),
+            symbol: symbol.map(str::to_owned),
         };
         function.check_arguments()?;
         Ok(function)
@@ -53,11 +60,19 @@ impl Function {
         format!("COMMENT ON {} IS\n'{}';\n", self.identity, self.header.comment().replace('\'', "''"))
     }
 
+    pub fn is_granted(&self) -> bool {
+        !self.roles.is_empty()
+    }
+
+    pub fn argument_names(&self) -> Vec<&str> {
+        let names = self.inputs.iter().filter_map(|input| input.trim_start_matches("INOUT ").split(' ').next());
+        names.map(|name| name.trim_matches('"')).collect()
+    }
+
     fn check_arguments(&self) -> Result<()> {
         let Some(arguments) = self.header.arguments() else { return Ok(()) };
         let described: Vec<&str> = arguments.iter().map(|(name, _)| *name).collect();
-        let names = self.inputs.iter().filter_map(|input| input.trim_start_matches("INOUT ").split(' ').next());
-        let declared: Vec<&str> = names.map(|name| name.trim_matches('"')).collect();
+        let declared = self.argument_names();
         ensure!(described == declared, "the header describes the arguments {described:?} instead of {declared:?}");
         Ok(())
     }
@@ -91,7 +106,7 @@ mod tests {
 
     #[test]
     fn signature_and_roles_come_from_the_statements() {
-        let function = Function::parse(SCRIPT).unwrap();
+        let function = Function::parse("sql/f.sql", SCRIPT).unwrap();
         assert_eq!(function.inputs, ["a text DEFAULT ','"]);
         assert_eq!(function.result, "TABLE (b int)");
         assert_eq!(function.roles, ["one", "two"]);
@@ -100,7 +115,7 @@ mod tests {
 
     #[test]
     fn an_argument_that_the_header_lacks_is_an_error() {
-        let function = Function::parse(&SCRIPT.replace("OUT b", "b"));
+        let function = Function::parse("sql/f.sql", &SCRIPT.replace("OUT b", "b"));
         assert!(function.is_err_and(|error| error.to_string().contains(r#"instead of ["a", "b"]"#)));
     }
 }

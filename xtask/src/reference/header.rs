@@ -15,53 +15,41 @@
 //! -- Locks: …
 //! ```
 //!
-//! A section continues on indented lines. Only the summary and an example are required. The tests of the layer `docs`
-//! run the examples in the order of the page. `markdown.rs` says which words become code and links.
+//! The reference needs only the summary and an example. The tests of the layer `docs` run the examples in the order of
+//! the page. `markdown.rs` says which words become code and links. `docs/internals/declarations.md` describes the fields
+//! `Read-only`, `Router`, `Inherits` and `Test`, which come last.
 
-use eyre::{Result, bail, ensure};
+use crate::fields::{Fields, comment_text};
+use eyre::{Result, ensure};
 
-const SECTIONS: [&str; 6] = ["Arguments", "Result", "Errors", "Example", "Tables", "Locks"];
+const TITLES: [&str; 10] =
+    ["Arguments", "Result", "Errors", "Example", "Tables", "Locks", "Read-only", "Router", "Inherits", "Test"];
 
 pub struct Header {
     pub summary: String,
-    pub description: String,
-    /// Title and text, in the order of the file.
-    sections: Vec<(&'static str, String)>,
+    pub fields: Fields,
 }
 
 impl Header {
     pub fn parse(script: &str) -> Result<Header> {
-        let mut lines = script.lines().map_while(|line| line.strip_prefix("-- ").or((line == "--").then_some("")));
+        let mut lines = script.lines().map_while(comment_text);
         let summary: Vec<&str> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
         ensure!(
             summary.first().is_some_and(|line| line.ends_with('.') || line.contains(". ")),
             "the header's first line needs a whole sentence, because the list of queen.help shows it"
         );
-        let mut header = Header { summary: summary.join("\n"), description: String::new(), sections: Vec::new() };
-        for line in lines {
-            let start = SECTIONS.iter().find_map(|title| Some((*title, line.strip_prefix(title)?.strip_prefix(':')?)));
-            match (start, header.sections.last_mut()) {
-                (Some((title, text)), _) => header.sections.push((title, text.trim().to_owned())),
-                (None, Some((_, text))) if line.starts_with(' ') => *text += &format!("\n{line}"),
-                (None, Some(_)) => bail!("this line of the header is neither indented nor a known section: {line}"),
-                (None, None) => header.description += &format!("{line}\n"),
-            }
-        }
-        ensure!(header.section("Example").is_some(), "the header has no example");
-        Ok(header)
-    }
-
-    pub fn section(&self, title: &str) -> Option<&str> {
-        self.sections.iter().find(|(found, _)| *found == title).map(|(_, text)| text.as_str())
+        let fields = Fields::parse(lines, &TITLES)?;
+        ensure!(fields.get("Example").is_some(), "the header has no example");
+        Ok(Header { summary: summary.join("\n"), fields })
     }
 
     pub fn examples(&self) -> impl Iterator<Item = &str> {
-        self.sections.iter().filter(|(title, _)| *title == "Example").map(|(_, text)| text.as_str())
+        self.fields.all("Example")
     }
 
     /// Returns the name and the meaning of each argument, or `None` if the header refers to another function.
     pub fn arguments(&self) -> Option<Vec<(&str, String)>> {
-        let mut lines = self.section("Arguments").unwrap_or_default().lines();
+        let mut lines = self.fields.get("Arguments").unwrap_or_default().lines();
         if lines.next().is_some_and(|beside_title| !beside_title.is_empty()) {
             return None;
         }
@@ -95,9 +83,9 @@ mod tests {
                       --   \"to\"  Two.\n-- Example: SELECT 1;\n-- Example: SELECT 2;\n-- Locks: None.\nCREATE …\n-- Later.";
         let header = Header::parse(script).unwrap();
         assert_eq!(header.comment(), "Does it.\nTwice.\nExample: SELECT 1;\nExample: SELECT 2;");
-        assert_eq!(header.description.trim(), "More.");
+        assert_eq!(header.fields.description.trim(), "More.");
         assert_eq!(header.arguments().unwrap(), [("a", "One line.".to_owned()), ("to", "Two.".to_owned())]);
-        assert_eq!(header.section("Locks"), Some("None."));
+        assert_eq!(header.fields.get("Locks"), Some("None."));
     }
 
     #[test]

@@ -7,11 +7,12 @@ mod catalog;
 mod function;
 mod header;
 mod http_page;
-mod markdown;
+pub mod markdown;
 mod queue_options;
 mod sql_page;
 
 pub use catalog::Catalog;
+pub use function::Function;
 
 use eyre::{Context, OptionExt, Result};
 use queue_options::QueueOptions;
@@ -21,7 +22,7 @@ use std::path::{Path, PathBuf};
 const MARKER: &str = "<!-- `cargo xtask schema --write` generates the rest of this page. -->\n";
 const OPTIONS_BEGIN: &str =
     "<!-- `cargo xtask schema --write` generates this part from crates/queen-core/src/options/table.rs. -->\n";
-const OPTIONS_END: &str = "<!-- End of the generated part. -->\n";
+pub const PART_END: &str = "<!-- End of the generated part. -->\n";
 
 /// Returns the path and the current text of each file.
 pub fn files(root: &Path) -> Result<Vec<(PathBuf, String)>> {
@@ -32,14 +33,14 @@ pub fn files(root: &Path) -> Result<Vec<(PathBuf, String)>> {
     let folder = root.join("docs/reference");
     Ok(vec![
         (root.join("sidecar/openapi/queue-options.json"), schemas),
-        page(folder.join("options.md"), OPTIONS_BEGIN, &options.manual(), Some(OPTIONS_END))?,
+        page(folder.join("options.md"), OPTIONS_BEGIN, &options.manual(), Some(PART_END))?,
         page(folder.join("sql.md"), MARKER, &sql, None)?,
         page(folder.join("http.md"), MARKER, &http, None)?,
     ])
 }
 
 /// Returns the page with `generated` after the line `begin`, up to the line `end` or the end of the page.
-fn page(path: PathBuf, begin: &str, generated: &str, end: Option<&str>) -> Result<(PathBuf, String)> {
+pub fn page(path: PathBuf, begin: &str, generated: &str, end: Option<&str>) -> Result<(PathBuf, String)> {
     let old = read(&path)?;
     let split = |marker: &str| old.split_once(marker).ok_or_eyre(format!("{} lacks the line {marker}", path.display()));
     let mut text = format!("{}{begin}\n{}\n", split(begin)?.0, generated.trim());
@@ -49,6 +50,6 @@ fn page(path: PathBuf, begin: &str, generated: &str, end: Option<&str>) -> Resul
     Ok((path, text))
 }
 
-fn read(path: &Path) -> Result<String> {
+pub fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).wrap_err_with(|| format!("cannot read {}", path.display()))
 }

@@ -49,8 +49,8 @@ fn type_link(row_type: &Relation) -> String {
 
 fn describe_function(function: &Function, types: &[Relation], markdown: &Markdown) -> String {
     let header = &function.header;
-    let section = |title: &str| {
-        let text = header.section(title).filter(|text| *text != "None.");
+    let section = |title: &'static str| {
+        let text = header.fields.get(title).filter(|text| *text != "None.");
         text.map(|text| format!("**{title}:** {}", markdown.blocks(text))).unwrap_or_default()
     };
     let arguments = header.arguments().map_or_else(
@@ -65,7 +65,7 @@ fn describe_function(function: &Function, types: &[Relation], markdown: &Markdow
         code_block(&signature(function)),
         markdown.blocks(&header.summary),
         format!("```sql\n{}\n```\n\n", header.examples().collect::<Vec<_>>().join("\n")),
-        markdown.blocks(&header.description),
+        markdown.blocks(&header.fields.description),
         arguments,
         section("Result"),
         row_type.map(|row_type| format!("**Columns:** see {}.\n\n", type_link(row_type))).unwrap_or_default(),

@@ -68,7 +68,7 @@ impl Steps<'_> {
         let root = self.root;
         install::run(root, self.postgres, "quick")?;
         let shards = format!("shards/full/queen_shards--{VERSION}.sql");
-        fs::write(root.join(&shards), install::shards_script(&root.join("shards"))?)?;
+        fs::write(root.join(&shards), install::shards_script(root)?)?;
         released::add(root, &[&format!("sql/full/{NAME}--{VERSION}.sql"), &shards])?;
 
         let folder = format!("tests/releases/{VERSION}");
