@@ -31,6 +31,7 @@ pub mod contract;
 mod engine;
 mod folders;
 pub mod frozen;
+pub mod headers;
 pub mod libraries;
 pub mod pgbouncer;
 pub mod pool;

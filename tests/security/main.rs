@@ -1,10 +1,12 @@
 //! Tests of the rights of each role, tenants, hostile search paths, encrypted data and the audit log.
 
+mod calls;
 mod configure;
 mod dead_letters;
 mod default_privileges;
 mod direct_grants;
 mod encryption;
+mod recorded;
 mod roles;
 mod search_path;
 mod surface;

@@ -1,13 +1,10 @@
 //! The rights of each role on functions, views and tables.
 
+use crate::calls::{self, Call};
+use crate::recorded::Surface;
 use crate::{database, rows, try_rows};
 use queen_tests::{Cluster, shared_cluster};
 use std::collections::BTreeSet;
-
-const ID: &str = "'0190aaaa-0000-7000-8000-00000000000f'";
-
-/// The id of an existing partition.
-const PARTITION_ID: &str = "'0190aaaa-0000-7000-8000-0000000000aa'";
 
 const PRODUCER: &str = "queen_producer";
 const CONSUMER: &str = "queen_consumer";
@@ -17,283 +14,30 @@ const ADMIN: &str = "queen_admin";
 const SIDECAR: &str = "queen_sidecar";
 const ROLES: [&str; 6] = [PRODUCER, CONSUMER, VIEWER, OPERATOR, ADMIN, SIDECAR];
 
-/// Returns every function with a harmless call, and the roles that may make it.
-fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
-    let produce = vec![PRODUCER, ADMIN];
-    let consume = vec![CONSUMER, ADMIN];
-    let view = vec![VIEWER, OPERATOR, ADMIN];
-    let admin = vec![ADMIN];
-    let sidecar = vec![SIDECAR];
-    // The sidecar may call these too.
-    let consume_or_serve = vec![CONSUMER, ADMIN, SIDECAR];
-    let view_or_serve = vec![VIEWER, OPERATOR, ADMIN, SIDECAR];
-    let operate_or_serve = vec![OPERATOR, ADMIN, SIDECAR];
-    let admin_or_serve = vec![ADMIN, SIDECAR];
-    let nobody = vec![];
-    let unknown_id = "'0190aaaa-0000-7000-8000-00000000000e'";
-    let call = |name, arguments: &str, roles: &Vec<&'static str>| {
-        (name, format!("SELECT queen.{name}({arguments})"), roles.clone())
-    };
-    vec![
-        call("push", "'r', '1'", &produce),
-        call("push_many", "'r', ARRAY['1']::jsonb[]", &produce),
-        call("push_items", "'[]'", &produce),
-        call("push_batch", "'[]'", &produce),
-        call("flush", "", &produce),
-        call("cancel_timer", "'r', 'k'", &produce),
-        call("schedule", "'r', 's', '0 0 29 2 *', '1'", &vec![PRODUCER, ADMIN, SIDECAR]),
-        call("unschedule", "'r', 's'", &vec![PRODUCER, OPERATOR, ADMIN, SIDECAR]),
-        call("run_schedule", "'r', 'none'", &operate_or_serve),
-        call("job_state", &format!("'r', {unknown_id}"), &vec![PRODUCER, VIEWER, OPERATOR, ADMIN, SIDECAR]),
-        call("cancel", &format!("'r', {ID}"), &vec![PRODUCER, OPERATOR, ADMIN, SIDECAR]),
-        call("run_now", &format!("'r', {ID}"), &operate_or_serve),
-        call("has_handler", "'r', NULL, 'job', 'w'", &consume),
-        call("has_work", "'r'", &consume),
-        call("keep_schedule", "'w', true, 'r', 'kept', '0 0 29 2 *', '1'", &vec![PRODUCER, ADMIN]),
-        call("keep_rate", "'w', true, 'limited', 1, 1", &vec![ADMIN]),
-        call("report_worker", "'w', 'x', '{r}'", &consume),
-        call("jobs", "'retrying'", &view_or_serve),
-        call("job", &format!("'r', {ID}"), &view_or_serve),
-        call("job_counts", "", &view_or_serve),
-        call("job_json", "NULL", &view_or_serve),
-        call("find_jobs", "'a'", &view_or_serve),
-        call("list_jobs", r#"'{"queue": "r", "job": "none"}'"#, &view_or_serve),
-        call("count_jobs", r#"'{"queue": "r", "job": "none"}'"#, &view_or_serve),
-        call("cancel_jobs", r#"'{"queue": "r", "job": "none"}'"#, &operate_or_serve),
-        call("run_jobs_now", r#"'{"queue": "r", "job": "none"}'"#, &operate_or_serve),
-        call("job_type_of", "'1'", &nobody),
-        call("locate_message", &format!("'r', {ID}"), &nobody),
-        call("next_timers", "NULL, NULL, 1", &nobody),
-        call("received_jobs", "", &nobody),
-        call("received_ranges", "NULL, NULL, NULL", &nobody),
-        call("scheduled_job", "'r', 'k', false", &nobody),
-        call("time_key", "now()", &nobody),
-        call("timer", "'r', 'k'", &view_or_serve),
-        ("run_timers", "CALL queen.run_timers(0)".to_owned(), operate_or_serve.clone()),
-        call("job_result", &format!("'nowhere', {ID}"), &ROLES.to_vec()),
-        ("wait_job", format!("CALL queen.wait_job('nowhere', {ID}, 0)"), ROLES.to_vec()),
-        call("ack_with_result", &format!("{ID}, 'a', '1'"), &consume),
-        call("set_progress", &format!("{ID}, 'a', '1'"), &consume_or_serve),
-        call("message_outcomes", &format!("{ID}, 0"), &view_or_serve),
-        call("run_state", &format!("'r', {ID}"), &view_or_serve),
-        call("open_flow", "'last', '1'", &produce),
-        call("push_to_flow", "queen.open_flow('last', '1'), 'member', '1'", &produce),
-        call("seal_flow", "queen.open_flow('last', '1')", &produce),
-        call("flow_state", ID, &vec![PRODUCER, VIEWER, OPERATOR, ADMIN, SIDECAR]),
-        call("pop", "'r', 'x'", &consume),
-        call("pop_jobs", "'nowhere'", &consume),
-        call("pop_each", "'nowhere'", &consume),
-        call("pop_matching", "'nowhere'", &consume),
-        ("next", "CALL queen.next('r', 'x', timeout_ms => 0)".to_owned(), consume.clone()),
-        ("wait", "CALL queen.wait('r', 'x', 0)".to_owned(), consume_or_serve.clone()),
-        ("wait_any", "CALL queen.wait_any('{r}', 'x', 0)".to_owned(), consume_or_serve.clone()),
-        call("ack", &format!("{ID}, 'a'"), &consume),
-        call("ack_batch", "'[]'", &consume),
-        call("ack_lease", ID, &consume),
-        call("nack", &format!("{ID}, 'a'"), &consume),
-        call("release", ID, &consume_or_serve),
-        call("renew_lease", ID, &consume_or_serve),
-        call("renew_leases", &format!("ARRAY[{ID}]::uuid[]"), &consume),
-        // This needs the rights of producer and consumer. Only the admin has both.
-        call("transaction", "'[{\"type\":\"push\",\"queue\":\"r\"}]'", &admin),
-        call("dlq", "", &view_or_serve),
-        call("dlq_list", "", &view_or_serve),
-        call("dlq_list_json", "", &view_or_serve),
-        call("dlq_record_json", "gen_random_uuid()", &view_or_serve),
-        call("dlq_count", "", &view_or_serve),
-        call("dlq_stats", "", &view_or_serve),
-        // Trigger functions.
-        call("dlq_tally_change", "", &vec![]),
-        call("refuse_truncate", "", &vec![]),
-        call("messages", "", &view_or_serve),
-        call("message", &format!("{ID}, 'a'"), &view_or_serve),
-        call("read", &format!("{ID}, 0"), &view),
-        call("verify", "", &view),
-        call("decode_segment", "NULL", &admin),
-        call("dlq_move_v1", ID, &operate_or_serve),
-        call("dlq_delete", &format!("{ID}, 'a'"), &operate_or_serve),
-        call("dlq_delete_row", ID, &operate_or_serve),
-        call("dlq_purge", "'nowhere'", &admin_or_serve),
-        call("dlq_list", "", &view_or_serve),
-        call("dlq_count", "", &view_or_serve),
-        call("dlq_stats", "", &view_or_serve),
-        call("dlq_list_json", "", &view_or_serve),
-        call("dlq_record_json", "gen_random_uuid()", &view_or_serve),
-        call("dlq_plan", &format!("'r', 'c', ids => ARRAY[{ID}]::uuid[]"), &operate_or_serve),
-        call("dlq_plan_for", &format!("'group', 'r', 'c', ids => ARRAY[{ID}]::uuid[]"), &operate_or_serve),
-        call("dlq_approve", unknown_id, &operate_or_serve),
-        call("dlq_run", unknown_id, &operate_or_serve),
-        call("dlq_widen", unknown_id, &operate_or_serve),
-        call("dlq_pause_plan", unknown_id, &operate_or_serve),
-        call("dlq_resume_plan", unknown_id, &operate_or_serve),
-        call("dlq_cancel_plan", unknown_id, &operate_or_serve),
-        ("run_replays", "CALL queen.run_replays(0)".to_owned(), operate_or_serve.clone()),
-        call("dlq_repair", &format!("{unknown_id}, '1', 'r'"), &operate_or_serve),
-        call("dlq_send_repair", unknown_id, &operate_or_serve),
-        call("dlq_plan_repair", unknown_id, &view_or_serve),
-        call("dlq_export", "", &view_or_serve),
-        call("dlq_matches", "NULL, NULL, NULL, NULL", &view_or_serve),
-        call("payload_filter", "'$'", &view_or_serve),
-        call("dlq_record_reveal", "'{}'", &operate_or_serve),
-        call("dlq_discard", "'{}', 'test', 'n'", &operate_or_serve),
-        call("dlq_request_discard", "'{}', 'test', 'n'", &operate_or_serve),
-        call("dlq_approve_discard", unknown_id, &operate_or_serve),
-        call("dlq_reject_discard", unknown_id, &operate_or_serve),
-        call("is_same_person", "'a', 'b'", &nobody),
-        call("dlq_effect", "'{}'", &operate_or_serve),
-        call("dlq_selected", "'{}', NULL, 1", &operate_or_serve),
-        call("dlq_note", "'r', 'x', 'f', 'n'", &operate_or_serve),
-        call("record_reveal", &format!("{unknown_id}, 0"), &operate_or_serve),
-        call("dlq_plan_status", unknown_id, &view_or_serve),
-        call("dlq_plan_records", unknown_id, &view_or_serve),
-        call("dlq_failures", "", &view_or_serve),
-        call("dlq_overtaken", "'{}'", &nobody),
-        call("status", "", &view_or_serve),
-        call("problems", "", &view_or_serve),
-        call("common_error", "'{}'", &nobody),
-        call("commonest_failure", "1", &nobody),
-        call("queue_status", "'r'", &view_or_serve),
-        call("group_lag", "'r'", &view_or_serve),
-        call("history", "", &view_or_serve),
-        call("record_counts", "", &admin_or_serve),
-        call("oldest_transaction", "", &view_or_serve),
-        call("find_names", "'r'", &view_or_serve),
-        call("find_messages", "'a'", &view_or_serve),
-        call("search_messages", "'$'", &view_or_serve),
-        call("tail_messages", "'r'", &view_or_serve),
-        call("messages_at", "'{}', '{}'", &view_or_serve),
-        call("message_life", &format!("{ID}, 0"), &view_or_serve),
-        call("message_groups", &format!("{ID}, 0"), &view_or_serve),
-        call("seek_preview", "'r', 'x', to_end => true", &view_or_serve),
-        call("dlq_events", "", &view_or_serve),
-        call("dlq_ancestry", ID, &view_or_serve),
-        call("process_once", &format!("'c', {ID}"), &consume_or_serve),
-        call("actor", "", &view_or_serve),
-        call("dlq_event_refuse", "", &nobody),
-        call("dlq_select", "gen_random_uuid(), '{}', NULL, 1", &nobody),
-        call("refuse_truncate", "", &nobody),
-        call("key_problems", "", &view_or_serve),
-        call("shorten_texts", "'1', 1", &view_or_serve),
-        call("check_note", "'a', 'b'", &nobody),
-        call("plain_name", "'a'", &nobody),
-        call("queued_commits", "", &nobody),
-        call("added_columns", "", &nobody),
-        call("note_restore", "", &nobody),
-        call("hold_reason", "", &nobody),
-        call("cancel_after", "0", &nobody),
-        call("resolve_job", "'r', gen_random_uuid()", &nobody),
-        call("begin_background_work", "", &nobody),
-        call("background_problems", "", &nobody),
-        call("needed_keys", "", &nobody),
-        call("replay_group_queues", "NULL", &nobody),
-        call("replay_audience", "NULL", &nobody),
-        call("keys_of", "'1', false", &nobody),
-        call("recorded_filter", "'{}', '{}'", &nobody),
-        call("finish_restore", "", &nobody),
-        call("verify_tables", "NULL, NULL", &nobody),
-        call("replay_failed_again", "", &nobody),
-        call("dlq_payload", "'', false", &nobody),
-        call("read_time", "'now', 'from'", &nobody),
-        call("replay_destination", "'q'", &nobody),
-        call("dlq_tally_change", "", &nobody),
-        call("replay_canary", &format!("{ID}, 1"), &nobody),
-        call("replay_digest", "NULL, NULL", &nobody),
-        call("may_expire", "NULL, NULL", &nobody),
-        call("replay_conflating_groups", "NULL, NULL, NULL", &nobody),
-        call("replay_other_groups", "NULL, NULL, NULL", &nobody),
-        call("seal_repair", "NULL, NULL, NULL", &nobody),
-        call("configure", "'r'", &admin_or_serve),
-        call("configure_group", "'grouped', 'g'", &admin),
-        call("declare_events", "'events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}'", &consume),
-        call("pop_events", "'events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}'", &consume),
-        call("erase", "'q', 'nobody', 'test'", &admin),
-        call("stalls", "", &view_or_serve),
-        call("configure_flow", "queen.open_flow('last', '1')", &produce),
-        call("flow_members", "queen.configure_flow(queen.open_flow('last', '1'), true)", &produce),
-        call("cancel_flow", "queen.open_flow('last', '1')", &produce),
-        call("refuse_job", "gen_random_uuid(), 't', 'w', 'j'", &consume),
-        call("job_setup", "'jobs'", &consume),
-        call("declare_jobs", "'jobs'", &admin),
-        call("configure_json", "'r', '{}'", &sidecar),
-        call("drop_queue", "'nowhere'", &admin_or_serve),
-        call("pause_group", "'r', 'nobody'", &operate_or_serve),
-        call("resume_group", "'r', 'nobody'", &operate_or_serve),
-        call("actor", "", &view_or_serve),
-        call("seek", "'r', 'x', to_end => true", &admin_or_serve),
-        call("drop_consumer_group", "'nobody'", &admin_or_serve),
-        call("maintain", "", &admin_or_serve),
-        ("run_maintenance", "CALL queen.run_maintenance(0)".to_owned(), admin_or_serve.clone()),
-        call("depth", "1, NULL", &view_or_serve),
-        call("depths", "", &view_or_serve),
-        call("partition_list", "'r'", &view_or_serve),
-        call("rate", "'r'", &view),
-        call("help", "", &ROLES.to_vec()),
-        call("offset_before", "1, -1, 0, now()", &view_or_serve),
-        call("set_subscription", "'nobody', now()", &admin_or_serve),
-        call("record_trace", &format!("{PARTITION_ID}, 'a', '1'"), &consume_or_serve),
-        call("traces", &format!("{ID}, 'a'"), &view_or_serve),
-        call("traces_by_name", "'a'", &view_or_serve),
-        call("trace_names", "", &view_or_serve),
-        call("delete_traces", "'1 day'", &admin),
-        call("set_actor_name", "'a', 'Ada'", &sidecar),
-        call("push_batch_json", "'[]'", &sidecar),
-        call("timers_json", "'[]'", &sidecar),
-        call("pop_json", "'r', 'x'", &sidecar),
-        call("pop_matching_json", "'nowhere'", &sidecar),
-        call("ack_batch_json", "'[]', 'x'", &sidecar),
-        call("renew_lease_json", "gen_random_uuid()", &sidecar),
-        call("ack_many_json", "'[]'", &sidecar),
-        call("transaction_json", "'[{\"type\":\"push\",\"queue\":\"r\"}]'", &sidecar),
-        ("wait_changes", "CALL queen.wait_changes(NULL, 0)".to_owned(), sidecar.clone()),
-        call("due_json", "'[[\"r\", \"x\"]]'", &sidecar),
-        call("current_tenant", "", &ROLES.to_vec()),
-        call("compatibility", "", &ROLES.to_vec()),
-        call("defaults", "", &ROLES.to_vec()),
-        call("checkup", "", &admin_or_serve),
-        call("use_defaults", "NULL", &admin),
-        call("set_compatibility", "NULL", &admin),
-        call("compatibility_changed", "", &nobody),
-    ]
-}
-
-const VIEWS: [&str; 16] = [
-    "flows",
-    "schedule_runs",
-    "timers",
-    "schedules",
-    "queues",
-    "partitions",
-    "consumer_groups",
-    "group_partitions",
-    "dlq_depth",
-    "dlq_classes",
-    "discard_requests",
-    "actor_names",
-    "dlq_partitions",
-    "replay_plans",
-    "workers",
-    "maintenance",
-];
-
 /// Checks all rights of a role with a login that has only this role.
 async fn check_rights(role: &'static str) {
     let (db, admin) = database().await;
-    rows(&admin, "SELECT queen.push('r', '1')").await;
-    rows(&admin, &format!("UPDATE queen.partition p SET partition_id = {PARTITION_ID} FROM queen.queue q WHERE q.qid = p.qid AND q.name = 'r'")).await;
+    let surface = Surface::read();
+    let views = surface.names("view");
     let login = format!("login_{role}");
     shared_cluster().create_login(&login, &[role]);
     let client = shared_cluster().client_as(&db, &login).await;
-    for (name, sql, allowed_roles) in calls() {
-        let response = try_rows(&client, &sql).await;
-        if allowed_roles.contains(&role) {
-            // The error "unknown plan" or "unknown dead letter" shows that the role may call the function.
-            let was_called = response.as_ref().is_err_and(|state| state == "QN020" || state == "QN027");
-            assert!(response.is_ok() || was_called, "{role} may call {name}: {response:?}");
-        } else {
+    for call in calls::prepare(&admin).await {
+        let name = &call.function;
+        // The function transaction also checks the rights of producer and consumer. Only the admin has both.
+        let is_refused_inside = name == "transaction" && role != ADMIN;
+        let response = try_rows(&client, &call.sql).await;
+        if !surface.may_call(role, name) {
+            for response in [response, try_rows(&client, &call.with_nulls).await] {
+                assert_eq!(response, Err("42501".to_owned()), "surface.txt says that {role} may not call {name}");
+            }
+        } else if is_refused_inside {
             assert_eq!(response, Err("42501".to_owned()), "{role} may not call {name}");
+        } else {
+            call.assert_ran(&response, &format!("for {role}"));
         }
     }
-    for view in VIEWS {
+    for view in &views {
         let response = try_rows(&client, &format!("SELECT * FROM queen.{view}")).await;
         if [VIEWER, OPERATOR, ADMIN, SIDECAR].contains(&role) {
             assert!(response.is_ok(), "{role} may read {view}: {response:?}");
@@ -308,7 +52,7 @@ async fn check_rights(role: &'static str) {
     )
     .await;
     let mut refused = 0;
-    for relation in relations.lines().filter(|r| !VIEWS.contains(r)) {
+    for relation in relations.lines().filter(|r| !views.contains(r)) {
         for sql in [
             format!("SELECT * FROM queen.{relation}"),
             format!("SELECT FROM queen.{relation} LIMIT 0"),
@@ -339,7 +83,7 @@ async fn check_rights(role: &'static str) {
     }
     assert_eq!(
         rows(&admin, "SELECT count(*) FROM queen.dlq()").await,
-        "1",
+        "2",
         "no statement has changed the dead letters"
     );
 }
@@ -377,7 +121,7 @@ async fn the_sidecar_can_call_the_functions_that_its_routes_need() {
 #[tokio::test]
 async fn the_tested_calls_include_every_function_of_the_extension() {
     let (_, admin) = database().await;
-    let tested: BTreeSet<String> = calls().into_iter().map(|(name, _, _)| name.to_owned()).collect();
+    let tested: BTreeSet<String> = calls::prepare(&admin).await.into_iter().map(|call| call.function).collect();
     let all: BTreeSet<String> =
         rows(&admin, "SELECT DISTINCT proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace")
             .await
@@ -409,13 +153,15 @@ async fn a_login_without_a_role_can_call_and_read_nothing() {
     let (db, admin) = database().await;
     shared_cluster().create_login("nobody_special", &[]);
     let client = shared_cluster().client_as(&db, "nobody_special").await;
-    for (name, sql, _) in calls() {
-        assert_eq!(try_rows(&client, &sql).await, Err("42501".to_owned()), "{name}");
+    let calls = calls::prepare(&admin).await;
+    let messages = rows(&admin, "SELECT count(*) FROM queen.messages()").await;
+    for call in calls {
+        assert_eq!(try_rows(&client, &call.sql).await, Err("42501".to_owned()), "{}", call.function);
     }
-    for view in VIEWS {
+    for view in Surface::read().names("view") {
         assert_eq!(try_rows(&client, &format!("SELECT * FROM queen.{view}")).await, Err("42501".to_owned()), "{view}");
     }
-    assert_eq!(rows(&admin, "SELECT count(*) FROM queen.messages()").await, "2");
+    assert_eq!(rows(&admin, "SELECT count(*) FROM queen.messages()").await, messages);
 }
 
 #[tokio::test]
@@ -523,27 +269,27 @@ async fn an_operator_cannot_act_for_another_person() {
 async fn a_standby_answers_functions_that_only_read_and_refuses_the_others() {
     let primary = Cluster::start();
     let db = primary.fresh_database().await;
-    rows(&primary.client(&db).await, "SELECT queen.push('r', '1')").await;
+    let calls = calls::prepare(&primary.client(&db).await).await;
     let standby = primary.start_standby(&[]);
     let client = standby.client(&db).await;
-    for (name, sql, allowed_roles) in calls() {
-        let only_reads = allowed_roles.contains(&VIEWER)
-            || ["wait", "wait_any", "wait_changes", "due_json", "decode_segment", "dlq_effect", "dlq_selected"]
-                .contains(&name)
-            || ["job_setup", "checkup"].contains(&name)
-            || name.starts_with("has_");
+    let surface = Surface::read();
+    for Call { function: name, file, sql, is_read_only, .. } in calls {
+        assert!(is_read_only || !surface.may_call(VIEWER, &name), "a viewer may call {name}, so it must be read-only");
         let response = try_rows(&client, &sql).await;
-        if only_reads {
+        if is_read_only {
             // QN020 means "unknown plan".
-            assert!(response.is_ok() || response == Err("QN020".to_owned()), "{name}: {response:?}");
+            assert!(
+                response.is_ok() || response == Err("QN020".to_owned()),
+                "{file} says `Read-only: yes`: {response:?}"
+            );
         } else if name == "dlq_request_discard" {
             assert_eq!(response, Err("QN027".to_owned()), "it selects no dead letter, and so writes nothing");
-        } else if !allowed_roles.is_empty() && name != "dlq_note" {
+        } else if ROLES.iter().any(|role| surface.may_call(role, &name)) && name != "dlq_note" {
             // `dlq_note` finds no dead letter, and so refuses the note before it writes.
-            assert_eq!(response, Err("25006".to_owned()), "{name}");
+            assert_eq!(response, Err("25006".to_owned()), "{file} says `Read-only: no`");
         }
     }
-    for view in VIEWS {
+    for view in Surface::read().names("view") {
         assert!(try_rows(&client, &format!("SELECT * FROM queen.{view}")).await.is_ok(), "{view}");
     }
 }

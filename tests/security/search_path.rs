@@ -1,5 +1,7 @@
 //! The extension does not use functions, operators and tables that a hostile search path puts before PostgreSQL's own.
 
+use crate::calls::{self, Call};
+use crate::recorded::Surface;
 use crate::{database, rows, try_rows};
 use queen_tests::{Client, shared_cluster};
 
@@ -20,14 +22,15 @@ const HOSTILE_SCHEMA: &str = "
           'format(text, text)', 'length(text)', 'octet_length(bytea)', 'decode_segment(bytea)', 'push(text, jsonb)', 'unnest(anyarray)', 'hashtextextended(text, bigint)', 'to_hex(bigint)', 'lpad(text, int, text)'] LOOP
         EXECUTE format('CREATE FUNCTION evil.%s RETURNS bigint LANGUAGE plpgsql AS $f$ BEGIN PERFORM evil.boom(); RETURN 1; END $f$', f);
       END LOOP;
-      FOREACH t IN ARRAY ARRAY['queue', 'partition', 'segment', 'trimmed', 'transaction_id', 'subscription', 'cursor', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed',
-          'dropped_duplicate', 'trace', 'trace_name', 'partition_extent', 'stored_position', 'group_position', 'pg_proc', 'pg_class', 'pg_namespace'] LOOP
+      FOREACH t IN ARRAY '{@RELATIONS@, pg_proc, pg_class, pg_namespace}'::text[] LOOP
         EXECUTE format('CREATE VIEW evil.%I AS SELECT evil.op(1, 1)', t);
       END LOOP;
     END $$";
 
 async fn use_hostile_search_path(admin: &Client) {
-    rows(admin, HOSTILE_SCHEMA).await;
+    let surface = Surface::read();
+    let relations = ["internal table", "internal view", "view"].map(|kind| surface.names(kind)).concat();
+    rows(admin, &HOSTILE_SCHEMA.replace("@RELATIONS@", &relations.join(", "))).await;
     rows(admin, "SET search_path = evil, public, pg_catalog").await;
     // Queries without schema names do use the hostile functions.
     for sql in ["SELECT 1::bigint = 1::bigint", "SELECT 'a'::text = 'a'::text", "SELECT now()", "SELECT * FROM queue"] {
@@ -35,8 +38,8 @@ async fn use_hostile_search_path(admin: &Client) {
     }
 }
 
-/// Calls that together run every internal SQL statement of the broker.
-const CALLS: &[&str] = &[
+/// Calls that build on each other, and so reach internal SQL statements that the call in a function's header does not.
+const SCENARIO: &[&str] = &[
     "SELECT queen.push('q', '1', transaction_id => 'x')",
     "SELECT queen.push_many('q', ARRAY['1']::pg_catalog.jsonb[], transaction_ids => ARRAY['y'])",
     "SELECT queen.push_batch('[{\"queue\":\"q\",\"payload\":1,\"transactionId\":\"a\"}]')",
@@ -136,41 +139,51 @@ const CALLS: &[&str] = &[
     "SELECT queen.drop_queue('new.one')",
 ];
 
-const VIEWS: [&str; 5] = [
-    "SELECT * FROM queen.queues",
-    "SELECT * FROM queen.partitions",
-    "SELECT * FROM queen.consumer_groups",
-    "SELECT * FROM queen.group_partitions",
-    "SELECT * FROM queen.dlq_depth",
-];
+async fn read_views(client: &Client) {
+    for view in Surface::read().names("view") {
+        rows(client, &format!("SELECT * FROM queen.{view}")).await;
+    }
+}
+
+/// Runs the scenario and then the calls, and reads all public views before and after the scenario.
+async fn use_everything(client: &Client, calls: &[Call]) {
+    read_views(client).await;
+    for sql in SCENARIO {
+        rows(client, sql).await;
+    }
+    read_views(client).await;
+    for call in calls.iter().filter(|call| !call.is_trigger) {
+        call.assert_ran(&try_rows(client, &call.sql).await, "under a hostile search_path");
+    }
+}
 
 #[tokio::test]
 async fn calls_of_a_superuser_ignore_a_hostile_search_path() {
     let (_, admin) = database().await;
+    let calls = calls::prepare(&admin).await;
     use_hostile_search_path(&admin).await;
-    for sql in VIEWS.iter().chain(CALLS).chain(&VIEWS) {
-        let response = try_rows(&admin, sql).await;
-        assert!(response.is_ok(), "{sql}: {response:?}");
-    }
+    use_everything(&admin, &calls).await;
 }
 
 #[tokio::test]
 async fn calls_of_an_ordinary_login_ignore_a_hostile_search_path() {
     let (db, admin) = database().await;
+    let roles = ["queen_admin", "queen_sidecar"];
+    let surface = Surface::read();
+    let mut calls = calls::prepare(&admin).await;
+    calls.retain(|call| roles.iter().any(|role| surface.may_call(role, &call.function)));
     use_hostile_search_path(&admin).await;
     rows(&admin, "GRANT USAGE ON SCHEMA evil TO PUBLIC").await;
-    shared_cluster().create_login("path_plain", &["queen_admin", "queen_sidecar"]);
+    shared_cluster().create_login("path_plain", &roles);
     let client = shared_cluster().client_as(&db, "path_plain").await;
     rows(&client, "SET search_path = evil, public, pg_catalog").await;
-    for sql in VIEWS.iter().chain(CALLS).chain(&VIEWS) {
-        let response = try_rows(&client, sql).await;
-        assert!(response.is_ok(), "{sql}: {response:?}");
-    }
+    use_everything(&client, &calls).await;
 }
 
 #[tokio::test]
 async fn temporary_tables_do_not_hide_the_brokers_tables() {
     let (_, admin) = database().await;
+    let calls = calls::prepare(&admin).await;
     let tables = rows(
         &admin,
         "SELECT string_agg(format('CREATE TEMP TABLE %I (n int)', relname), '; ') FROM pg_class
@@ -179,10 +192,7 @@ async fn temporary_tables_do_not_hide_the_brokers_tables() {
     .await;
     rows(&admin, &tables).await;
     rows(&admin, "SET search_path = pg_temp, queen, pg_catalog").await;
-    for sql in VIEWS.iter().chain(CALLS) {
-        let response = try_rows(&admin, sql).await;
-        assert!(response.is_ok(), "{sql}: {response:?}");
-    }
+    use_everything(&admin, &calls).await;
     rows(&admin, "SELECT queen.needed_keys()").await;
     assert_eq!(rows(&admin, "SELECT count(*) FROM queen.verify()").await, "0");
 }
@@ -204,9 +214,7 @@ async fn create_extension_ignores_a_hostile_search_path() {
     )
     .await;
     assert_eq!(hostile_operators, "0", "no view uses a hostile operator");
-    for sql in VIEWS {
-        assert!(try_rows(&admin, sql).await.is_ok(), "{sql}");
-    }
+    read_views(&admin).await;
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Compares all functions, views, types, settings and roles of the extension with `surface.txt`, and checks that they
 //! are documented.
 
-use crate::{database, rows};
+use crate::{database, recorded, rows};
 use queen_tests::{Client, compare};
 use std::fs;
 use std::path::Path;
@@ -73,9 +73,8 @@ pub async fn surface(admin: &Client) -> String {
 async fn the_objects_of_the_extension_are_those_in_surface_txt() {
     let (_, admin) = database().await;
     let surface = surface(&admin).await;
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("security/surface.txt");
-    if let Err(diff) = compare::expect_file(&file, &surface) {
-        panic!("{diff}");
+    if let Err(diff) = compare::expect_file(&recorded::file(), &surface) {
+        panic!("{diff}Check the roles in each line with a +, and add it to tests/security/surface.txt.");
     }
 }
 
@@ -154,4 +153,18 @@ async fn every_function_comment_has_an_example() {
     )
     .await;
     assert_eq!(without_example, "");
+}
+
+/// With a publication `FOR ALL TABLES`, PostgreSQL would otherwise refuse to delete its rows.
+#[tokio::test]
+async fn every_table_has_a_replica_identity() {
+    let (_, admin) = database().await;
+    let missing = rows(
+        &admin,
+        "SELECT format('ALTER TABLE queen.%s REPLICA IDENTITY FULL;', relname) FROM pg_class c
+          WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r' AND relreplident <> 'f'
+            AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)",
+    )
+    .await;
+    assert!(missing.is_empty(), "add a primary key, or this to sql/20-tables.sql:\n{missing}");
 }
