@@ -2,17 +2,18 @@
 
 use crate::broker::produce::cron::{self, Status};
 use crate::broker::produce::message::Push;
-use crate::broker::queues::configure::{Governance, configure};
+use crate::broker::queues::declare_jobs::declare_rate;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::cron::Schedule;
 use crate::tables::queue;
 use crate::tables::worker_claim::{self, Key, Stored};
+use queen_core::defaults::Rule;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::jobs::claims::{self, Claim, OUTRANKED_LOOK_INTERVAL};
 use queen_core::jobs::cron::Cron;
-use queen_core::options::{Interface, Mode};
+use queen_core::options::QueueOptions;
 use queen_core::segment::transaction_hash;
 
 /// A schedule that no worker keeps any more ends after this many runs.
@@ -102,18 +103,29 @@ fn missed_time(stored: &Schedule, cron: &Cron, alive_since: i64) -> Result<Optio
 /// administrator has set meanwhile stays.
 pub fn keep_rate(tables: &Tables, key: Key<'_>, is_start: bool, limit: i32, seconds: i32) -> Result<Kept> {
     let version = |limit: i32, seconds: i32| i64::from(limit) << 32 | i64::from(seconds);
+    let version_in = |options: &QueueOptions| version(options.rate_limit, options.rate_period_seconds);
+    let find_queue = || queue::find(tables, key.tenant, key.queue);
+    // The version that a worker can replace.
     let current = || -> Result<Option<i64>> {
-        let queue = queue::find(tables, key.tenant, key.queue)?;
-        Ok(queue.map(|queue| version(queue.options.rate_limit, queue.options.rate_period_seconds)))
+        Ok(find_queue()?.map(|queue| match queue.setup.follows(Rule::ChosenOptionsWin) {
+            true => version_in(&queue.setup.without_choices(&QueueOptions::default())),
+            false => version_in(&queue.options),
+        }))
     };
     let kept = |status| Kept { status, again_in: claims::next_look(None, clock::now()) };
+    let unless_overruled = |status| -> Result<Kept> {
+        let is_overruled = find_queue()?.is_some_and(|queue| {
+            queue.setup.follows(Rule::ChosenOptionsWin) && version_in(&queue.options) != version(limit, seconds)
+        });
+        Ok(kept(if is_overruled { Status::Superseded } else { status }))
+    };
     if is_start {
         // Workers that start together must see each other's claims.
         queue::lock_name(tables, key.tenant, key.queue);
     }
     let own = Own::note(key, is_start, || version(limit, seconds));
     if current()? == Some(version(limit, seconds)) {
-        return Ok(kept(Status::Unchanged));
+        return unless_overruled(Status::Unchanged);
     }
     queue::lock_name(tables, key.tenant, key.queue);
     let (all, current) = (worker_claim::all(key), current()?);
@@ -126,7 +138,6 @@ pub fn keep_rate(tables: &Tables, key: Key<'_>, is_start: bool, limit: i32, seco
     }
     // So an administrator can choose their limits again.
     gone().for_each(|other| worker_claim::remove_version(key, other.version));
-    let options = serde_json::json!({"rateLimit": limit, "ratePeriodSeconds": seconds}).to_string();
-    configure(tables, key.tenant, key.queue, &options, Mode::Merge, Interface::Sql, Governance::Allowed)?;
-    Ok(kept(if current.is_some() { Status::Changed } else { Status::Created }))
+    declare_rate(tables, key.tenant, key.queue, limit, seconds)?;
+    unless_overruled(if current.is_some() { Status::Changed } else { Status::Created })
 }

@@ -7,7 +7,7 @@ use crate::pg::rows::invalidation::compatibility_generation;
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use queen_core::compatibility::Compatibility;
-use queen_core::defaults::Defaults;
+use queen_core::defaults::{Defaults, Rule};
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::Cell;
 
@@ -83,8 +83,9 @@ pub fn queue_defaults(name: &str, interface: Interface, defaults: Option<Default
 
 /// Like [`queue_defaults`], for a queue that a push or a pop creates.
 pub fn pushed_queue_defaults(name: &str, interface: Interface, defaults: Option<Defaults>) -> Result<QueueOptions> {
-    queue_defaults(name, interface, defaults)
-        .map(|options| if defaults.is_some() { options } else { options.of_pushed_queue(name) })
+    queue_defaults(name, interface, defaults).map(|options| {
+        if Rule::PushCreatesLikeConfigure.holds_with(defaults) { options } else { options.of_pushed_queue(name) }
+    })
 }
 
 fn original_defaults(interface: Interface) -> Result<QueueOptions> {

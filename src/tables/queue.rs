@@ -14,7 +14,7 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::{compatible_release, new_name};
 use foldhash::HashMap;
-use queen_core::defaults::Defaults;
+use queen_core::defaults::{Defaults, Rule};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::RefCell;
@@ -27,11 +27,13 @@ pub struct Queue {
     pub name: String,
     pub options: Rc<QueueOptions>,
     /// Who has set them.
-    pub setup: Setup,
+    pub setup: Rc<Setup>,
 }
 
 /// Maximum age of a cached result that [`find_recent`] returns, in microseconds.
 const MAX_AGE: i64 = 1_000_000;
+
+type Parsed = (Rc<QueueOptions>, Rc<Setup>);
 
 struct CachedLookup {
     tenant: u128,
@@ -47,10 +49,10 @@ struct CachedLookup {
 thread_local! {
     static LAST_LOOKUP: RefCell<Option<CachedLookup>> = const { RefCell::new(None) };
     // Maps the JSON text of queue options to the parsed options.
-    static PARSED: RefCell<HashMap<String, (Rc<QueueOptions>, Setup)>> = RefCell::default();
+    static PARSED: RefCell<HashMap<String, Parsed>> = RefCell::default();
 }
 
-fn parse(text: &str) -> Result<(Rc<QueueOptions>, Setup)> {
+fn parse(text: &str) -> Result<Parsed> {
     PARSED.with_borrow_mut(|parsed| {
         if let Some(options) = parsed.get(text) {
             return Ok(options.clone());
@@ -59,8 +61,8 @@ fn parse(text: &str) -> Result<(Rc<QueueOptions>, Setup)> {
             parsed.clear();
         }
         let options = Rc::new(QueueOptions::from_stored(text)?);
-        let setup = Setup::from_stored(text, &options);
-        parsed.insert(text.to_owned(), (options.clone(), setup));
+        let setup = Rc::new(Setup::from_stored(text, &options));
+        parsed.insert(text.to_owned(), (options.clone(), setup.clone()));
         Ok((options, setup))
     })
 }
@@ -186,9 +188,10 @@ pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Inte
         Some(queue) => queue,
         None => {
             let defaults = compatible_release::defaults();
-            let options = match defaults {
-                Some(_) => default_options(tables, tenant, name, interface, defaults)?,
-                None => compatible_release::pushed_queue_defaults(name, interface, None)?,
+            let options = if Rule::PushCreatesLikeConfigure.holds_with(defaults) {
+                default_options(tables, tenant, name, interface, defaults)?
+            } else {
+                compatible_release::pushed_queue_defaults(name, interface, defaults)?
             };
             create(tables, tenant, name, options, Setup::new(defaults))?
         }
@@ -208,7 +211,8 @@ pub fn default_options(
 ) -> Result<QueueOptions> {
     let mut options = compatible_release::queue_defaults(name, interface, defaults)?;
     let mut sources = name.match_indices('.').filter_map(|(end, _)| find(tables, tenant, &name[..end]).ok()?);
-    if defaults.is_some() && sources.any(|one| one.options.dead_letter_destination(&one.name).as_deref() == Some(name))
+    if Rule::CopiesHaveNoNamespace.holds_with(defaults)
+        && sources.any(|one| one.options.dead_letter_destination(&one.name).as_deref() == Some(name))
     {
         (options.namespace, options.task) = Default::default();
     }
@@ -237,10 +241,10 @@ pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions, 
         Value::Time(clock::now()),
         Value::Text(&setup.store_with(&options)),
     ]);
-    Ok(Queue { qid, tenant, name: name.to_owned(), options: Rc::new(options), setup })
+    Ok(Queue { qid, tenant, name: name.to_owned(), options: Rc::new(options), setup: Rc::new(setup) })
 }
 
-pub fn set_options(qid: i64, options: &QueueOptions, setup: Setup) {
+pub fn set_options(qid: i64, options: &QueueOptions, setup: &Setup) {
     queues_changed();
     let text = setup.store_with(options);
     let statement = "UPDATE queen.queue SET options = $2 WHERE qid = $1";

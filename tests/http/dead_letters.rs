@@ -744,3 +744,19 @@ async fn a_queue_with_the_recommended_defaults_keeps_them_over_http() {
         request_as(&http, ADA, Method::GET, &path, Value::Null).await.expect(status);
     }
 }
+
+#[tokio::test]
+async fn replacing_the_options_without_the_role_admin_chooses_only_the_named_ones() {
+    let http = sidecar_with(&AUTHENTICATION).await;
+    let sql = http.sql().await;
+    sql.batch_execute(r#"SELECT queen.use_defaults('0.5'); SELECT queen.configure('q', '{"retryLimit": 1}')"#)
+        .await
+        .unwrap();
+    let body = json!({"queue": "q", "mode": "replace", "options": {"leaseTime": 9}});
+    request_as(&http, GRACE, Method::POST, "/api/v1/configure", body).await.expect(200);
+    sql.batch_execute(r#"SELECT queen.declare_jobs('q', 'g', '{"attempts": 30}')"#).await.unwrap();
+    let expected = json!({"leaseTime": 9, "retryLimit": 12, "parallel": "all", "maxDeliveries": 37});
+    let row =
+        sql.query_one(&format!("SELECT options @> '{expected}', options::text FROM queen.queues"), &[]).await.unwrap();
+    assert!(row.get::<_, bool>(0), "{}", row.get::<_, &str>(1));
+}

@@ -99,6 +99,13 @@ impl Build {
         self.run("enqueue", &database)?;
         worker.run("work", &database)
     }
+
+    fn work_with_newest_defaults(&self) -> Result<(), Failed> {
+        let database = shared_cluster().fresh_database_blocking();
+        shared_cluster().psql(&database, "SELECT queen.use_defaults('0.5')");
+        self.run("enqueue", &database)?;
+        self.run("work", &database)
+    }
 }
 
 fn frozen_program_works(release: &'static str, language: &'static str, main: &str) -> Result<(), Failed> {
@@ -108,6 +115,7 @@ fn frozen_program_works(release: &'static str, language: &'static str, main: &st
     new.check_with_single_grants_of(release)?;
     let old = Build::new(&source, language, release);
     old.check()?;
+    old.work_with_newest_defaults()?;
     old.enqueue_for(&new)?;
     new.enqueue_for(&old)
 }

@@ -58,7 +58,7 @@ async fn the_call_names_deletions_is_audited_and_leaves_the_compatibility_alone(
     db.run("SELECT queen.configure('q')").await;
     let choices = "SELECT queen.compatibility(), queen.defaults() IS NOT NULL";
     db.run(&format!("SELECT queen.set_compatibility('0.0.1'); COMMIT; BEGIN; {USE}; ROLLBACK")).await;
-    assert_eq!(db.sqlstate("SELECT queen.use_defaults('0.5')").await, "22023");
+    assert_eq!(db.sqlstate("SELECT queen.use_defaults('0.3')").await, "22023");
     assert_eq!(db.rows(choices).await, "0.0.1|f");
     assert_eq!(db.rows(USE).await.matches("DELETES").count(), 2);
     db.run("SELECT queen.use_defaults('0.4.0'); SELECT queen.set_compatibility('0.0.1')").await;

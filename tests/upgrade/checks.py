@@ -43,7 +43,7 @@ def steps(db, facts):
 
     yield "login of an old event", login_is_not_invented
     if "defaults" in facts:
-        yield "the recommended defaults stay", partial(check_defaults, db)
+        yield "the recommended defaults stay", partial(check_defaults, db, facts)
 
     def settle(lease):
         partition, first = lease["messages"][0]

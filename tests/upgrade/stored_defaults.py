@@ -1,6 +1,7 @@
-"""Stores the choice of the recommended defaults, and a queue that has them, under a tenant of its own."""
+"""Stores the choice of the recommended defaults, and queues with each version of them, under a tenant of its own."""
 
 from comparison import expect
+from database import Database
 
 TENANT = "00000000-0000-4000-8000-0000000000f4"
 FIELDS = ("retryLimit", "maxDeliveries", "completedRetentionSeconds", "replayTo")
@@ -11,11 +12,36 @@ def fill_defaults(db, facts):
     with db.as_tenant(TENANT):
         db.push("shop.recommended", "p", "before the group", 1)
     facts["defaults"] = True
+    # benches/upgrade.py also fills the last release.
+    if db.one("SELECT extversion <> '0.4.0' FROM pg_extension WHERE extname = 'queen'"):
+        fill_choices(db)
+        facts["choices"] = True
 
 
-def check_defaults(db):
-    expect("0.4", db.one("SELECT queen.defaults() ->> 'version'"))
+def fill_choices(db: Database) -> None:
+    """Stores a worker's values that an administrator has overruled."""
+    db.rows("SELECT queen.use_defaults('0.5')")
     with db.as_tenant(TENANT):
+        db.configure("shop.chosen", maxDeliveries=50, completedRetentionSeconds=9000)
+        settings = '{"ordered": true, "attempts": 30, "setKeepSeconds": 60}'
+        db.rows("SELECT queen.declare_jobs('shop.chosen', 'mail', %s::jsonb)", settings)
+
+
+def check_choices(db: Database) -> None:
+    expect("0.5", db.one("SELECT queen.defaults('shop.chosen') ->> 'version'"))
+    options = db.one("""SELECT queen.configure('shop.chosen', '{"maxDeliveries": null, "parallel": "all"}')""")
+    expect(37, options["maxDeliveries"])
+    expect("default", db.one("SELECT queen.configure_group('shop.chosen', 'mail') ->> 'parallel'"))
+    db.rows("""SELECT queen.declare_jobs('shop.chosen', 'mail', '{"setKeepSeconds": 60}')""")
+    expect(9000, db.one("SELECT queen.configure('shop.chosen')")["completedRetentionSeconds"])
+
+
+def check_defaults(db, facts):
+    expect("0.5" if "choices" in facts else "0.4", db.one("SELECT queen.defaults() ->> 'version'"))
+    with db.as_tenant(TENANT):
+        if "choices" in facts:
+            check_choices(db)
+        expect("0.4", db.one("SELECT queen.defaults('shop.recommended') ->> 'version'"))
         expect("before the group", db.one("SELECT transaction_id FROM queen.pop('shop.recommended', 'late')"))
         for queue in ("shop.recommended", "shop.new"):
             options = db.one("""SELECT queen.configure(%s, '{"retryLimit": null}')""", queue)

@@ -75,7 +75,9 @@ export class Keeper {
     kept.dueAt = now() + Number(againIn ?? FAILURE_PAUSE);
     const isSuperseded = status === "superseded";
     if (isSuperseded && !kept.isSuperseded) {
-      logger.warn(`another worker has declared ${kept.what} differently, and later; its version holds while it runs`);
+      const text = `another worker has declared ${kept.what} differently, and later; its version holds while it runs`;
+      const otherCause = "Or an administrator has set the limit with queen.configure; null takes that back";
+      logger.warn(this.#rates.includes(kept) ? `${text}. ${otherCause}` : text);
     } else if (status === "changed" && kept.isSuperseded) {
       logger.info(`this worker's version of ${kept.what} holds again`);
     }

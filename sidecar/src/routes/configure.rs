@@ -8,7 +8,7 @@ use crate::http::unread_input::{Given, is_surely_slip};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use queen_core::compatibility::Compatibility;
-use queen_core::defaults::Defaults;
+use queen_core::defaults::{Defaults, Rule};
 use queen_core::names;
 use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, QueueOptions};
 use serde_json::{Map, Value, json};
@@ -139,7 +139,7 @@ async fn check_slips(context: &Context, queue: &str, change: &Change, ignored: &
 
 /// Returns the options that the queue will have after the change, in which one option can set another.
 async fn resulting_options(context: &Context, queue: &str, change: &Change) -> Result<Value, Problem> {
-    let defaults = defaults_of(context, queue).await?;
+    let defaults = default_options(queue, defaults_of(context, queue).await?)?;
     let current = match context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? {
         Some(options) => serde_json::from_str(&options).map_err(|_| CallError::Lost)?,
         None => defaults.clone(),
@@ -148,14 +148,14 @@ async fn resulting_options(context: &Context, queue: &str, change: &Change) -> R
     Ok(serde_json::from_str(&options).map_err(|_| CallError::Lost)?)
 }
 
-async fn defaults_of(context: &Context, queue: &str) -> Result<QueueOptions, Problem> {
-    let mut defaults = QueueOptions::default();
-    if let Some(version) = context.app.database.find(context.caller.tenant, DEFAULTS, &[&queue]).await? {
-        defaults = Defaults::parse(&version)
-            .and_then(|chosen| chosen.of_queue(queue, &defaults))
-            .map_err(|_| CallError::Lost)?;
-    }
-    Ok(defaults)
+async fn defaults_of(context: &Context, queue: &str) -> Result<Option<Defaults>, Problem> {
+    let version = context.app.database.find(context.caller.tenant, DEFAULTS, &[&queue]).await?;
+    Ok(version.as_deref().map(Defaults::parse).transpose().map_err(|_| CallError::Lost)?)
+}
+
+fn default_options(queue: &str, defaults: Option<Defaults>) -> Result<QueueOptions, Problem> {
+    let Some(defaults) = defaults else { return Ok(QueueOptions::default()) };
+    Ok(defaults.of_queue(queue, &QueueOptions::default()).map_err(|_| CallError::Lost)?)
 }
 
 /// A requested change of queue options, as passed to `queen.configure_json`.
@@ -202,7 +202,8 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     let current: QueueOptions = serde_json::from_str(&current).map_err(|_| CallError::Lost)?;
     let release = context.app.database.find(context.caller.tenant, COMPATIBILITY, &[]).await?;
     let compatibility = Compatibility::of_release(release.as_deref()).map_err(|_| CallError::Lost)?;
-    let wanted = change.apply(&current, &defaults_of(context, queue).await?, compatibility)?;
+    let defaults = defaults_of(context, queue).await?;
+    let wanted = change.apply(&current, &default_options(queue, defaults)?, compatibility)?;
     if let Some(Value::Object(changes)) = current.governance_changes(&wanted) {
         let names: Vec<&str> = changes.keys().map(String::as_str).collect();
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));
@@ -212,6 +213,11 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     // concurrent change.
     let mut options = match change.mode {
         "merge" => change.options,
+        // A default that is spelt out would count as a choice, which no worker can change.
+        _ if Rule::ChosenOptionsWin.holds_with(defaults) => {
+            let reset = OPTION_NAMES.iter().filter(|&&name| name != "parallel");
+            reset.map(|&name| (name.to_owned(), Value::Null)).chain(change.options).collect()
+        }
         _ => serde_json::from_str(&wanted.to_json()).map_err(|_| CallError::Lost)?,
     };
     options.retain(|name, _| !GOVERNANCE_OPTIONS.contains(&name.as_str()));

@@ -97,7 +97,7 @@ BEGIN
                      LEFT JOIN (SELECT t.consumer_group, sum(t.n) AS n FROM queen.dlq_tally t
                                  WHERE t.tenant = me AND t.queue = this.name AND t.status IN ('pending', 'approved')
                                  GROUP BY t.consumer_group) d ON d.consumer_group = s.name),
-               'options', regexp_replace(this.options, ',"jobSetup":[{][^{}]*[}][}]$', '}')::json)
+               'options', regexp_replace(this.options, ',"jobSetup":[{].*$', '}')::json)
       INTO result;
     RETURN result;
 END

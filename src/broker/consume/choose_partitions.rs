@@ -22,6 +22,7 @@ use crate::tables::queue::{self, Queue};
 use crate::tables::rate_window::Window;
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
 use foldhash::HashMap;
+use queen_core::defaults::Rule;
 use queen_core::options::Interface;
 
 /// Number of partitions per query when a pop checks all partitions of a queue.
@@ -236,7 +237,7 @@ impl Search<'_> {
             }
             // A group that skips older messages would miss the partition's first ones if it were created only then.
             // With the recommended defaults, retention waits for it from now on.
-            if (new.start.is_new() || queue.setup.defaults.is_some()) && !new.conflation {
+            if (new.start.is_new() || queue.setup.follows(Rule::RetentionWaitsForAllGroups)) && !new.conflation {
                 subscribe::for_pop(self.tables, &queue, self.group, by_name, None);
             }
             return Ok(());

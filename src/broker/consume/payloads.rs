@@ -6,6 +6,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
 use crate::tables::missed_count::{self, Cause};
 use crate::tables::queue;
+use queen_core::defaults::Rule;
 use queen_core::names;
 use queen_core::segment::Frame;
 use std::borrow::Cow;
@@ -27,7 +28,7 @@ impl Payloads {
         let (text, is_encrypted) = self.opener.open(frame.payload, frame.encrypted)?;
         if is_encrypted {
             if queue::by_qid(&Tables::default(), batch.partition.qid)?
-                .is_some_and(|queue| queue.setup.defaults.is_some())
+                .is_some_and(|queue| queue.setup.follows(Rule::PopNeedsKey))
             {
                 encryption::note_missing_key(batch.partition.qid);
                 let message = format!(

@@ -22,6 +22,7 @@ use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
 use crate::tables::subscription::Subscription;
 use crate::tables::version_history;
+use queen_core::defaults::Rule;
 use queen_core::failure::classify::{Class, FailureReport, Rules, classify};
 use queen_core::failure::fingerprint::fingerprint;
 use queen_core::headers::{self, Headers};
@@ -356,7 +357,7 @@ fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> R
         encryption_enabled: secret,
         ..compatible_release::pushed_queue_defaults(name, Interface::Sql, defaults)?
     };
-    if defaults.is_some() {
+    if Rule::CopiesHaveNoNamespace.holds_with(defaults) {
         (options.namespace, options.task) = Default::default();
     }
     if source.options.dead_letter_payload == DeadLetterPayload::Encrypt {

@@ -18,6 +18,7 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, QUEUE_MODE, Start, Subscription};
 use crate::tables::{maintenance_progress, start_offset, stored_time};
+use queen_core::defaults::Rule;
 
 /// Where a pop wants its group to start, if it creates that.
 #[derive(Clone, Copy)]
@@ -38,7 +39,7 @@ pub enum Source {
 impl Wish {
     /// With the recommended defaults, a group gets all stored messages unless somebody has chosen otherwise.
     pub fn in_queue(self, tables: &Tables, queue: &Queue, group: &str) -> Start {
-        let gets_all = self.source != Source::Argument && queue.setup.defaults.is_some()
+        let gets_all = self.source != Source::Argument && queue.setup.follows(Rule::GroupsStartAtOldest)
             // Asking who has set the value takes a query, and matters only for a new group.
             && subscription::find(tables, queue.qid, group).is_none()
             && (self.source == Source::Sidecar || !settings::is_default_subscription_mode_chosen());

@@ -17,7 +17,7 @@ pub fn declare(tables: &Tables, tenant: u128, queue: &str, group: &str, subscrib
         return Err(error(ErrorKind::InvalidOption, message).with_hint("Use a new group."));
     }
     let mut own = group.own_options();
-    let answer = subscriber.declare(&mut own, &queue.options, queue.setup, || least_option(tables, &group));
+    let answer = subscriber.declare(&mut own, &queue.options, &queue.setup, || least_option(tables, &group));
     options::store(tables, &queue, &group, &own);
     event_type::set(tables, group.gid, subscriber.types_after(&event_type::of_group(tables, group.gid)));
     Ok(answer)

@@ -21,6 +21,7 @@ use crate::tables::segment::Head;
 use crate::tables::{
     early_loss, group_offsets, job_value, overlap, segment, stored_time, subscription, transaction_id,
 };
+use queen_core::defaults::Rule;
 use queen_core::jobs::outcome::Outcome;
 use std::cell::LazyCell;
 use std::ops::Deref;
@@ -71,8 +72,7 @@ pub fn apply(
         return Ok(None);
     }
     let groups = subscription::of_queue(tables, queue.qid);
-    // With the recommended defaults, messages also stay for groups that have not come to their partition or queue yet.
-    let waits_for_all = queue.setup.defaults.is_some();
+    let waits_for_all = queue.setup.follows(Rule::RetentionWaitsForAllGroups);
     let asked_since = LazyCell::new(|| {
         early_loss::absent_groups(queue).iter().filter_map(|group| start::asked_since(tables, queue, group)).min()
     });

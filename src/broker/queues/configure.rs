@@ -2,12 +2,14 @@
 
 use crate::broker::groups::{activity, options as group_options};
 use crate::broker::position;
+use queen_core::defaults::Rule;
 
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
+use crate::tables::subscription::Subscription;
 use crate::tables::{compatible_release, dead_letter, dlq_event, subscription};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, Mode, QueueOptions};
@@ -34,7 +36,8 @@ pub fn configure(
     // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
     queue::lock_name(tables, tenant, name);
     let found = queue::find(tables, tenant, name)?;
-    let setup = found.as_ref().map_or_else(|| Setup::new(compatible_release::defaults()), |queue| queue.setup);
+    let setup =
+        found.as_ref().map_or_else(|| Setup::new(compatible_release::defaults()), |queue| Setup::clone(&queue.setup));
     let (compatibility, defaults) =
         (compatible_release::read(), queue::default_options(tables, tenant, name, interface, setup.defaults)?);
     let Some(queue) = found else {
@@ -47,7 +50,7 @@ pub fn configure(
         create(tables, tenant, name, &defaults, &options, setup)?;
         return Ok(options);
     };
-    let mut options = compatibility.change_options(&queue.options, changes, mode, &defaults)?;
+    let mut options = compatibility.change_options(&queue.options, changes, mode, &setup.without_choices(&defaults))?;
     if governance == Governance::Refused
         && let Some(serde_json::Value::Object(changed)) = queue.options.governance_changes(&options)
     {
@@ -79,9 +82,25 @@ pub fn configure(
     if options != *queue.options {
         reserve::release_if_full();
     }
-    change(tables, &queue, &options, setup);
+    if setup.follows(Rule::ChosenOptionsWin) {
+        adapt_groups(tables, &queue, &options, &setup);
+    }
+    change(tables, &queue, &options, &setup);
     group_options::name_exempt_groups(tables, &queue, changes);
     Ok(options)
+}
+
+/// Gives the groups of workers the options that they would have if these had started after the change.
+fn adapt_groups(tables: &Tables, queue: &Queue, options: &QueueOptions, setup: &Setup) {
+    let adapted = |group: &Subscription| setup.group_after_configure(group.own_options(), &queue.options, options);
+    for group in subscription::of_queue(tables, queue.qid).iter().filter(|group| adapted(group) != group.own_options())
+    {
+        subscription::lock_group(queue.qid, &group.name);
+        // The group may have been dropped meanwhile.
+        if let Some(locked) = subscription::find(tables, queue.qid, &group.name) {
+            group_options::store(tables, queue, &locked, &adapted(&locked));
+        }
+    }
 }
 
 /// Creates a queue whose name the caller has locked.
@@ -99,7 +118,7 @@ pub(super) fn create(
 }
 
 /// Stores the options of a queue whose name the caller has locked.
-pub(super) fn change(tables: &Tables, queue: &Queue, options: &QueueOptions, setup: Setup) {
+pub(super) fn change(tables: &Tables, queue: &Queue, options: &QueueOptions, setup: &Setup) {
     queue::set_options(queue.qid, options, setup);
     if options.group_idle_seconds != queue.options.group_idle_seconds {
         activity::forget_queue(tables, queue.qid);

@@ -6,12 +6,27 @@ use crate::broker::groups::subscribe;
 use crate::broker::position::parallel::least_option;
 use crate::error::Result;
 use crate::pg::calls::privilege;
+use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{Start, Subscription};
 use crate::tables::{compatible_release, first_wait, subscription};
-use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Settings, Setup};
-use queen_core::options::{Interface, Parallel};
+use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Neighbour, Settings, Setup};
+use queen_core::options::{GroupOptions, Interface, Parallel, QueueOptions};
+
+/// For a missing queue, returns what a new one gets.
+fn options_and_setup(
+    tables: &Tables,
+    tenant: u128,
+    name: &str,
+    found: Option<&Queue>,
+) -> Result<(QueueOptions, Setup)> {
+    if let Some(queue) = found {
+        return Ok((QueueOptions::clone(&queue.options), Setup::clone(&queue.setup)));
+    }
+    let defaults = compatible_release::defaults();
+    Ok((queue::default_options(tables, tenant, name, Interface::Sql, defaults)?, Setup::new(defaults)))
+}
 
 /// Calls `visit` with the queue as the worker of a group finds it.
 fn with_queue<T>(
@@ -22,22 +37,13 @@ fn with_queue<T>(
     visit: impl FnOnce(Option<&Queue>, JobQueue<'_>) -> Result<T>,
 ) -> Result<T> {
     let found = queue::find(tables, tenant, name)?;
-    let (options, setup) = match &found {
-        Some(queue) => (queue.options.as_ref().clone(), queue.setup),
-        None => {
-            let defaults = compatible_release::defaults();
-            (queue::default_options(tables, tenant, name, Interface::Sql, defaults)?, Setup::new(defaults))
-        }
-    };
-    let groups: Vec<_> = found.iter().flat_map(|queue| subscription::of_queue(tables, queue.qid)).collect();
-    let other_group = other_group(tables, tenant, name, &groups, group);
+    let (options, setup) = options_and_setup(tables, tenant, name, found.as_ref())?;
     let find_own = || subscription::find(tables, found.as_ref()?.qid, group);
     let before = JobQueue {
         name,
         options,
         setup,
-        other_group: other_group.as_deref(),
-        is_shared: other_group.is_some() || groups.iter().any(|other| other.name != group),
+        neighbours: neighbours(tables, tenant, name, found.as_ref(), group),
         group: find_own().map(|own| own.own_options()).unwrap_or_default(),
     };
     visit(found.as_ref(), before)
@@ -82,11 +88,11 @@ fn set_up(
     let mut answer =
         after.declare(settings, || found.map_or(Parallel::None, |queue| least_option(tables, &lock_own(queue))));
     match found {
-        None => configure::create(tables, tenant, name, &before.options, &after.options, after.setup)?,
+        None => configure::create(tables, tenant, name, &before.options, &after.options, after.setup.clone())?,
         // Workers that start together write only once, so none fails to serialize.
-        Some(_) if (&after.options, after.setup) == (&before.options, before.setup) => {}
+        Some(_) if (&after.options, &after.setup) == (&before.options, &before.setup) => {}
         Some(queue) => {
-            configure::change(tables, queue, &after.options, after.setup);
+            configure::change(tables, queue, &after.options, &after.setup);
             answer.changes = after.changes_since(&before.options);
         }
     }
@@ -118,7 +124,9 @@ pub fn before_pop(
         own.is_none()
             || (queue.setup.awaits_worker(&queue.options)
                 && (queue.options.parallel == Parallel::All
-                    || other_group(tables, tenant, name, &subscription::of_queue(tables, queue.qid), group).is_none()))
+                    || !neighbours(tables, tenant, name, Some(queue), group)
+                        .iter()
+                        .any(Neighbour::takes_order_from_queue)))
     };
     let mut found = find()?;
     if let Some(settings) = settings
@@ -137,8 +145,28 @@ pub fn before_pop(
     Ok(Some(parallel == Some(Parallel::All)))
 }
 
-/// Returns a group other than `group` that reads the queue or waits for it, and has no order of its own.
-fn other_group(tables: &Tables, tenant: u128, name: &str, groups: &[Subscription], group: &str) -> Option<String> {
-    let reader = groups.iter().find(|other| other.name != group && !other.has_own("parallel"));
-    reader.map(|other| other.name.clone()).or_else(|| first_wait::other_group(tables, tenant, name, group))
+/// Returns the groups other than `group` that read the queue, and then one that waits for it.
+fn neighbours(tables: &Tables, tenant: u128, name: &str, found: Option<&Queue>, group: &str) -> Vec<Neighbour> {
+    let groups = found.into_iter().flat_map(|queue| subscription::of_queue(tables, queue.qid));
+    let readers = groups
+        .filter(|other| other.name != group)
+        .map(|other| Neighbour { options: other.own_options(), name: other.name });
+    let waiting = first_wait::other_group(tables, tenant, name, group);
+    readers.chain(waiting.map(|name| Neighbour { name, options: GroupOptions::default() })).collect()
+}
+
+/// Stores a worker's rate limit in a queue whose name the caller has locked. Creates a missing queue.
+pub fn declare_rate(tables: &Tables, tenant: u128, name: &str, limit: i32, seconds: i32) -> Result<()> {
+    let found = queue::find(tables, tenant, name)?;
+    let (before, mut setup) = options_and_setup(tables, tenant, name, found.as_ref())?;
+    let changes = serde_json::json!({"rateLimit": limit, "ratePeriodSeconds": seconds}).to_string();
+    let checked = before.merge(&changes, queen_core::options::Mode::Merge)?;
+    let mut options = before.clone();
+    setup.declare_explicitly(&mut options, "rateLimit", checked.rate_limit);
+    setup.declare_explicitly(&mut options, "ratePeriodSeconds", checked.rate_period_seconds);
+    let Some(queue) = found else { return configure::create(tables, tenant, name, &before, &options, setup) };
+    reserve::release_if_full();
+    configure::change(tables, &queue, &options, &setup);
+    group_options::name_exempt_groups(tables, &queue, &changes);
+    Ok(())
 }

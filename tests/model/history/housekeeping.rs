@@ -140,7 +140,7 @@ impl History {
             is_old = is_old.and(Answer::Maybe);
         }
         // The recommended defaults also wait for groups that have never read the partition, or are yet to find the queue.
-        let is_unwanted = match self.has_defaults {
+        let is_unwanted = match self.defaults.is_some() {
             true => Answer::of(places.iter().all(|place| state.position(place).is_settled(message.offset)))
                 .and(Answer::Maybe),
             false => Answer::Yes,

@@ -77,8 +77,8 @@ pub struct History {
     /// The first count or status of a view that differed from the model.
     pub wrong_view: Option<String>,
     seed: u64,
-    /// Whether the database has the recommended defaults.
-    has_defaults: bool,
+    /// The argument of `use_defaults`, unless the database has the original defaults.
+    defaults: Option<&'static str>,
     random: Random,
     /// The steps that are left of the theme's current phrase.
     phrase: std::str::SplitWhitespace<'static>,
@@ -131,7 +131,7 @@ impl History {
             coverage: Coverage::default(),
             wrong_view: None,
             seed,
-            has_defaults: random.once_in(3),
+            defaults: random.once_in(3).then(|| random.pick(&["0.4", "0.5"])),
             random: Random::new(seed),
             phrase: "".split_whitespace(),
             sessions: Vec::new(),
@@ -163,8 +163,8 @@ impl History {
     fn begin_history(&mut self, cluster: &Cluster) {
         self.sessions.resize_with(SESSIONS, || Session::new(self.observer.clone()));
         self.connect(cluster);
-        if self.has_defaults {
-            self.call("SELECT count(*) FROM queen.use_defaults('0.4')");
+        if let Some(version) = self.defaults {
+            self.call(&format!("SELECT count(*) FROM queen.use_defaults('{version}')"));
             self.autocommit();
         }
         for queue in self.theme.queues {

@@ -23,7 +23,7 @@ impl History {
 
     fn replace_queue(&mut self, queue: Name, after: &str) {
         let mut given = options::draw_all(&mut self.random, self.theme);
-        if self.has_defaults {
+        if self.defaults.is_some() {
             // `neighbours.rs` judges the replays for one group.
             given.insert("replayTo".to_owned(), "all".into());
             given.remove("overlappingPushes");

@@ -7,6 +7,7 @@ from typing import Any, LiteralString
 
 import psycopg
 
+from .database import KEEP_RATE
 from .worker_connection import WorkerConnection, explain
 
 logger = logging.getLogger("queen_jobs")
@@ -33,9 +34,10 @@ class Kept:
         """Call the broker once."""
         [(status, again_in)] = await connection.fetch(sql or self._sql, {**self._arguments, "is_start": self._is_start})
         if status == "superseded" and not self._is_superseded:
-            logger.warning(
-                "another worker has declared %s differently, and later; its version holds while it runs", self._what
-            )
+            text = "another worker has declared %s differently, and later; its version holds while it runs"
+            if self._sql == KEEP_RATE:
+                text += ". Or an administrator has set the limit with queen.configure; null takes that back"
+            logger.warning(text, self._what)
         elif status == "changed" and not self._is_start:
             logger.info("this worker's version of %s holds again", self._what)
         self._is_start, self._is_superseded, self.pause = False, status == "superseded", min(again_in, MAX_PAUSE)

@@ -134,7 +134,7 @@ impl Subscriber {
         &self,
         group: &mut GroupOptions,
         queue: &QueueOptions,
-        setup: Setup,
+        setup: &Setup,
         least_parallel: impl FnOnce() -> Parallel,
     ) -> Answer {
         let wanted = if self.ordered == Some(false) { Parallel::All } else { Parallel::None };
@@ -144,7 +144,7 @@ impl Subscriber {
         group.declare("rateLimit", events);
         group.declare("ratePeriodSeconds", seconds);
         group.declare("partitionConcurrency", self.key_concurrency);
-        setup.protect(group, self.attempts.unwrap_or(5));
+        setup.protect(group, queue, self.attempts.unwrap_or(5));
         let (mut notes, options): (Vec<_>, _) = (group.overruled().collect(), group.over(queue));
         if parallel != wanted {
             let events = if parallel == Parallel::All { "events" } else { "events without a key" };

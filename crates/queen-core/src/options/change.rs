@@ -52,6 +52,11 @@ impl QueueOptions {
         Ok(options)
     }
 
+    /// Sets one option to a value that was checked before.
+    pub(crate) fn set_checked(&mut self, name: &str, value: &Value) {
+        _ = self.set(name, value, &Self::configured_default());
+    }
+
     /// Returns the options that `changes` has set without any effect, with the reasons. `changes` is the JSON object from
     /// which these options were merged. Leaves out options with their default value.
     pub fn without_effect(&self, changes: &str) -> Vec<(&'static str, &'static str)> {

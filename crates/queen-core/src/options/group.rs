@@ -13,6 +13,9 @@ use serde_json::{Map, Value, json};
 pub struct GroupOptions {
     declared: Map<String, Value>,
     chosen: Map<String, Value>,
+    /// Whether the group gets an order of its own when an administrator makes the queue parallel.
+    #[serde(rename = "hasOrderedWorker", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_ordered_worker: bool,
 }
 
 const PERIOD: &str = "ratePeriodSeconds";
@@ -51,6 +54,15 @@ impl GroupOptions {
     /// Returns whether the group has a value of its own.
     pub fn has(&self, name: &str) -> bool {
         self.declared.contains_key(name) || self.chosen.contains_key(name)
+    }
+
+    pub(crate) fn is_chosen(&self, name: &str) -> bool {
+        self.chosen.contains_key(name)
+    }
+
+    /// Every subscriber declares a rate for its group, if only 0. A worker of jobs never does.
+    pub(crate) fn is_of_subscriber(&self) -> bool {
+        self.declared.contains_key("rateLimit")
     }
 
     /// Applies an administrator's JSON object, in which null takes an earlier choice back.

@@ -129,7 +129,9 @@ impl Keeper {
                 match what {
                     // The payloads of a schedule may vary, although all workers have the same code.
                     Declaration::Schedule(_) => info!("{text}"),
-                    Declaration::Rate { .. } => warn!("{text}"),
+                    Declaration::Rate { .. } => warn!(
+                        "{text}. Or an administrator has set the limit with queen.configure; null takes that back"
+                    ),
                 }
             }
             ("changed" | "created", true) => {

@@ -11,6 +11,7 @@ use crate::pg::process::clock;
 use crate::pg::values::timestamp::iso;
 use crate::tables::{compatible_release, outcome};
 use queen_core::deadline;
+use queen_core::defaults::Rule;
 use queen_core::failure::classify::Class;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::Frame;
@@ -81,7 +82,7 @@ impl Reader<'_> {
     /// original defaults, somebody has turned `deadlines` on for them, too.
     fn headers_with_deadline<'a>(&self, frame: &Frame<'a>) -> Option<&'a [u8]> {
         let is_copy = frame.by_broker && frame.transaction_id_text().starts_with(file::COPY_PREFIX);
-        frame.headers.filter(|_| !(is_copy && self.consumer.queue.setup.defaults.is_some()))
+        frame.headers.filter(|_| !(is_copy && self.consumer.queue.setup.follows(Rule::CopiesHaveNoDeadline)))
     }
 
     fn cause(&self, range: &Range<'_>, offset: i64, headers: Option<&[u8]>) -> Option<Cause> {

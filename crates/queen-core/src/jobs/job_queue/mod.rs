@@ -1,8 +1,10 @@
 //! The rules by which workers set up their queues (`queen.declare_jobs`).
 
+mod explicit;
 mod settings;
 mod setup;
 
+use crate::defaults::{COPIES_SUFFIX, Rule};
 use crate::options::OPTION_NAMES;
 use crate::options::{GroupOptions, Parallel, QueueOptions};
 use serde::Serialize;
@@ -26,11 +28,6 @@ pub fn are_of_different_types(one: &str, other: &str) -> bool {
     job_type(one).zip(job_type(other)).is_some_and(|(one, other)| one != other)
 }
 
-/// A job that always kills its worker must end as a dead letter, but a job that was unlucky twice must not.
-const DELIVERIES_PER_ATTEMPT: i32 = 3;
-/// The same with the recommended defaults, whose 13 attempts then need the queue's own limit.
-const SPARE_DELIVERIES: i32 = 7;
-
 /// How a worker takes the jobs of a queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -53,6 +50,22 @@ pub struct Answer {
     pub changes: Option<String>,
 }
 
+/// A group other than the worker's.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Neighbour {
+    /// The group's name.
+    pub name: String,
+    /// Its own options.
+    pub options: GroupOptions,
+}
+
+impl Neighbour {
+    /// Returns whether the group would lose its order if the queue became parallel.
+    pub fn takes_order_from_queue(&self) -> bool {
+        !self.options.has("parallel")
+    }
+}
+
 /// A queue as a worker finds it, and leaves it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JobQueue<'a> {
@@ -62,10 +75,8 @@ pub struct JobQueue<'a> {
     pub options: QueueOptions,
     /// Who has set them.
     pub setup: Setup,
-    /// Another group that reads the queue or waits for it, and takes its order from the queue.
-    pub other_group: Option<&'a str>,
-    /// Whether there is any other group.
-    pub is_shared: bool,
+    /// The other groups that read the queue or wait for it.
+    pub neighbours: Vec<Neighbour>,
     /// The own options of the worker's group.
     pub group: GroupOptions,
 }
@@ -75,10 +86,10 @@ impl JobQueue<'_> {
     /// `parallel` that its group can still get.
     pub fn declare(&mut self, settings: &Settings, least_parallel: impl FnOnce() -> Parallel) -> Answer {
         let (mut notes, known_conflicts) = (Vec::new(), self.options.conflicts("{}"));
-        let is_guest =
-            self.other_group.is_some() && self.options.parallel != Parallel::All && self.setup.set_up_as.is_none();
+        let is_guest = self.host().is_some();
+        self.group.has_ordered_worker = settings.ordered && self.setup.follows(Rule::ChosenOptionsWin);
         if is_guest || self.group.declared("maxDeliveries").is_some() {
-            self.setup.protect(&mut self.group, settings.attempts);
+            self.setup.protect(&mut self.group, &self.options, settings.attempts);
         }
         if !is_guest {
             if self.setup.awaits_worker(&self.options) {
@@ -101,9 +112,7 @@ impl JobQueue<'_> {
             (false, true) => {}
         }
         notes.extend(settings.set_keep_seconds.and_then(|seconds| self.keep_finished(seconds)));
-        if let Some(target) = &settings.dead_letter_to {
-            self.options.dead_letter_to.clone_from(target);
-        }
+        notes.extend(settings.dead_letter_to.as_ref().and_then(|target| self.copy_dead_letters_to(target)));
         notes.extend(self.options.conflicts("{}").into_iter().filter(|conflict| !known_conflicts.contains(conflict)));
         let mode = if is_parallel(self) && !settings.ordered { Mode::Parallel } else { Mode::Ordered };
         Answer { mode, notes, changes: None }
@@ -118,10 +127,20 @@ impl JobQueue<'_> {
             .then(|| format!("the worker has changed options of the queue `{}`: {}", self.name, list.join(", ")))
     }
 
+    fn neighbour_with_order_of_queue(&self) -> Option<&str> {
+        self.neighbours.iter().find(|other| other.takes_order_from_queue()).map(|other| other.name.as_str())
+    }
+
+    /// Returns the group whose *guest* the worker is: it reads an ordered queue that no worker has set up.
+    fn host(&self) -> Option<&str> {
+        self.neighbour_with_order_of_queue()
+            .filter(|_| self.options.parallel != Parallel::All && !self.setup.is_for_jobs())
+    }
+
     fn cause_of_order(&self) -> String {
         let name = self.name;
         let advice = format!(r#"SELECT queen.configure('{}', '{{"parallel": "all"}}')"#, name.replace('\'', "''"));
-        match self.other_group {
+        match self.neighbour_with_order_of_queue() {
             _ if self.group.has("parallel") => format!(
                 "the group has an order of its own in the queue `{name}`, which the worker keeps; queen.configure_group ends it"
             ),
@@ -131,6 +150,10 @@ impl JobQueue<'_> {
             None if self.setup.set_up_as == Some(SetUpAs::Ordered) => format!(
                 "an ordered worker has set up the queue `{name}`, so this one keeps the order too; to end it, run: {advice}"
             ),
+            None if self.setup.is_set_up_by_limit(&self.options) && !self.setup.is_chosen("parallel") => format!(
+                "the queue `{name}` keeps the order of its jobs, and so does the worker, because maxDeliveries was set before \
+                 the first worker started; to end it, run: {advice}"
+            ),
             None => format!(
                 "the queue `{name}` keeps the order of its jobs, and so does the worker; to end it, run: {advice}"
             ),
@@ -138,49 +161,35 @@ impl JobQueue<'_> {
     }
 
     fn set_up(&mut self, settings: &Settings) {
-        let options = &mut self.options;
-        self.setup.set_up_as = Some(if settings.ordered { SetUpAs::Ordered } else { SetUpAs::Parallel });
-        if !settings.ordered && !self.setup.wants_order {
-            options.parallel = Parallel::All;
+        let Self { options, setup, .. } = self;
+        setup.set_up_as = Some(if settings.ordered { SetUpAs::Ordered } else { SetUpAs::Parallel });
+        if !settings.ordered {
+            setup.declare(options, "parallel", Parallel::All);
         }
-        options.deadlines |= !self.setup.wants_no_deadlines;
-        if settings.copies && !self.setup.wants_no_copies && options.dead_letter_to.is_empty() {
-            ".dead".clone_into(&mut options.dead_letter_to);
+        setup.declare(options, "deadlines", true);
+        // The row of an older release can have a target without saying who has set it.
+        if settings.copies && (options.dead_letter_to.is_empty() || setup.is_chosen("deadLetterTo")) {
+            setup.declare(options, "deadLetterTo", COPIES_SUFFIX);
         }
+        let is_retention_decided = options.retention_seconds != 0
+            || options.completed_retention_seconds != 0
+            || setup.is_chosen("retentionEnabled")
+            || setup.is_chosen("completedRetentionSeconds");
         // Another group may rely on reading its messages again.
-        if options.retention_seconds == 0
-            && options.completed_retention_seconds == 0
-            && !self.is_shared
-            && !self.setup.wants_no_retention
-        {
-            self.keep_finished(settings.keep_seconds);
+        if settings.keep_seconds > 0 && !is_retention_decided && self.neighbours.is_empty() {
+            setup.declare(options, "completedRetentionSeconds", settings.keep_seconds);
+            setup.declare(options, "retentionEnabled", true);
         }
     }
 
-    /// Returns a note if an administrator's limit is too low. No worker lowers the limit, because one with more attempts
-    /// may still run.
+    /// Returns a note if an administrator's limit is too low.
     fn raise_limit(&mut self, attempts: i32) -> Option<String> {
-        let limit = &mut self.options.max_deliveries;
-        if !self.setup.has_own_limit {
-            *limit = self.setup.deliveries_for(attempts).max(*limit);
-        }
-        (1..attempts).contains(limit).then(|| {
+        self.setup.declare_attempts(&mut self.options, attempts);
+        let limit = self.options.max_deliveries;
+        (1..attempts).contains(&limit).then(|| {
             format!(
                 "an administrator has set maxDeliveries of the queue `{}` to {limit}, so a job with {attempts} attempts \
                  gets only {limit}; set the option to null to leave it to the workers",
-                self.name
-            )
-        })
-    }
-
-    /// Returns a note if retention must stay off, because it would also delete jobs that have not run.
-    fn keep_finished(&mut self, seconds: i32) -> Option<String> {
-        let options = &mut self.options;
-        options.completed_retention_seconds = seconds;
-        options.retention_enabled |= seconds > 0 && options.retention_seconds == 0;
-        (seconds > 0 && !options.retention_enabled).then(|| {
-            format!(
-                "the queue `{}` keeps its finished jobs, because an administrator has turned retentionEnabled off",
                 self.name
             )
         })

@@ -1,11 +1,21 @@
-//! Remembers who has set the options of a queue, so that workers leave an administrator's choices alone.
+//! Remembers who has set each option of a queue: an administrator has *chosen* it with `configure`, a worker has *declared* it,
+//! or it is a default.
+//!
+//! With [`Rule::ChosenOptionsWin`], they rank in this order, as in a group. Without it, a worker's explicit setting replaces a
+//! choice, and an option that is reset gets its default.
 
-use super::{DELIVERIES_PER_ATTEMPT, SPARE_DELIVERIES};
-use crate::defaults::Defaults;
+mod stored;
+
+use crate::defaults::{Defaults, Rule};
 use crate::options::{GroupOptions, Mode, Parallel, QueueOptions};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-use std::ops::Not;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
+
+/// A job that always kills its worker must end as a dead letter, but a job that was unlucky twice must not.
+const DELIVERIES_PER_ATTEMPT: i32 = 3;
+/// The same with [`Rule::DeliveriesFollowRetries`]. The 13 recommended attempts then need the queue's default limit.
+const SPARE_DELIVERIES: i32 = 7;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -14,23 +24,18 @@ pub(super) enum SetUpAs {
     Ordered,
 }
 
-/// Is stored among the options under the key `jobSetup`, unless the options themselves imply it. Users never see it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+/// Who has set the options of a queue. The options themselves have the values that apply.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Setup {
     /// The kind of the worker that has set up the queue, if one has.
     pub(super) set_up_as: Option<SetUpAs>,
-    /// Whether an administrator has chosen `maxDeliveries`.
-    pub(super) has_own_limit: bool,
-    /// What somebody has chosen, before the first worker, against that worker's defaults.
-    #[serde(skip_serializing_if = "Not::not")]
-    pub(super) wants_order: bool,
-    #[serde(skip_serializing_if = "Not::not")]
-    pub(super) wants_no_deadlines: bool,
-    #[serde(skip_serializing_if = "Not::not")]
-    pub(super) wants_no_copies: bool,
-    #[serde(skip_serializing_if = "Not::not")]
-    pub(super) wants_no_retention: bool,
+    /// The names of the options that have an administrator's value.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    chosen: BTreeSet<String>,
+    /// The values of workers, also those that a choice overrules.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    declared: Map<String, Value>,
     /// The defaults with which the queue was created, or `None` for the original ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub defaults: Option<Defaults>,
@@ -42,92 +47,157 @@ impl Setup {
         Self { defaults, ..Self::default() }
     }
 
-    /// Returns whether the next worker sets the queue up. An administrator who has chosen a limit has done that by hand.
-    pub fn awaits_worker(self, options: &QueueOptions) -> bool {
-        self.set_up_as.is_none() && (options.max_deliveries == 0 || (self.defaults.is_some() && !self.has_own_limit))
+    /// Returns whether the queue's defaults have this rule.
+    pub fn follows(&self, rule: Rule) -> bool {
+        rule.holds_with(self.defaults)
+    }
+
+    pub(crate) fn is_for_jobs(&self) -> bool {
+        self.set_up_as.is_some()
+    }
+
+    pub(super) fn is_chosen(&self, name: &str) -> bool {
+        self.chosen.contains(name)
+    }
+
+    /// Returns whether a choice holds even against a worker's explicit setting.
+    pub(super) fn is_final(&self, name: &str) -> bool {
+        self.is_chosen(name) && self.follows(Rule::ChosenOptionsWin)
+    }
+
+    /// Returns whether the next worker sets the queue up.
+    pub fn awaits_worker(&self, options: &QueueOptions) -> bool {
+        self.set_up_as.is_none() && !self.is_set_up_by_limit(options)
+    }
+
+    /// Under older defaults, a limit of deliveries that was chosen before the first worker keeps it from setting the queue up.
+    pub(super) fn is_set_up_by_limit(&self, options: &QueueOptions) -> bool {
+        self.set_up_as.is_none()
+            && options.max_deliveries > 0
+            && self.is_chosen("maxDeliveries")
+            && !self.follows(Rule::ChosenOptionsWin)
+    }
+
+    /// Records a worker's default, and applies it unless the option is chosen. The value must be valid.
+    pub(super) fn declare(&mut self, options: &mut QueueOptions, name: &str, value: impl Serialize) {
+        let value = json!(value);
+        if !self.is_chosen(name) {
+            options.set_checked(name, &value);
+        }
+        self.declared.insert(name.to_owned(), value);
+    }
+
+    /// Records a worker's explicit setting, and applies it unless a choice is final. The value must be valid.
+    pub fn declare_explicitly(&mut self, options: &mut QueueOptions, name: &str, value: impl Serialize) {
+        if !self.is_final(name) && json!(options)[name] != json!(value) {
+            self.chosen.remove(name);
+        }
+        self.declare(options, name, value);
+    }
+
+    /// Raises the limit of deliveries unless it is chosen. No worker lowers it, because one with more attempts may still run.
+    pub(super) fn declare_attempts(&mut self, options: &mut QueueOptions, attempts: i32) {
+        let current = options.max_deliveries;
+        let limit = self.raised_limit(self.declared.get("maxDeliveries"), attempts);
+        self.declare(options, "maxDeliveries", limit);
+        options.max_deliveries = options.max_deliveries.max(current);
+    }
+
+    fn raised_limit(&self, earlier: Option<&Value>, attempts: i32) -> i64 {
+        earlier.and_then(Value::as_i64).unwrap_or(0).max(self.deliveries_for(attempts).into())
     }
 
     /// Returns the limit of deliveries for jobs with so many attempts.
-    pub(super) fn deliveries_for(self, attempts: i32) -> i32 {
-        match self.defaults {
-            Some(_) => attempts.saturating_add(SPARE_DELIVERIES),
-            None => attempts.saturating_mul(DELIVERIES_PER_ATTEMPT),
+    fn deliveries_for(&self, attempts: i32) -> i32 {
+        if self.follows(Rule::DeliveriesFollowRetries) {
+            attempts.saturating_add(SPARE_DELIVERIES)
+        } else {
+            attempts.saturating_mul(DELIVERIES_PER_ATTEMPT)
         }
     }
 
     /// Raises the recommended limit of deliveries so that it does not end the retries of `retryLimit`.
-    pub fn leave_room_for_retries(self, options: &mut QueueOptions) {
-        if self.defaults.is_some() && !self.has_own_limit {
+    pub fn leave_room_for_retries(&self, options: &mut QueueOptions) {
+        if self.follows(Rule::DeliveriesFollowRetries) && !self.is_chosen("maxDeliveries") {
             let needed = self.deliveries_for(options.retry_limit.saturating_add(1));
             options.max_deliveries = options.max_deliveries.max(needed);
         }
     }
 
+    /// Returns the values that options get when an administrator resets them.
+    pub fn without_choices(&self, defaults: &QueueOptions) -> QueueOptions {
+        let mut options = defaults.clone();
+        if self.follows(Rule::ChosenOptionsWin) {
+            for (name, value) in &self.declared {
+                options.set_checked(name, value);
+            }
+            options.max_deliveries = options.max_deliveries.max(defaults.max_deliveries);
+        }
+        options
+    }
+
     /// Gives a group the limit of deliveries and the deadlines that a worker needs, unless an administrator has decided them.
-    pub(crate) fn protect(self, group: &mut GroupOptions, attempts: i32) {
-        let earlier = group.declared("maxDeliveries").and_then(Value::as_i64).unwrap_or(0);
-        let limit = earlier.max(self.deliveries_for(attempts).into());
-        group.declare("maxDeliveries", (!self.has_own_limit).then_some(limit));
-        group.declare("deadlines", (!self.wants_no_deadlines).then_some(true));
+    pub(crate) fn protect(&self, group: &mut GroupOptions, queue: &QueueOptions, attempts: i32) {
+        group.declare("maxDeliveries", self.raised_limit(group.declared("maxDeliveries"), attempts));
+        group.declare("deadlines", true);
+        self.withdraw_protection_against_choices(group, queue);
     }
 
-    /// Reads the setup from the stored text of `options`.
-    pub fn from_stored(json: &str, options: &QueueOptions) -> Self {
-        let stored = serde_json::from_str::<Value>(json).unwrap_or_default();
-        Self::deserialize(&stored["jobSetup"]).unwrap_or_else(|_| Self::implied_by(options))
-    }
-
-    /// Returns the text that stores the options and this setup.
-    pub fn store_with(self, options: &QueueOptions) -> String {
-        let mut json = options.to_json();
-        if self != Self::implied_by(options) {
-            json.pop();
-            json += &format!(r#","jobSetup":{}}}"#, serde_json::to_string(&self).unwrap_or_default());
+    fn withdraw_protection_against_choices(&self, group: &mut GroupOptions, queue: &QueueOptions) {
+        if self.is_chosen("maxDeliveries") {
+            group.declare("maxDeliveries", Value::Null);
         }
-        json
+        if self.is_chosen("deadlines") && !queue.deadlines {
+            group.declare("deadlines", Value::Null);
+        }
     }
 
-    /// Recognises the options that the libraries of 0.1.0 have set.
-    fn implied_by(options: &QueueOptions) -> Self {
-        let limit = options.max_deliveries;
-        let is_set_up = limit > 0 && options.parallel == Parallel::All && options.deadlines;
-        Self {
-            set_up_as: is_set_up.then_some(SetUpAs::Parallel),
-            has_own_limit: limit > 0 && !(is_set_up && limit % DELIVERIES_PER_ATTEMPT == 0),
-            ..Self::default()
+    /// Returns the options that a group would have if its worker had started after a call of `configure`.
+    pub fn group_after_configure(
+        &self,
+        mut group: GroupOptions,
+        before: &QueueOptions,
+        after: &QueueOptions,
+    ) -> GroupOptions {
+        self.withdraw_protection_against_choices(&mut group, after);
+        let ends_order = before.parallel != Parallel::All && after.parallel == Parallel::All;
+        if ends_order && group.has_ordered_worker && !group.has("parallel") {
+            group.declare("parallel", Parallel::Default);
         }
+        group
     }
 
     /// Returns the setup after `configure` has changed the options from `before` to `after`.
-    pub fn after_configure(self, changes: &str, mode: Mode, before: &QueueOptions, after: &QueueOptions) -> Self {
-        let mut setup = if mode == Mode::Replace {
-            Self { wants_order: self.wants_order, defaults: self.defaults, ..Self::default() }
-        } else {
-            self
-        };
+    pub fn after_configure(&self, changes: &str, mode: Mode, before: &QueueOptions, after: &QueueOptions) -> Self {
         let changes: Map<String, Value> = serde_json::from_str(changes).unwrap_or_default();
-        for (wish, name, is_against) in [
-            (&mut setup.wants_order, "parallel", after.parallel != Parallel::All),
-            (&mut setup.wants_no_deadlines, "deadlines", !after.deadlines),
-            (&mut setup.wants_no_copies, "deadLetterTo", after.dead_letter_to.is_empty()),
-        ] {
-            *wish = changes.get(name).map_or(*wish, |value| is_against && !value.is_null());
+        let mut setup = self.clone();
+        if mode == Mode::Replace {
+            setup.chosen.retain(|name| name == "parallel");
         }
-        if let Some(value) = changes.get("retentionEnabled").or(changes.get("completedRetentionSeconds")) {
-            setup.wants_no_retention =
-                !value.is_null() && (!after.retention_enabled || after.completed_retention_seconds <= 0);
-        }
-        let Some(limit) = changes.get("maxDeliveries") else { return setup };
-        // The libraries of 0.1.0 set exactly these four options, and only in a queue without a limit.
-        let has_their_keys = changes.len() == 4
-            && ["parallel", "deadLetterTo", "deadlines"].iter().all(|key| changes.contains_key(*key));
-        match Self::implied_by(after) {
-            implied if has_their_keys && before.max_deliveries == 0 && implied.set_up_as.is_some() => {
-                // The recommended defaults would raise a limit that nobody has chosen.
-                let has_own_limit = implied.has_own_limit || self.defaults.is_some();
-                Self { defaults: self.defaults, has_own_limit, ..implied }
+        for (name, value) in &changes {
+            if value.is_null() {
+                setup.chosen.remove(name);
+            } else {
+                setup.chosen.insert(name.clone());
             }
-            _ => Self { has_own_limit: !limit.is_null(), ..setup },
+        }
+        if !self.follows(Rule::ChosenOptionsWin) {
+            setup.forget_replaced_values(&changes, mode);
+            setup.recognise_first_libraries(&changes, before, after);
+        }
+        setup
+    }
+
+    /// Under older defaults, `configure` overwrites what workers have set, and the mode `replace` undoes their whole setup.
+    fn forget_replaced_values(&mut self, changes: &Map<String, Value>, mode: Mode) {
+        self.declared.retain(|name, _| mode == Mode::Merge && !changes.contains_key(name));
+        if mode == Mode::Replace {
+            self.set_up_as = None;
+        }
+        // Resetting one of these leaves both to the first worker.
+        if changes.get("retentionEnabled").or(changes.get("completedRetentionSeconds")).is_some_and(Value::is_null) {
+            self.chosen.remove("retentionEnabled");
+            self.chosen.remove("completedRetentionSeconds");
         }
     }
 }

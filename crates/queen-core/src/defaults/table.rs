@@ -1,0 +1,119 @@
+//! What each version of the defaults changes in the one before it. A released version never changes.
+//!
+//! To add a default, append a setting to the newest version. It replaces an earlier one with the same scope and name. If the
+//! broker must act on it, give it a [`Rule`]. The libraries of earlier releases read the settings of workers too, so those keep
+//! their types.
+
+use Scope::{Behaviour, Copies, Queue, Worker};
+
+/// A behaviour that depends on the defaults with which a queue was created.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rule {
+    /// Settled messages also stay for groups that have not come to their partition or queue yet.
+    RetentionWaitsForAllGroups,
+    /// A queue has a limit of deliveries from the start. Unless somebody chooses it, it stays a little above the attempts.
+    DeliveriesFollowRetries,
+    /// A queue that a push or pop creates has the same options as one that `configure` creates.
+    PushCreatesLikeConfigure,
+    /// The deadline of a dead letter does not apply to its copy.
+    CopiesHaveNoDeadline,
+    /// A replay reaches other groups only if somebody has asked for that.
+    ReplaysReachOneGroup,
+    /// A queue for copies of dead letters gets no namespace and no task.
+    CopiesHaveNoNamespace,
+    /// A new group gets all stored messages, unless somebody has chosen otherwise.
+    GroupsStartAtOldest,
+    /// A pop fails if it cannot decrypt a payload.
+    PopNeedsKey,
+    /// A value from `configure` wins over every value of a worker, and decides no other option.
+    ChosenOptionsWin,
+    /// A worker neither starts nor shortens the retention of a queue that has any other group.
+    WorkersKeepSharedHistory,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// An option of new queues.
+    Queue,
+    /// An option of new queues whose name ends with `.dead`.
+    Copies,
+    /// A rule of new queues for which there is no option.
+    Behaviour,
+    /// A setting of the libraries. Times are seconds.
+    Worker,
+}
+
+pub(super) struct Setting {
+    pub scope: Scope,
+    pub name: &'static str,
+    /// JSON, except for a behaviour.
+    pub value: &'static str,
+    /// What holds without this version.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test writes it into the manual"))]
+    pub before: &'static str,
+    pub effect: &'static str,
+    pub rule: Option<Rule>,
+}
+
+const fn setting(
+    scope: Scope,
+    name: &'static str,
+    value: &'static str,
+    before: &'static str,
+    effect: &'static str,
+) -> Setting {
+    Setting { scope, name, value, before, effect, rule: None }
+}
+
+impl Setting {
+    const fn with(self, rule: Rule) -> Self {
+        Self { rule: Some(rule), ..self }
+    }
+}
+
+#[rustfmt::skip]
+pub(super) const V0_4: &[Setting] = &[
+    setting(Queue, "completedRetentionSeconds", "604800", "0; 604800 from some workers",
+        "DELETES a message after 7 days if every group has settled it, so a rebuild or a new group reaches back 7 days"),
+    setting(Copies, "retentionSeconds", "2592000", "0", "DELETES the copy of a dead letter after 30 days, read or not; the dead letter stays"),
+    setting(Behaviour, "retention waits for", "every known group", "the groups that read the partition",
+        "also for one that pops by name, waits, or reads the namespace; a queue without groups keeps everything")
+        .with(Rule::RetentionWaitsForAllGroups),
+    setting(Queue, "retryLimit", "12", "3", "a failing message is tried for about an hour"),
+    setting(Queue, "retryBackoff", r#""exponential""#, "none if HTTP creates the queue", "the pause doubles from one second"),
+    setting(Queue, "retryJitter", "0.2", "0", "messages that have failed together do not come back together"),
+    setting(Queue, "maxDeliveries", "20", "0; three times a worker's attempts",
+        "a message whose leases keep expiring becomes a dead letter, whereas Queen MQ delivers it for ever")
+        .with(Rule::DeliveriesFollowRetries),
+    setting(Queue, "leaseTime", "300", "60 if a push or pop creates the queue", "a consumer has five minutes")
+        .with(Rule::PushCreatesLikeConfigure),
+    setting(Queue, "deadlines", "true", "true only from a worker", "a message that is past its deadline becomes a dead letter")
+        .with(Rule::CopiesHaveNoDeadline),
+    setting(Queue, "replayTo", r#""group""#, "all", "a replay reaches only the group that has failed")
+        .with(Rule::ReplaysReachOneGroup),
+    setting(Queue, "overlappingPushes", r#""all""#, "parallel", "pushes to an ordered partition commit together; a failed one can leave its offset unused"),
+    setting(Behaviour, "namespace and task", "from the name", "only if a push or pop creates the queue", "queues for copies of dead letters get none")
+        .with(Rule::CopiesHaveNoNamespace),
+    setting(Behaviour, "a new group starts at", "the oldest message", "the end, except in the libraries", "it misses nothing that is stored")
+        .with(Rule::GroupsStartAtOldest),
+    setting(Behaviour, "a pop that lacks a key", "raises QN010", "delivers the payload encrypted", "the message waits until the key is back")
+        .with(Rule::PopNeedsKey),
+    setting(Worker, "attempts", "13", "5", "a job without retries of its own is tried for about an hour"),
+    setting(Worker, "maxPause", "3600", "300", "the longest pause between these attempts"),
+    setting(Worker, "timeout", "3600", "none", "an attempt that hangs fails after an hour"),
+    setting(Worker, "grace", "25", "30", "a stopping worker gives its jobs back before Kubernetes kills it"),
+    setting(Worker, "unknownJobsWait", "900", "none", "the jobs of newer code outlast a deployment and its rollback"),
+    setting(Worker, "linkDelayedJobs", "true", "false", "a job for later begins a new trace"),
+];
+
+#[rustfmt::skip]
+pub(super) const V0_5: &[Setting] = &[
+    setting(Behaviour, "an option from configure", "always wins over a worker's value",
+        "a worker's explicit setting replaces it; `maxDeliveries` before the first worker leaves the queue ordered",
+        "it does not matter whether you configure a queue before or after its first worker starts")
+        .with(Rule::ChosenOptionsWin),
+    setting(Behaviour, "a worker shortens retention", "only if the queue has no other group",
+        "also beside [some other groups](jobs.md#a-queue-that-other-groups-read)",
+        "one service cannot delete the history of another")
+        .with(Rule::WorkersKeepSharedHistory),
+];

@@ -1,0 +1,69 @@
+use super::*;
+
+/// `UPDATE_EXPECT=1` writes the table.
+#[test]
+fn the_manual_has_the_table_of_the_defaults() {
+    let mut table =
+        "| for | setting | value | since | before | effect |\n| --- | --- | --- | --- | --- | --- |\n".to_owned();
+    for &(defaults, settings) in VERSIONS {
+        for &Setting { scope, name, value, before, effect, .. } in settings {
+            let name = if scope == Behaviour { name.to_owned() } else { format!("`{name}`") };
+            let scope = scope.title().replace("*.dead", "`*.dead`");
+            let effect = effect.replace("DELETES", "**deletes**");
+            let value = value.trim_matches('"');
+            table += &format!("| {scope} | {name} | {value} | `{}` | {before} | {effect} |\n", defaults.version());
+        }
+    }
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/defaults.md");
+    let page = std::fs::read_to_string(file).unwrap();
+    let (before, rest) = page.split_once("<!-- defaults: begin -->\n").unwrap();
+    let (stored, after) = rest.split_at(rest.find("<!-- defaults: end -->").unwrap());
+    if std::env::var_os("UPDATE_EXPECT").is_some() {
+        return std::fs::write(file, format!("{before}<!-- defaults: begin -->\n{table}{after}")).unwrap();
+    }
+    assert_eq!(stored, table);
+}
+
+/// No command rewrites these values: a better default belongs in the newest version.
+#[test]
+fn the_defaults_0_4_are_as_released() {
+    let released = json!({
+        "version": "0.4",
+        "queue": {
+            "completedRetentionSeconds": 604_800, "retryLimit": 12, "retryBackoff": "exponential", "retryJitter": 0.2,
+            "maxDeliveries": 20, "leaseTime": 300, "deadlines": true, "replayTo": "group", "overlappingPushes": "all",
+        },
+        "worker": {
+            "attempts": 13, "maxPause": 3600, "timeout": 3600, "grace": 25, "unknownJobsWait": 900, "linkDelayedJobs": true,
+        },
+    });
+    assert_eq!(Defaults::V0_4.to_json(), released);
+    assert_eq!(Defaults::V0_4.values(&[Copies]), json!({"retentionSeconds": 2_592_000}));
+    assert_eq!(Defaults::V0_4.describe().count(), 20);
+    let rules = [
+        Rule::RetentionWaitsForAllGroups,
+        Rule::DeliveriesFollowRetries,
+        Rule::PushCreatesLikeConfigure,
+        Rule::CopiesHaveNoDeadline,
+        Rule::ReplaysReachOneGroup,
+        Rule::CopiesHaveNoNamespace,
+        Rule::GroupsStartAtOldest,
+        Rule::PopNeedsKey,
+    ];
+    assert_eq!(Vec::from_iter(Defaults::V0_4.changes().filter_map(|setting| setting.rule)), rules);
+}
+
+#[test]
+fn each_behaviour_has_a_rule_and_each_other_setting_a_valid_value() {
+    for &(defaults, settings) in VERSIONS {
+        assert_eq!(Defaults::parse(defaults.version()).unwrap(), defaults);
+        assert!(defaults <= Defaults::RECOMMENDED);
+        defaults.of_queue("q.dead", &QueueOptions::default()).unwrap();
+        for setting in settings {
+            match setting.scope {
+                Behaviour => assert!(setting.rule.is_some(), "{}", setting.name),
+                _ => assert!(serde_json::from_str::<Value>(setting.value).is_ok(), "{}", setting.name),
+            }
+        }
+    }
+}
