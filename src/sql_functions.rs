@@ -213,6 +213,7 @@ sql_functions! {
     queen_background_problems => Reads api::background_work::background_problems;
     queen_current_tenant => Reads api::queue::current_tenant;
     queen_compatibility => Reads api::compatibility::compatibility;
+    queen_queue_findings => Reads api::checkup::queue_findings;
     queen_defaults => Reads api::compatibility::defaults;
     queen_use_defaults => Confirms api::compatibility::use_defaults;
     queen_set_compatibility => Writes api::compatibility::set_compatibility;

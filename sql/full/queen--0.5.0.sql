@@ -4862,6 +4862,9 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 -- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
 -- partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
+-- In a queue with the defaults 0.5, no worker changes an option that you have set. null and the mode replace give an option
+-- back to the workers: it gets their value if they have one, and otherwise the default.
+--
 -- A queue needs no configuration: the first push creates it with the defaults, except that leaseTime is 60 seconds
 -- instead of 300.
 --
@@ -4938,15 +4941,17 @@ REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLI
 
 -- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
 --
--- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. A queue for which an
---   administrator has chosen a maxDeliveries above 0 counts as set up. No default overwrites what somebody has chosen with
---   queen.configure. Under a chosen parallel, the worker keeps the order.
+-- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. No default overwrites what somebody has
+--   chosen with queen.configure. Under a chosen parallel, the worker keeps the order. With defaults older than 0.5, a queue for
+--   which an administrator has chosen a maxDeliveries above 0 counts as set up.
 -- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
 -- - Every worker raises maxDeliveries to three times its attempts, or with the recommended defaults to seven more.
 --   A value from queen.configure stays, also 0, until
 --   it is set to null.
--- - If another group reads an ordered queue that no worker has set up, no default applies to the queue. The worker's
---   group gets maxDeliveries and deadlines for itself.
+-- - If another group reads an ordered queue that no worker has set up, the worker may lengthen its retention, and changes no other
+--   option of it. The worker's group gets maxDeliveries and deadlines for itself.
+-- - A worker neither starts nor shortens retention beside a subscriber, or a group that has its order from queen.configure_group.
+--   With the defaults 0.5, that holds beside any other group. A note names each setting that is left out.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
 --
 -- Arguments:
@@ -4958,7 +4963,8 @@ REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLI
 --                   - copies (true): the first worker sets an empty deadLetterTo to .dead.
 --                   - keepSeconds (0): the first worker sets completedRetentionSeconds, if the queue has no retention
 --                     and no other group.
---                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up.
+--                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. With the
+--                     defaults 0.5, a value from queen.configure wins.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
 --         the call has changed a queue that existed. mode is one of:
 --         - parallel: several jobs may share a lease.
@@ -5097,7 +5103,8 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 -- Sets the rate limit of a queue for a worker. The job libraries call it; other programs use queen.configure.
 --
 -- Call it when the worker starts, and again after again_in seconds. Versions rank as in queen.keep_schedule. A later call
--- sets the limit only if the newer version that has set it is gone, so a change by an administrator stays.
+-- sets the limit only if the newer version that has set it is gone, so a change by an administrator stays. In a queue with
+-- the defaults 0.5, it also stays when a worker starts, until the administrator sets the option to null.
 --
 -- Arguments:
 --   worker          Name of the worker, as in queen.report_worker.
@@ -5105,7 +5112,8 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 --   queue           Queue name. A missing queue is created at the start.
 --   rate_limit      The option rateLimit.
 --   period_seconds  The option ratePeriodSeconds.
--- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version holds.
+-- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version holds. With the
+--         defaults 0.5, it is also superseded while an administrator's limit holds.
 -- Errors: QN001 (invalid name); QN006 (a value is out of range).
 -- Example: SELECT * FROM queen.keep_rate('web-1 4711', true, 'newsletters', 14, 1);
 -- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).
@@ -7644,85 +7652,13 @@ BEGIN
     END IF;
 
     RETURN QUERY
-    WITH stored AS MATERIALIZED (
-        -- The queues of older releases lack newer options.
-        SELECT q.qid, q.name,
-               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "maxElapsedSeconds": 0, "owner": "", "replayTo": "all"}'
-               || q.options::jsonb AS options
-          FROM queen.queue q WHERE q.tenant = me),
-    sources AS MATERIALIZED (
-        SELECT CASE WHEN target LIKE '.%' THEN s.name || target ELSE target END AS target,
-               s.options ->> 'namespace' AS namespace, s.options ->> 'task' AS task
-          FROM stored s, concat(s.options ->> 'deadLetterTo') target WHERE target NOT IN ('', s.name)),
-    facts AS (
-        SELECT q.name, q.options, o.*, g.*,
-               g.readers = 0 AND q.name IN (SELECT s.target FROM sources s) AS has_only_copies,
-               (q.name, q.options ->> 'namespace') IN (SELECT s.target, s.namespace FROM sources s WHERE s.namespace <> '')
-               OR (q.name, q.options ->> 'task') IN (SELECT s.target, s.task FROM sources s WHERE s.task <> '') AS is_beside_source,
-               -- As Setup::from_stored in queen-core.
-               CASE WHEN q.options ? 'jobSetup' THEN q.options #>> '{jobSetup,setUpAs}' IS NOT NULL
-                    ELSE o."maxDeliveries" > 0 AND q.options @> '{"parallel": "all", "deadlines": true}' END AS has_jobs,
-               o."maxWaitTimeSeconds" > 0 OR (o."retentionEnabled" AND o."retentionSeconds" > 0) AS has_age_limit,
-               least(o."retryLimit", nullif(o."maxDeliveries", 0) - 1) AS retries
-          FROM stored q,
-               jsonb_to_record(q.options) o("retentionEnabled" boolean, "retentionSeconds" bigint, "completedRetentionSeconds" bigint,
-                                            "maxWaitTimeSeconds" bigint, "maxDeliveries" bigint, "retryLimit" bigint, "retryDelay" bigint,
-                                            "retryMaxDelay" bigint, "maxElapsedSeconds" bigint, "retryBackoff" text, "maxSize" bigint, owner text),
-               -- The groups of subscribers bring their own limit and retries.
-               LATERAL (SELECT count(*) AS readers, count(*) FILTER (WHERE concat(s.options) !~ '"maxDeliveries": ?[0-9]') AS unlimited_readers,
-                               count(*) FILTER (WHERE concat(s.options) !~ '"declared": ?[{][^}]*"maxDeliveries": ?[0-9]') AS plain_readers
-                          FROM queen.subscription s WHERE s.qid = q.qid) g)
-    SELECT f.kind, q.name COLLATE "default", f.harm,
-           format('SELECT queen.configure(%L, %s)%s;', q.name,
-                  CASE f.kind WHEN 'no_owner' THEN 'jsonb_build_object(''owner'', session_user)'
-                       ELSE (SELECT quote_literal(jsonb_object_agg(w.key, w.value)) FROM jsonb_each(f.wanted) w
-                              WHERE w.value IS DISTINCT FROM q.options -> w.key) END,
+    SELECT f.kind, f.queue, f.harm,
+           format('SELECT queen.configure(%L, %s)%s;', f.queue,
+                  CASE f.kind WHEN 'no_owner' THEN 'jsonb_build_object(''owner'', session_user)' ELSE quote_literal(f.changes) END,
                   -- In another tenant, the call would create or change another queue.
-                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END) COLLATE "default",
+                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END),
            false
-      FROM facts q
-     CROSS JOIN LATERAL (VALUES
-           (1, 'no_retention', NOT q.has_only_copies AND NOT q.has_age_limit AND NOT (q."retentionEnabled" AND q."completedRetentionSeconds" > 0),
-            'The queue grows until the disk is full. The statement DELETES old messages that all groups of their partition have '
-            'settled, so a new group cannot read them.',
-            -- A retentionSeconds that is turned off must not begin to delete unread messages.
-            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', 0,
-                               'completedRetentionSeconds', greatest(q."completedRetentionSeconds", 604800))),
-           (2, 'copies_kept', q.has_only_copies AND NOT q.has_age_limit,
-            'Copies of dead letters pile up. The statement DELETES all old messages of this queue, read or not; the dead letters stay.',
-            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', greatest(q."retentionSeconds", 2592000))),
-           (3, 'copies_in_namespace', q.is_beside_source AND q.options #>> '{jobSetup,defaults}' IS NOT NULL,
-            'A group that reads the namespace or the task gets the copies of its own dead letters as new work. After the statement, '
-            'consumers must name this queue.',
-            '{"namespace": "", "task": ""}'),
-           -- A queue without groups may still get a worker, which would not set it up if it had a limit.
-           (4, 'no_max_deliveries',
-            q."maxDeliveries" = 0 AND q.unlimited_readers > 0 AND NOT q.options @> '{"deadLetterQueue": false, "dlqAfterMaxRetries": false}',
-            'A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter. If you plan a '
-            'worker of a library, start it first: it does not set up a queue that has a limit.',
-            jsonb_build_object('maxDeliveries', least(greatest(q."retryLimit" + 8, 20), 2147483647))),
-           (5, 'short_retries',
-            NOT q.has_only_copies AND NOT q.has_jobs AND (q.readers = 0 OR q.plain_readers > 0) AND q.retries > 0
-            AND least(q."retryDelay" * CASE q."retryBackoff" WHEN 'none' THEN 0 WHEN 'fixed' THEN q.retries ELSE 2 ^ least(q.retries, 30) - 1 END,
-                      nullif(q."retryMaxDelay", 0) * q.retries, nullif(q."maxElapsedSeconds", 0) * 1000) < 300000,
-            'An outage of five minutes uses up all retries. After the statement, they last about an hour, during which an ordered '
-            'partition waits.',
-            '{"retryLimit": 12, "retryBackoff": "exponential", "retryDelay": 1000, "retryMaxDelay": 0}'
-            || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END,
-                                  'maxElapsedSeconds', CASE WHEN q."maxElapsedSeconds" > 0 THEN greatest(q."maxElapsedSeconds", 3600) ELSE 0 END)),
-           -- With the recommended defaults, somebody has chosen this value.
-           (6, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
-            'The replay of one group''s dead letter reaches the other groups, too, which handle the message twice. After the '
-            'statement, only the group that has failed gets it, except from a plan that exists already.',
-            '{"replayTo": "group"}'),
-           (7, 'ineffective_max_size', q."maxSize" > 0,
-            'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
-            '{"maxSize": 0}'),
-           (8, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
-            'Alerts about its dead letters name nobody. The statement names your login; a team is better.',
-            NULL)) f(place, kind, applies, harm, wanted)
-     WHERE f.applies
-     ORDER BY f.place, q.name;
+      FROM queen.queue_findings() f;
 END
 $$;
 
@@ -8168,7 +8104,7 @@ REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 -- With shards, call it on each shard. On a router, the value new of queen.default_subscription_mode counts as not set.
 --
 -- Arguments:
---   version  '0.4', or NULL for the original defaults.
+--   version  '0.5', the earlier '0.4', or NULL for the original defaults.
 -- Result: A line for each setting.
 -- Errors: 22023 (unknown version); 42501 (the login is bound to another tenant than the default one).
 -- Example: SELECT queen.use_defaults('0.4');
@@ -8868,7 +8804,7 @@ BEGIN
                      LEFT JOIN (SELECT t.consumer_group, sum(t.n) AS n FROM queen.dlq_tally t
                                  WHERE t.tenant = me AND t.queue = this.name AND t.status IN ('pending', 'approved')
                                  GROUP BY t.consumer_group) d ON d.consumer_group = s.name),
-               'options', regexp_replace(this.options, ',"jobSetup":[{][^{}]*[}][}]$', '}')::json)
+               'options', regexp_replace(this.options, ',"jobSetup":[{].*$', '}')::json)
       INTO result;
     RETURN result;
 END
@@ -10540,6 +10476,25 @@ COMMENT ON FUNCTION queen.plain_name(text) IS
 'Part of status: returns a name as a person reads it, so that names that look alike become equal.
 Example: SELECT queen.plain_name(''orders '');';
 REVOKE ALL ON FUNCTION queen.plain_name(text) FROM PUBLIC;
+
+-- functions/internal/queue_findings.sql
+
+-- Part of checkup: returns what the queues of the current tenant lack for production.
+--
+-- Result: One row for each finding, in the order of checkup. changes has the options that end it.
+-- Example: SELECT * FROM queen.queue_findings();
+-- Tables: queen.queue, queen.subscription (read).
+-- Locks: None.
+-- Read-only: yes
+CREATE FUNCTION queen.queue_findings()
+    RETURNS TABLE (kind text, queue text, harm text, changes jsonb)
+    LANGUAGE c STABLE PARALLEL UNSAFE ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_queue_findings';
+
+COMMENT ON FUNCTION queen.queue_findings() IS
+'Part of checkup: returns what the queues of the current tenant lack for production.
+Example: SELECT * FROM queen.queue_findings();';
+REVOKE ALL ON FUNCTION queen.queue_findings() FROM PUBLIC;
 
 -- functions/internal/queued_commits.sql
 

@@ -8,6 +8,7 @@ pub mod arguments;
 pub mod background_work;
 pub mod cancel;
 pub mod checks;
+pub mod checkup;
 pub mod compatibility;
 pub mod cron;
 pub mod depth;

@@ -8,6 +8,7 @@
 #![deny(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
 
+pub mod checkup;
 pub mod compatibility;
 pub mod deadline;
 pub mod defaults;

@@ -209,85 +209,13 @@ BEGIN
     END IF;
 
     RETURN QUERY
-    WITH stored AS MATERIALIZED (
-        -- The queues of older releases lack newer options.
-        SELECT q.qid, q.name,
-               '{"maxDeliveries": 0, "retryBackoff": "none", "retryMaxDelay": 0, "maxElapsedSeconds": 0, "owner": "", "replayTo": "all"}'
-               || q.options::jsonb AS options
-          FROM queen.queue q WHERE q.tenant = me),
-    sources AS MATERIALIZED (
-        SELECT CASE WHEN target LIKE '.%' THEN s.name || target ELSE target END AS target,
-               s.options ->> 'namespace' AS namespace, s.options ->> 'task' AS task
-          FROM stored s, concat(s.options ->> 'deadLetterTo') target WHERE target NOT IN ('', s.name)),
-    facts AS (
-        SELECT q.name, q.options, o.*, g.*,
-               g.readers = 0 AND q.name IN (SELECT s.target FROM sources s) AS has_only_copies,
-               (q.name, q.options ->> 'namespace') IN (SELECT s.target, s.namespace FROM sources s WHERE s.namespace <> '')
-               OR (q.name, q.options ->> 'task') IN (SELECT s.target, s.task FROM sources s WHERE s.task <> '') AS is_beside_source,
-               -- As Setup::from_stored in queen-core.
-               CASE WHEN q.options ? 'jobSetup' THEN q.options #>> '{jobSetup,setUpAs}' IS NOT NULL
-                    ELSE o."maxDeliveries" > 0 AND q.options @> '{"parallel": "all", "deadlines": true}' END AS has_jobs,
-               o."maxWaitTimeSeconds" > 0 OR (o."retentionEnabled" AND o."retentionSeconds" > 0) AS has_age_limit,
-               least(o."retryLimit", nullif(o."maxDeliveries", 0) - 1) AS retries
-          FROM stored q,
-               jsonb_to_record(q.options) o("retentionEnabled" boolean, "retentionSeconds" bigint, "completedRetentionSeconds" bigint,
-                                            "maxWaitTimeSeconds" bigint, "maxDeliveries" bigint, "retryLimit" bigint, "retryDelay" bigint,
-                                            "retryMaxDelay" bigint, "maxElapsedSeconds" bigint, "retryBackoff" text, "maxSize" bigint, owner text),
-               -- The groups of subscribers bring their own limit and retries.
-               LATERAL (SELECT count(*) AS readers, count(*) FILTER (WHERE concat(s.options) !~ '"maxDeliveries": ?[0-9]') AS unlimited_readers,
-                               count(*) FILTER (WHERE concat(s.options) !~ '"declared": ?[{][^}]*"maxDeliveries": ?[0-9]') AS plain_readers
-                          FROM queen.subscription s WHERE s.qid = q.qid) g)
-    SELECT f.kind, q.name COLLATE "default", f.harm,
-           format('SELECT queen.configure(%L, %s)%s;', q.name,
-                  CASE f.kind WHEN 'no_owner' THEN 'jsonb_build_object(''owner'', session_user)'
-                       ELSE (SELECT quote_literal(jsonb_object_agg(w.key, w.value)) FROM jsonb_each(f.wanted) w
-                              WHERE w.value IS DISTINCT FROM q.options -> w.key) END,
+    SELECT f.kind, f.queue, f.harm,
+           format('SELECT queen.configure(%L, %s)%s;', f.queue,
+                  CASE f.kind WHEN 'no_owner' THEN 'jsonb_build_object(''owner'', session_user)' ELSE quote_literal(f.changes) END,
                   -- In another tenant, the call would create or change another queue.
-                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END) COLLATE "default",
+                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END),
            false
-      FROM facts q
-     CROSS JOIN LATERAL (VALUES
-           (1, 'no_retention', NOT q.has_only_copies AND NOT q.has_age_limit AND NOT (q."retentionEnabled" AND q."completedRetentionSeconds" > 0),
-            'The queue grows until the disk is full. The statement DELETES old messages that all groups of their partition have '
-            'settled, so a new group cannot read them.',
-            -- A retentionSeconds that is turned off must not begin to delete unread messages.
-            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', 0,
-                               'completedRetentionSeconds', greatest(q."completedRetentionSeconds", 604800))),
-           (2, 'copies_kept', q.has_only_copies AND NOT q.has_age_limit,
-            'Copies of dead letters pile up. The statement DELETES all old messages of this queue, read or not; the dead letters stay.',
-            jsonb_build_object('retentionEnabled', true, 'retentionSeconds', greatest(q."retentionSeconds", 2592000))),
-           (3, 'copies_in_namespace', q.is_beside_source AND q.options #>> '{jobSetup,defaults}' IS NOT NULL,
-            'A group that reads the namespace or the task gets the copies of its own dead letters as new work. After the statement, '
-            'consumers must name this queue.',
-            '{"namespace": "", "task": ""}'),
-           -- A queue without groups may still get a worker, which would not set it up if it had a limit.
-           (4, 'no_max_deliveries',
-            q."maxDeliveries" = 0 AND q.unlimited_readers > 0 AND NOT q.options @> '{"deadLetterQueue": false, "dlqAfterMaxRetries": false}',
-            'A message that crashes its consumers is delivered for ever. After the statement, it becomes a dead letter. If you plan a '
-            'worker of a library, start it first: it does not set up a queue that has a limit.',
-            jsonb_build_object('maxDeliveries', least(greatest(q."retryLimit" + 8, 20), 2147483647))),
-           (5, 'short_retries',
-            NOT q.has_only_copies AND NOT q.has_jobs AND (q.readers = 0 OR q.plain_readers > 0) AND q.retries > 0
-            AND least(q."retryDelay" * CASE q."retryBackoff" WHEN 'none' THEN 0 WHEN 'fixed' THEN q.retries ELSE 2 ^ least(q.retries, 30) - 1 END,
-                      nullif(q."retryMaxDelay", 0) * q.retries, nullif(q."maxElapsedSeconds", 0) * 1000) < 300000,
-            'An outage of five minutes uses up all retries. After the statement, they last about an hour, during which an ordered '
-            'partition waits.',
-            '{"retryLimit": 12, "retryBackoff": "exponential", "retryDelay": 1000, "retryMaxDelay": 0}'
-            || jsonb_build_object('maxDeliveries', CASE WHEN q."maxDeliveries" > 0 THEN greatest(q."maxDeliveries", 20) ELSE 0 END,
-                                  'maxElapsedSeconds', CASE WHEN q."maxElapsedSeconds" > 0 THEN greatest(q."maxElapsedSeconds", 3600) ELSE 0 END)),
-           -- With the recommended defaults, somebody has chosen this value.
-           (6, 'shared_replays', q.readers > 1 AND q.options ->> 'replayTo' = 'all' AND q.options #>> '{jobSetup,defaults}' IS NULL,
-            'The replay of one group''s dead letter reaches the other groups, too, which handle the message twice. After the '
-            'statement, only the group that has failed gets it, except from a plan that exists already.',
-            '{"replayTo": "group"}'),
-           (7, 'ineffective_max_size', q."maxSize" > 0,
-            'maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.',
-            '{"maxSize": 0}'),
-           (8, 'no_owner', q.owner = '' AND NOT q.has_only_copies,
-            'Alerts about its dead letters name nobody. The statement names your login; a team is better.',
-            NULL)) f(place, kind, applies, harm, wanted)
-     WHERE f.applies
-     ORDER BY f.place, q.name;
+      FROM queen.queue_findings() f;
 END
 $$;
 

@@ -63,6 +63,17 @@ impl RetryTiming {
         pause.saturating_add(shift as i64).clamp(0, cap)
     }
 
+    /// Returns an upper bound for how long so many retries go on without jitter, in milliseconds.
+    pub fn longest_duration(&self, retries: i32) -> i64 {
+        let first_pauses = match self.backoff {
+            Backoff::None => 0,
+            Backoff::Fixed => i64::from(retries),
+            Backoff::Exponential => 2i64.saturating_pow(retries.unsigned_abs()) - 1,
+        };
+        let limits = [self.cap.saturating_mul(retries.into()), self.max_elapsed.saturating_mul(1000)];
+        limits.into_iter().filter(|&limit| limit > 0).fold(self.base.saturating_mul(first_pauses), i64::min)
+    }
+
     /// Returns whether a failure at the time `now` is final, because the message's first failure, at the time
     /// `failing_since`, was too long ago. `now` and `failing_since` are in microseconds.
     pub fn is_out_of_time(&self, failing_since: Option<i64>, now: i64) -> bool {

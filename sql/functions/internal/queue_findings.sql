@@ -1,0 +1,13 @@
+-- Part of checkup: returns what the queues of the current tenant lack for production.
+--
+-- Result: One row for each finding, in the order of checkup. changes has the options that end it.
+-- Example: SELECT * FROM queen.queue_findings();
+-- Tables: queen.queue, queen.subscription (read).
+-- Locks: None.
+-- Read-only: yes
+CREATE FUNCTION queen.queue_findings()
+    RETURNS TABLE (kind text, queue text, harm text, changes jsonb)
+    LANGUAGE c STABLE PARALLEL UNSAFE ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_queue_findings';
+
+REVOKE ALL ON FUNCTION queen.queue_findings() FROM PUBLIC;
