@@ -7499,7 +7499,7 @@ BEGIN
         SELECT 'original_defaults', db,
                'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
                'settled messages after 7 days, and copies of dead letters after 30.',
-               'SELECT queen.use_defaults(''0.4'');', false
+               'SELECT queen.use_defaults(''0.5'');', false
          WHERE queen.defaults() IS NULL;
 
         -- The configuration of the server.
@@ -8107,7 +8107,7 @@ REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 --   version  '0.5', the earlier '0.4', or NULL for the original defaults.
 -- Result: A line for each setting.
 -- Errors: 22023 (unknown version); 42501 (the login is bound to another tenant than the default one).
--- Example: SELECT queen.use_defaults('0.4');
+-- Example: SELECT queen.use_defaults('0.5');
 -- Tables: queen.compatible_release (inserted, deleted); queen.dlq_event (inserted).
 -- Locks: May wait for another transaction that has called this function.
 -- Read-only: no
@@ -8120,7 +8120,7 @@ CREATE FUNCTION queen.use_defaults(version text)
 
 COMMENT ON FUNCTION queen.use_defaults(text) IS
 'Gives this database the settings that we recommend, and says what they change. Affects all tenants.
-Example: SELECT queen.use_defaults(''0.4'');';
+Example: SELECT queen.use_defaults(''0.5'');';
 REVOKE ALL ON FUNCTION queen.use_defaults(text) FROM PUBLIC;
 
 -- functions/maintain/verify.sql

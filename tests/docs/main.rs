@@ -65,7 +65,7 @@ fn run(name: &str, document: &Path) -> Result<(), Failed> {
     let database = cluster.fresh_database_blocking();
     let assumes_defaults = name.starts_with("docs/guides/") || name == "docs/concepts.md";
     if assumes_defaults && !blocks.iter().any(|block| block.code.contains("queen.use_defaults(")) {
-        cluster.psql(&database, "SELECT queen.use_defaults('0.4')");
+        cluster.psql(&database, "SELECT queen.use_defaults('0.5')");
     }
     examples::failures(cluster, &database, name, &blocks)?.into_iter().next().map_or(Ok(()), |first| Err(first.into()))
 }

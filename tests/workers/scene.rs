@@ -108,7 +108,7 @@ impl<'a> Scene<'a> {
 
     /// Chooses the recommended defaults. A router leaves that to its shards.
     pub async fn use_defaults(&self) {
-        const CALL: &str = "SELECT queen.use_defaults('0.4')";
+        const CALL: &str = "SELECT queen.use_defaults('0.5')";
         if self.shards.is_empty() {
             self.session.run(CALL).await;
         }

@@ -244,7 +244,7 @@ def test_only_tasks_without_retries_get_those_of_the_database(shop: Project) -> 
     shop.append("shop/tasks.py", TASKS_THAT_REPORT)
     shop.append("config/settings.py", "TASKS['five'] = TASKS['default'] | {'OPTIONS': {'RETRY': {'attempts': 5}}}")
     shop.shell("from shop.tasks import *; plain.enqueue(); own.enqueue(); of_backend.enqueue()")
-    shop.database.execute("SELECT queen.use_defaults('0.4')")
+    shop.database.execute("SELECT queen.use_defaults('0.5')")
     shop.run("manage.py", "queen_worker", "--until-empty", "--timeout=inf")
     attempts = sorted(value(shop.database, "SELECT array_agg(email) FROM shop_order"))
     assert attempts == ["shop.tasks.of_backend 5", "shop.tasks.own 5", "shop.tasks.plain 13"]

@@ -85,7 +85,7 @@ before(() => {
 
 test("the example signs a customer up once, and its worker welcomes her and survives a restart", async () => {
   run("npm", "run", "migrate");
-  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), ["0.4"]);
+  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), ["0.5"]);
   run("npm", "run", "sign-up", "ada@example.com");
   assert.throws(() => run("npm", "run", "sign-up", "ada@example.com"), /duplicate key/);
   await withProgram("worker", async ({ prints, signal }) => {
@@ -106,7 +106,7 @@ test("the example signs a customer up once, and its worker welcomes her and surv
 });
 
 test("the README's first program survives a restart, and ends with its worker", async () => {
-  await pool.query("SELECT queen.use_defaults('0.4')");
+  await pool.query("SELECT queen.use_defaults('0.5')");
   const output = await withProgram("readme-first", async ({ prints, signal }) => {
     await prints("welcome, ada@example.com");
     await cutConnections();

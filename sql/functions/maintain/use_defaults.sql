@@ -9,7 +9,7 @@
 --   version  '0.5', the earlier '0.4', or NULL for the original defaults.
 -- Result: A line for each setting.
 -- Errors: 22023 (unknown version); 42501 (the login is bound to another tenant than the default one).
--- Example: SELECT queen.use_defaults('0.4');
+-- Example: SELECT queen.use_defaults('0.5');
 -- Tables: queen.compatible_release (inserted, deleted); queen.dlq_event (inserted).
 -- Locks: May wait for another transaction that has called this function.
 -- Read-only: no
