@@ -217,7 +217,7 @@ sql_functions! {
     queen_defaults => Reads api::compatibility::defaults;
     queen_use_defaults => Confirms api::compatibility::use_defaults;
     queen_set_compatibility => Writes api::compatibility::set_compatibility;
-    queen_compatibility_changed => Reads api::compatibility::compatibility_changed;
+    queen_compatibility_changed => Nothing api::compatibility::compatibility_changed;
     queen_queued_commits => Reads api::stalls::queued_commits;
     queen_key_problems => Reads api::checks::key_problems;
     queen_is_same_person => Reads api::checks::is_same_person;
