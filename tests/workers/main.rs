@@ -177,6 +177,8 @@ fn suite(route: Route) -> Vec<Trial> {
         },
         watching::{
             the_probe_fails_until_the_worker_has_reached_its_database,
+            the_probe_fails_until_a_pop_succeeds_even_in_a_paused_or_empty_queue,
+            the_probe_passes_although_the_first_queue_cannot_be_read,
             the_probe_fails_if_cancelled_jobs_hold_all_places,
             the_probe_passes_during_an_outage_of_the_database,
             a_worker_can_run_until_its_queues_are_empty,

@@ -10,7 +10,7 @@ use std::process::Command;
 const PASSED: &str = "SELECT passed FROM queen.consumer_groups WHERE consumer_group = 'service'";
 
 impl Scene<'_> {
-    fn subscriber(&self, settings: Value) -> Worker {
+    pub fn subscriber(&self, settings: Value) -> Worker {
         let mut command = Command::new(self.language.command[0]);
         command.arg(self.language.subscriber);
         let (host, port) = (self.cluster.socket_dir().display(), self.cluster.port());

@@ -63,6 +63,51 @@ pub async fn the_probe_fails_until_the_worker_has_reached_its_database(language:
     assert!(!file.exists());
 }
 
+pub async fn the_probe_fails_until_a_pop_succeeds_even_in_a_paused_or_empty_queue(language: Language) {
+    let scene = Scene::new(language).await;
+    let rename_pops = async |from: &str, to: &str| {
+        let statements =
+            ["jobs", "events"].map(|kind| format!("ALTER FUNCTION queen.{from}_{kind} RENAME TO {to}_{kind};"));
+        scene.session.run(&statements.concat()).await;
+    };
+    // As in an extension that is older than the library.
+    rename_pops("pop", "hidden").await;
+    let files = ["worker", "subscriber"].map(|name| scene.folder.join(name));
+    let workers = [
+        scene.worker(json!({"health_file": files[0], "group": "jobs", "ordered": true})),
+        scene.subscriber(json!({"health_file": files[1]})),
+    ];
+    let failure = format!("cannot read the queue `{QUEUE}`");
+    for (worker, file) in workers.iter().zip(&files) {
+        wait_for("two failed pops", async || worker.log().matches(&failure).count() >= 2).await;
+        assert!(!file.exists(), "{}", file.display());
+    }
+
+    scene.session.run(&format!("SELECT queen.pause_group('{QUEUE}', 'service')")).await;
+    rename_pops("hidden", "pop").await;
+    wait_for("both health files", async || files.iter().all(|file| file.exists())).await;
+}
+
+pub async fn the_probe_passes_although_the_first_queue_cannot_be_read(language: Language) {
+    let scene = Scene::new(language).await;
+    let lose_key = format!(
+        "ALTER FUNCTION queen.pop_jobs RENAME TO real_pop_jobs;
+         DO $do$ BEGIN EXECUTE format(
+             'CREATE FUNCTION queen.pop_jobs(%s) RETURNS %s LANGUAGE plpgsql AS $$ BEGIN
+                  IF $1 = ''{QUEUE}'' THEN RAISE SQLSTATE ''QN010''; END IF;
+              END $$',
+             pg_get_function_arguments('queen.real_pop_jobs'::regproc), pg_get_function_result('queen.real_pop_jobs'::regproc));
+         END $do$"
+    );
+    scene.session.run(&lose_key).await;
+    // Groups that exist do not end the worker's wait for messages.
+    scene.session.run("SELECT queen.configure('passwords', '{}'); SELECT queen.pop('passwords')").await;
+    let file = scene.folder.join("health");
+    let worker = scene.worker(json!({"health_file": file, "queues": [QUEUE, "passwords"]}));
+    wait_for("the health file", async || file.exists()).await;
+    assert!(worker.log().contains(&format!("cannot read the queue `{QUEUE}`")));
+}
+
 pub async fn the_probe_passes_during_an_outage_of_the_database(language: Language) {
     let scene = Scene::new(language).await;
     let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));

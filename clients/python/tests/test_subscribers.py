@@ -64,6 +64,29 @@ task = job("{queue}-jobs", name="task")(lambda: print("task"))
     assert not (tmp_path / "alive").exists()
 
 
+@pytest.mark.parametrize(("sqlstate", "is_ready"), [("42883", False), ("QN010", True)])
+def test_a_command_is_not_ready_without_a_function_but_without_one_queue(queue, tmp_path, sqlstate, is_ready):
+    (tmp_path / "app.py").write_text(f"""
+from queen_jobs import Subscriber, job, loop
+loop.TAKE_EVENTS = "DO $$ BEGIN RAISE SQLSTATE '{sqlstate}'; END $$"
+failing = Subscriber("{queue}", "failing")
+failing.on("a")(lambda event: None)
+task = job("{queue}-jobs", name="task")(lambda: None)
+""")
+    command, file = [sys.executable, "-m", "queen_jobs", "app", "--health-file", "alive"], tmp_path / "alive"
+    with subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            # A pop fails every second.
+            failures = (line for line in process.stderr if "cannot read the queue" in line)
+            for _ in range(60 if is_ready else 3):
+                assert sqlstate in next(failures)
+                if file.exists():
+                    break
+            assert file.exists() == is_ready
+        finally:
+            process.kill()
+
+
 def test_captured_events_reach_the_handlers_that_the_broker_would_choose(database, queue):
     subscriber, seen = Subscriber(queue, "g", ignore="noise"), []
     subscriber.on("a")(lambda event: seen.append(("a", event)))

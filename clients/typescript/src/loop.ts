@@ -58,6 +58,7 @@ export class Loop {
    * job, because the transaction of such a function makes the other messages of its lease wait.
    */
   #hasOwnLeases = false;
+  #isReady = false;
   #isWaiting = false;
   #suspect: string | undefined;
 
@@ -67,6 +68,8 @@ export class Loop {
     servers: Servers,
     name: string,
     private readonly stopper: AbortController,
+    /** Is called after the first pop that succeeds, before its jobs start. */
+    private readonly onReady: () => void,
   ) {
     this.stop = stopper.signal;
     const settling = new Connection(servers, settings.lease, { renewsLeases: true });
@@ -193,12 +196,17 @@ export class Loop {
   async #take(queue: string, places: number): Promise<number> {
     const { group, lease, queues, events, logger } = this.settings;
     const values = [queue, group, lease, places, ...(events ? [] : [String(this.#hasOwnLeases)]), this.declared.wishes];
-    const { rows, sentAt } = await this.#taking.fetch(events ? TAKE_EVENTS : TAKE, values).catch((error) => {
+    const answer = await this.#taking.fetch(events ? TAKE_EVENTS : TAKE, values).catch((error) => {
       if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${explain(error)}`);
       const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
       for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);
-      return { rows: [], sentAt: 0 };
+      return undefined;
     });
+    if (answer && !this.#isReady) {
+      this.#isReady = true;
+      this.onReady();
+    }
+    const { rows, sentAt } = answer ?? { rows: [], sentAt: 0 };
     this.#turns.record(queue, places, rows.length);
     const messages = rows.map((row) => messageOf(queue, row));
     const sizes = countByLease(messages);

@@ -36,7 +36,10 @@ export interface WorkerOptions {
   unknownJobsWait?: Duration | undefined;
   /** The worker stops by itself when no job of its queues waits or runs. Jobs for later do not count. */
   untilEmpty?: boolean | undefined;
-  /** A file for a probe. The worker touches it every second, also without a database, unless all its places are stuck. */
+  /**
+   * A file for a probe. It appears once the worker has read one of its queues, even an empty one. The worker then touches
+   * it every second, also without a database, unless all its places are stuck.
+   */
   healthFile?: string | undefined;
   /** Is called with what a failed attempt has thrown, for example to report it. The worker does not wait for it. */
   onError?: ((error: unknown, context: Context) => unknown) | undefined;

@@ -87,8 +87,7 @@ export class Worker {
       // A worker that is stopped by now may have declared a schedule, which its last report frees.
       if (declared) {
         if (settings.defaults.linkDelayedJobs) delayedJobs.areLinked = true;
-        loop = new Loop(settings, declared, servers, name, stop);
-        health.start(() => loop?.stuckPlaces() ?? 0);
+        loop = new Loop(settings, declared, servers, name, stop, () => health.start(() => loop?.stuckPlaces() ?? 0));
         const ending = new AbortController();
         const reports = reportPresence(connection, settings, name, loop, ending.signal);
         void keeper.run(ending.signal);

@@ -47,6 +47,7 @@ const subscriber = new Subscriber({
   ignore: settings.ignore,
   unknownJobsWait: seconds(settings.unknown_jobs_wait),
   untilEmpty: settings.until_empty,
+  healthFile: settings.health_file,
 });
 const options = { type: settings.types, schema, retry: { attempts: 2, firstPause: "10ms" } } as const;
 if (settings.batch) subscriber.onBatch({ ...options, size: settings.batch }, handleAll);

@@ -82,5 +82,8 @@ pub async fn main() {
     if SETTINGS["until_empty"] == true {
         worker = worker.until_empty();
     }
+    if let Some(path) = SETTINGS["health_file"].as_str() {
+        worker = worker.health_file(path);
+    }
     worker.run_until(pool, queen_jobs::stop_signal()).await.unwrap();
 }

@@ -3,8 +3,9 @@
 import asyncio
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
+from enum import Enum, auto
 from pathlib import Path
 from tempfile import TemporaryFile
 
@@ -14,10 +15,31 @@ PERIOD = 1.0
 """The time between two touches, in seconds."""
 
 
+class Readiness(Enum):
+    """What the pops of a worker have shown."""
+
+    NOT_READY = auto()
+    """It has made none, or the database lacks the function, or the login lacks the right."""
+    QUEUE_UNAVAILABLE = auto()
+    """They fail for another reason, such as a missing encryption key or a lost shard."""
+    READY = auto()
+    """One has succeeded, even without messages. No later failure changes that."""
+
+    @classmethod
+    def after_failure(cls, sqlstate: str | None) -> "Readiness":
+        """Return the state of a worker whose pops have all failed, the last one with this error."""
+        return cls.NOT_READY if (sqlstate or "").startswith(("42", "0A")) else cls.QUEUE_UNAVAILABLE
+
+
+def are_ready(workers: Collection[Readiness]) -> bool:
+    """Return whether a process with these workers is ready. One unavailable queue must not stop the work on others."""
+    return Readiness.READY in workers and Readiness.NOT_READY not in workers
+
+
 class HealthFile:
     """The file of one running worker.
 
-    It appears when the worker has set up its queues. A blocked event loop ends the touches; a later outage does not.
+    It appears after the first pop that succeeds. A blocked event loop ends the touches; a later outage does not.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:

@@ -15,6 +15,7 @@ import psycopg
 
 from .context import Context
 from .database import HAS_WORK, RETRY_PAUSE, TAKE, TAKE_EVENTS, WAIT, Message
+from .health import Readiness
 from .keep import Kept
 from .leases import Held, Leases
 from .places import MAX_UNSETTLED as MAX_UNSETTLED
@@ -61,6 +62,9 @@ class Taker:
         """The queues whose last pop has failed, and when to ask them again."""
         self.is_waiting = False
         self.may_wait = True
+        self.readiness = Readiness.NOT_READY
+        self.on_ready: Callable[[], None] = lambda: None
+        """Is called after the first pop that succeeds, before its jobs start."""
 
     async def run(self) -> None:
         """Take and start jobs until the worker stops."""
@@ -115,6 +119,12 @@ class Taker:
             failed = [queue] if is_lasting(error) or self.connection.is_open else self.worker.queues
             self.paused.update(dict.fromkeys(failed, time.monotonic() + RETRY_PAUSE))
             rows = []
+            if self.readiness is not Readiness.READY:
+                self.readiness = Readiness.after_failure(error.sqlstate)
+        else:
+            if self.readiness is not Readiness.READY:
+                self.readiness = Readiness.READY
+                self.on_ready()
         self.turns.record(queue, asked=free, got=len(rows))
         for row in rows:
             self.places.start(Held(*self.read(row), self.connection.sent_at + self.worker.lease))

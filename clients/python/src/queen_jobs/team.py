@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from .health import HealthFile
+from .health import HealthFile, are_ready
 from .process import run_until_signal
 from .subscriber import Subscriber, WorkerOptions
 from .worker import Worker
@@ -33,13 +33,17 @@ def run_together(workers: Sequence[Worker], database: str) -> None:
     run_until_signal(partial(_run_until, workers, database), lambda: max(worker.grace for worker in workers))
 
 
+def _can_start_jobs(workers: Sequence[Worker]) -> bool:
+    return are_ready([worker.readiness() for worker in workers]) and all(worker.can_start_jobs() for worker in workers)
+
+
 async def _run_until(workers: Sequence[Worker], database: str, stop: Awaitable[object]) -> None:
     stopping, signal = asyncio.Event(), asyncio.ensure_future(stop)
     signal.add_done_callback(lambda _: stopping.set())
     # A healthy worker must not keep the file fresh for a stuck one.
     files = [HealthFile(path) for path in {worker.health_file for worker in workers} if path is not None]
     for file in files:
-        file.can_start_jobs = lambda: all(worker.can_start_jobs() for worker in workers)
+        file.can_start_jobs = partial(_can_start_jobs, workers)
     for worker in workers:
         worker.health_file = None
     tasks = [asyncio.create_task(worker.run_until(database, stopping.wait())) for worker in workers]

@@ -19,7 +19,7 @@ from .context import Context
 from .cron import Schedule
 from .database import CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, KEEP_RATE, RETRY_PAUSE, START_RATE
 from .defaults import Defaults, delayed_jobs_are_linked, read_defaults
-from .health import HealthFile
+from .health import HealthFile, Readiness
 from .job import Job
 from .keep import Kept
 from .loop import Loop, logger
@@ -87,7 +87,8 @@ class Worker:
       while another worker knows its type.
     - `timeout`: the longest time of an attempt, for the jobs that have none. `None` means no limit. See `job`.
     - `until_empty`: stop when no job waits or runs. Jobs for later do not count.
-    - `health_file`: touch this file every second while the worker can start jobs, for the probe of a container.
+    - `health_file`: touch this file every second while the worker can start jobs, for the probe of a container. It
+      appears once the worker has read one of its queues, even an empty one.
     - `dead_suffix`: dead letters are copied to the queue with this suffix, which is `.dead` in new queues. An empty
       text means no copies. The suffix is stored with the queue, so it also applies to other workers.
     - `on_dead_letter`: a function that the worker calls with each job that it makes a dead letter, and the reason. The
@@ -163,6 +164,7 @@ class Worker:
         self._ordered_queues: set[str] = set()
         self.queue_settings: dict[str, str] = {}
         self.can_start_jobs: Callable[[], bool] = bool
+        self.readiness: Callable[[], Readiness] = lambda: Readiness.NOT_READY
 
     @property
     def attempts(self) -> int:
@@ -235,9 +237,10 @@ class Worker:
                 _, kept = declared.result()
                 loop = Loop(self, database, name, ordered=ordered)
                 self.can_start_jobs = lambda: not loop.places.is_stuck()
+                self.readiness = lambda: loop.taker.readiness
                 if health:
-                    health.can_start_jobs = self.can_start_jobs
-                    health.touch()
+                    health.can_start_jobs = lambda: self.readiness() is Readiness.READY and self.can_start_jobs()
+                    loop.taker.on_ready = health.touch
                 await loop.run(stopped, kept)
         finally:
             if health:

@@ -1,4 +1,4 @@
-//! Shows whether a worker can still start jobs.
+//! Shows whether a worker can start jobs.
 
 use super::Worker;
 use super::leases::Leases;
@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 use tracing::{error, warn};
@@ -19,18 +20,41 @@ pub(super) struct Probe {
     file: Option<HealthFile>,
     leases: Leases,
     places: usize,
+    is_ready: AtomicBool,
+    has_warned: AtomicBool,
 }
 
 impl Probe {
     /// Checks that the worker's file can be written, if it has one.
     pub fn prepare(worker: &Worker, leases: Leases) -> Result<Self, Error> {
         let file = worker.health_file.clone().map(HealthFile::prepare).transpose()?;
-        Ok(Self { file, leases, places: worker.concurrency })
+        Ok(Self { file, leases, places: worker.concurrency, is_ready: false.into(), has_warned: false.into() })
     }
 
-    /// Creates and touches the file, unless all places are stuck.
-    pub async fn watch(self, timeout: Option<Duration>) -> Infallible {
-        let (mut was_stuck, mut has_warned) = (false, false);
+    /// Returns whether a pop has succeeded, even without messages.
+    pub fn is_ready(&self) -> bool {
+        self.is_ready.load(Relaxed)
+    }
+
+    /// Creates the file at the first call. Call it before the jobs of the pop start, which may block the runtime.
+    pub fn note_successful_pop(&self) {
+        if !self.is_ready.swap(true, Relaxed) {
+            self.touch_file();
+        }
+    }
+
+    fn touch_file(&self) {
+        if let Some(HealthFile(path)) = &self.file
+            && let Err(error) = touch(path)
+            && !self.has_warned.swap(true, Relaxed)
+        {
+            warn!("cannot write the health file {}: {error}", path.display());
+        }
+    }
+
+    /// Touches the file of a worker that is ready, unless all places are stuck.
+    pub async fn watch(&self, timeout: Option<Duration>) -> Infallible {
+        let mut was_stuck = false;
         loop {
             let is_stuck = self.leases.stuck(timeout) >= self.places;
             if is_stuck && !was_stuck {
@@ -41,11 +65,8 @@ impl Probe {
                 );
             }
             was_stuck = is_stuck;
-            if let Some(HealthFile(path)) = self.file.as_ref().filter(|_| !is_stuck)
-                && let Err(error) = touch(path)
-                && !std::mem::replace(&mut has_warned, true)
-            {
-                warn!("cannot write the health file {}: {error}", path.display());
+            if self.is_ready() && !is_stuck {
+                self.touch_file();
             }
             sleep(if self.file.is_some() { TOUCH_INTERVAL } else { CHECK_INTERVAL }).await;
         }

@@ -10,6 +10,7 @@
 use super::Worker;
 use super::attempt::Shared;
 use super::leases::{Ended, Held, Leases};
+use super::probe::Probe;
 use super::settle::Settler;
 use super::setup::Queue;
 use super::turns::Turns;
@@ -62,6 +63,7 @@ pub(super) async fn run(
     database: Database,
     queues: Vec<Queue>,
     leases: Leases,
+    probe: &Probe,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) {
     let (broker, grace) = (database.0.clone(), worker.grace.unwrap_or(ORIGINAL_GRACE).min(MAX_PAUSE));
@@ -111,7 +113,7 @@ pub(super) async fn run(
         }
         if deadline.is_none() && run.may_take() {
             let jobs = run.jobs.len();
-            let mut taking = pin!(run.take());
+            let mut taking = pin!(run.take(probe));
             tokio::select! {
                 biased;
                 () = &mut taking => {}
@@ -191,7 +193,7 @@ impl Run {
     }
 
     /// Starts jobs until no place is free. If the queues have too few, begins to wait for more.
-    async fn take(&mut self) {
+    async fn take(&mut self, probe: &Probe) {
         let shared = self.shared.clone();
         let Worker { group, lease, concurrency, has_own_leases, stops_when_empty, .. } = &shared.worker;
         let mut empty_queues = 0;
@@ -211,6 +213,7 @@ impl Run {
             };
             match self.broker.take(&request).await {
                 Ok(messages) => {
+                    probe.note_successful_pop();
                     empty_queues += usize::from(messages.is_empty());
                     self.turns.record(index, messages.len(), places);
                     messages.into_iter().for_each(|message| self.start(message, mode, ends));
@@ -218,8 +221,11 @@ impl Run {
                 Err(error) => {
                     warn!("cannot read the queue `{name}`: {}", error.for_log());
                     self.turns.pause(index);
-                    // The next pop may also last until its deadline, so let the loop settle jobs first.
-                    break;
+                    // The next pop may also last until its deadline, so let the loop settle jobs first. A worker that
+                    // is not ready has none, and must reach its other queues even if they are empty.
+                    if probe.is_ready() {
+                        break;
+                    }
                 }
             }
             if self.jobs.len() >= *concurrency || *shared.is_stopping.borrow() {

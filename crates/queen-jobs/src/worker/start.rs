@@ -46,9 +46,10 @@ async fn serve(
         tokio::select! {
             biased;
             never = probe.watch(worker.timeout) => match never {},
-            () = run::run(worker, name, database, setup.queues, leases, stop) => {}
+            () = run::run(worker, name, database, setup.queues, leases, &probe, stop) => {}
         }
     }
+    drop(probe);
     // The last report also hands this worker's declarations over to the others.
     keepers.stop().await;
     reporter.stop().await;
