@@ -208,6 +208,7 @@ fn suite(route: Route) -> Vec<Trial> {
             workers_leave_no_settings_behind_in_pgbouncer,
             a_worker_names_its_sessions_unless_the_connection_string_does,
             the_first_line_of_the_log_says_what_a_worker_serves,
+            the_log_names_the_defaults_that_apply,
         },
         signals::{
             a_cancel_reaches_a_job_without_a_renewal_of_its_lease,

@@ -152,6 +152,23 @@ pub async fn the_first_line_of_the_log_says_what_a_worker_serves(language: Langu
     assert!(!log.contains("sesame"));
 }
 
+pub async fn the_log_names_the_defaults_that_apply(language: Language) {
+    let scene = Scene::new(language).await;
+    let assert_logged = async |expected: &str| {
+        let mut worker = scene.worker(json!({"until_empty": true}));
+        assert!(worker.exit().await.success());
+        let log = worker.log();
+        let lines: Vec<_> = log.lines().filter(|line| line.contains("the worker uses")).collect();
+        assert!(matches!(lines[..], [line] if line.contains("INFO") && line.contains(expected)), "{log}");
+    };
+    assert_logged("the original defaults, because this database has chosen none. queen.use_defaults").await;
+    scene.use_defaults().await;
+    let version = scene.session.one("SELECT queen.defaults() ->> 'version'").await;
+    assert_logged(&format!("the defaults {version}")).await;
+    scene.session.run("ALTER FUNCTION queen.defaults RENAME TO hidden").await;
+    assert_logged("the original defaults, because it cannot call queen.defaults").await;
+}
+
 /// Django's `assume_role` becomes this option, which PgBouncer refuses.
 pub async fn a_worker_takes_the_role_of_its_options_also_through_pgbouncer(language: Language) {
     let scene = Scene::new(language).await;

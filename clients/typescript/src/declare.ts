@@ -2,7 +2,7 @@
 
 import { INSUFFICIENT_PRIVILEGE, throwWithAdvice } from "./advice.js";
 import { type Connection, isShardLost, sqlState, UnavailableError } from "./connection.js";
-import { type Defaults, ORIGINAL_DEFAULTS, parseDefaults, retryOf } from "./defaults.js";
+import { type Defaults, parseDefaults, retryOf, UNREADABLE_DEFAULTS } from "./defaults.js";
 import type { Keeper } from "./keeper.js";
 import { summary } from "./policy.js";
 import { validate } from "./schema.js";
@@ -42,7 +42,7 @@ async function readDefaults(connection: Connection): Promise<Defaults> {
   try {
     return parseDefaults((await connection.fetch(DEFAULTS, [])).rows[0]?.[0]);
   } catch (error) {
-    if (WITHOUT_DEFAULTS.includes(sqlState(error) ?? "")) return ORIGINAL_DEFAULTS;
+    if (WITHOUT_DEFAULTS.includes(sqlState(error) ?? "")) return UNREADABLE_DEFAULTS;
     throw error;
   }
 }

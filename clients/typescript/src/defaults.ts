@@ -9,15 +9,28 @@ export interface Defaults {
   readonly timeout?: number;
   readonly grace: number;
   readonly linkDelayedJobs?: boolean;
+  /** Names them in the log. */
+  readonly description: string;
 }
 
-export const ORIGINAL_DEFAULTS: Defaults = { grace: 30 };
+export const ORIGINAL_DEFAULTS: Defaults = {
+  grace: 30,
+  description:
+    "the original defaults, because this database has chosen none. queen.use_defaults chooses the recommended ones",
+};
 
-/** Reads the member `worker` of `queen.defaults`. */
+export const UNREADABLE_DEFAULTS: Defaults = {
+  ...ORIGINAL_DEFAULTS,
+  description: "the original defaults, because it cannot call queen.defaults",
+};
+
+/** Reads the result of `queen.defaults`. */
 export function parseDefaults(json: string | null | undefined): Defaults {
   if (!json) return ORIGINAL_DEFAULTS;
-  const { attempts, maxPause, timeout, grace, linkDelayedJobs } = JSON.parse(json);
-  return { retry: new Retry({ attempts, maxPause: `${Number(maxPause)}s` }), timeout, grace, linkDelayedJobs };
+  const { version, worker } = JSON.parse(json);
+  const { attempts, maxPause, timeout, grace, linkDelayedJobs } = worker;
+  const retry = new Retry({ attempts, maxPause: `${Number(maxPause)}s` });
+  return { retry, timeout, grace, linkDelayedJobs, description: `the defaults ${version}` };
 }
 
 export function retryOf(job: AnyJob, defaults: Defaults): Retry {

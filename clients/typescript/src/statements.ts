@@ -50,7 +50,7 @@ export const SET_PROGRESS = `SELECT queen.set_progress($2, $3, $4::jsonb) WHERE 
 
 export const WAIT = "CALL queen.wait_any($1::text[], $2, $3)";
 
-export const DEFAULTS = `SELECT queen.defaults() ->> 'worker' WHERE ${LOCK_TIMEOUT}`;
+export const DEFAULTS = `SELECT queen.defaults()::text WHERE ${LOCK_TIMEOUT}`;
 
 export const DECLARE = `SELECT queen.declare_jobs($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
 

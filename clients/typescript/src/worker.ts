@@ -86,6 +86,7 @@ export class Worker {
       const declared = await Promise.race([starting, givingUp]);
       // A worker that is stopped by now may have declared a schedule, which its last report frees.
       if (declared) {
+        logger.info(`the worker uses ${settings.defaults.description}`);
         if (settings.defaults.linkDelayedJobs) delayedJobs.areLinked = true;
         loop = new Loop(settings, declared, servers, name, stop, () => health.start(() => loop?.stuckPlaces() ?? 0));
         const ending = new AbortController();

@@ -20,6 +20,35 @@ pub(crate) struct Defaults {
     pub unknown_jobs_wait: Option<u64>,
     #[cfg(feature = "opentelemetry")]
     pub link_delayed_jobs: bool,
+    /// Names them in the log. `None` without a database.
+    #[serde(skip)]
+    pub description: Option<String>,
+}
+
+/// The result of `queen.defaults`.
+#[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
+#[derive(Deserialize)]
+struct Chosen {
+    version: String,
+    worker: Defaults,
+}
+
+#[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
+impl Defaults {
+    pub fn parse(json: &str) -> serde_json::Result<Self> {
+        Ok(match serde_json::from_str(json)? {
+            Some(Chosen { version, worker }) => Self { description: Some(format!("the defaults {version}")), ..worker },
+            None => Self::original("this database has chosen none. queen.use_defaults chooses the recommended ones"),
+        })
+    }
+
+    pub fn unreadable() -> Self {
+        Self::original("it cannot call queen.defaults")
+    }
+
+    fn original(reason: &str) -> Self {
+        Self { description: Some(format!("the original defaults, because {reason}")), ..Self::default() }
+    }
 }
 
 impl Defaults {

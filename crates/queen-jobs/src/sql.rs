@@ -87,7 +87,7 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
   FROM queen.renew_leases(ARRAY(SELECT l::uuid FROM json_array_elements_text($1::json -> 'leases') l),
                           ($1::json ->> 'lease')::int) r";
 
-const DEFAULTS: &str = "SELECT coalesce(queen.defaults() ->> ($1::json ->> 'member'), '{}')";
+const DEFAULTS: &str = "SELECT coalesce(queen.defaults()::text, 'null')";
 
 /// The login lacks the right, or an older router lacks or refuses the function.
 const WITHOUT_DEFAULTS: [&str; 3] = ["42501", "42883", "0A000"];
@@ -227,11 +227,11 @@ impl<D: Driver> Backend for D {
 
     fn defaults(&self) -> BoxFuture<'_, Result<Defaults, Error>> {
         Box::pin(async move {
-            match self.query(Line::Settling, DEFAULTS, r#"{"member": "worker"}"#).await {
+            match self.query(Line::Settling, DEFAULTS, "").await {
                 Err(error) if error.sqlstate().is_some_and(|state| WITHOUT_DEFAULTS.contains(&&*state)) => {
-                    Ok(Defaults::default())
+                    Ok(Defaults::unreadable())
                 }
-                rows => serde_json::from_str(&rows?.concat()).map_err(broken),
+                rows => Defaults::parse(&rows?.concat()).map_err(broken),
             }
         })
     }

@@ -42,7 +42,7 @@ SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases
 
 WAIT = "CALL queen.wait_any(%(queues)s::text[], %(group)s, %(milliseconds)s)"
 
-DEFAULTS = f"SELECT queen.defaults() ->> 'worker' WHERE {_LOCK_TIMEOUT}"
+DEFAULTS = f"SELECT queen.defaults()::text WHERE {_LOCK_TIMEOUT}"
 
 DECLARE = f"SELECT queen.declare_jobs(%(queue)s, %(group)s, %(settings)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
 

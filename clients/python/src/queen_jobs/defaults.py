@@ -22,6 +22,9 @@ class Defaults:
     timeout: float | None = None
     grace: float = 30.0
     links_delayed_jobs: bool = False
+    description: str = (
+        "the original defaults, because this database has chosen none. queen.use_defaults chooses the recommended ones"
+    )
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -33,9 +36,10 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
     try:
         [(answer,)] = await connection.fetch(DEFAULTS, {})
     except (errors.InsufficientPrivilege, errors.UndefinedFunction, errors.FeatureNotSupported):
-        answer = None
+        return Defaults(description="the original defaults, because it cannot call queen.defaults")
     if answer is None:
         return Defaults()
-    found = json.loads(answer)
+    chosen = json.loads(answer)
+    found, description = chosen["worker"], f"the defaults {chosen['version']}"
     retry = Retry(attempts=found["attempts"], max_pause=found["maxPause"])
-    return Defaults(retry, found["timeout"], found["grace"], found["linkDelayedJobs"])
+    return Defaults(retry, found["timeout"], found["grace"], found["linkDelayedJobs"], description)

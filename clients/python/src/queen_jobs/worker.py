@@ -253,6 +253,7 @@ class Worker:
         """Return whether the login may declare the queues, and what the worker must keep."""
         rates = {queue: _kept_rate(name, queue, *rate) for queue, rate in self.rates.items() if queue in self.queues}
         has_checked_queues = await self._declare_at_start(database, rates)
+        logger.info("the worker uses %s", self.defaults.description)
         if self.defaults.links_delayed_jobs:
             delayed_jobs_are_linked.set()
         connection = WorkerConnection(database, self.lease)

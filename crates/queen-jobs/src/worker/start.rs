@@ -32,6 +32,9 @@ async fn serve(
     let Some(setup) = wait_for_primary(stop.as_mut(), || declare_if_allowed(&*broker, &worker)).await? else {
         return Ok(());
     };
+    if let Some(description) = &setup.defaults.description {
+        info!("the worker uses {description}");
+    }
     worker.take_defaults(&setup.defaults);
     #[cfg(feature = "opentelemetry")]
     if setup.defaults.link_delayed_jobs {
