@@ -2,4 +2,5 @@
 
 mod details;
 mod from_failure_to_replay;
+mod recipes;
 mod support;

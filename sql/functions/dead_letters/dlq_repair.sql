@@ -18,7 +18,7 @@
 --         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer);
 --         QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
 --         valid encryption key).
--- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders');
+-- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
 -- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
