@@ -618,7 +618,7 @@ CREATE TABLE queen.actor_name (
 ) USING heap;
 ALTER TABLE queen.actor_name SET (vacuum_truncate = off);
 
--- The messages for which the function process_once has returned true.
+-- The messages for which the function process_once has returned true in a call without a group.
 -- Bounded by: queen.processed_message_days
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.processed_message (
@@ -626,10 +626,25 @@ CREATE TABLE queen.processed_message (
     consumer   text COLLATE "C" NOT NULL,
     message_id uuid NOT NULL,
     at         timestamptz NOT NULL DEFAULT pg_catalog.now(),
-    consumer_groups text[] COLLATE "C",    -- NULL stands for all groups
+    consumer_groups text[] COLLATE "C",    -- NULL stands for all groups; only 0.2.0 to 0.4.0 have written lists
     CONSTRAINT processed_message_pkey PRIMARY KEY (tenant, consumer, message_id)
 ) USING heap;
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
+
+-- The messages for which process_once has returned true in a call with a group. Each group has its own row, so that no
+-- group waits for another.
+-- Bounded by: queen.processed_message_days
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.processed_in_group (
+    tenant         uuid NOT NULL,
+    message_id     uuid NOT NULL,
+    at             timestamptz NOT NULL,
+    consumer       text COLLATE "C" NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    CONSTRAINT processed_in_group_pkey PRIMARY KEY (tenant, consumer, message_id, consumer_group)
+) USING heap;
+CREATE INDEX processed_in_group_at_idx ON queen.processed_in_group (at);
+ALTER TABLE queen.processed_in_group SET (vacuum_truncate = off);
 
 -- Timers: messages that queen stores later. One transaction stores the message and deletes the timer.
 -- A row with cron is a schedule, which gets its next time instead. Its timer_key is a line feed and its name.

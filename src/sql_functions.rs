@@ -102,6 +102,7 @@ sql_functions! {
     queen_ack_many_json => Confirms api::ack::ack_many_json;
     queen_ack_lease => Confirms api::lease::ack_lease;
     queen_nack => Confirms api::ack::nack;
+    queen_process_once => Confirms api::process_once::process_once;
     queen_release => Writes api::lease::release;
     queen_renew_lease => Writes api::lease::renew_lease;
     queen_renew_leases => Writes api::lease::renew_leases;

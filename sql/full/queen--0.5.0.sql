@@ -1227,7 +1227,7 @@ CREATE TABLE queen.actor_name (
 ) USING heap;
 ALTER TABLE queen.actor_name SET (vacuum_truncate = off);
 
--- The messages for which the function process_once has returned true.
+-- The messages for which the function process_once has returned true in a call without a group.
 -- Bounded by: queen.processed_message_days
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.processed_message (
@@ -1235,10 +1235,25 @@ CREATE TABLE queen.processed_message (
     consumer   text COLLATE "C" NOT NULL,
     message_id uuid NOT NULL,
     at         timestamptz NOT NULL DEFAULT pg_catalog.now(),
-    consumer_groups text[] COLLATE "C",    -- NULL stands for all groups
+    consumer_groups text[] COLLATE "C",    -- NULL stands for all groups; only 0.2.0 to 0.4.0 have written lists
     CONSTRAINT processed_message_pkey PRIMARY KEY (tenant, consumer, message_id)
 ) USING heap;
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
+
+-- The messages for which process_once has returned true in a call with a group. Each group has its own row, so that no
+-- group waits for another.
+-- Bounded by: queen.processed_message_days
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.processed_in_group (
+    tenant         uuid NOT NULL,
+    message_id     uuid NOT NULL,
+    at             timestamptz NOT NULL,
+    consumer       text COLLATE "C" NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    CONSTRAINT processed_in_group_pkey PRIMARY KEY (tenant, consumer, message_id, consumer_group)
+) USING heap;
+CREATE INDEX processed_in_group_at_idx ON queen.processed_in_group (at);
+ALTER TABLE queen.processed_in_group SET (vacuum_truncate = off);
 
 -- Timers: messages that queen stores later. One transaction stores the message and deletes the timer.
 -- A row with cron is a schedule, which gets its next time instead. Its timer_key is a line feed and its name.
@@ -1738,6 +1753,7 @@ BEGIN
     'replay_item',
     'actor_name',
     'processed_message',
+    'processed_in_group',
     'timer',
     'outcome',
     'job_value',
@@ -3013,7 +3029,7 @@ REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boole
 -- entry is removed. If two transactions call the function for the same message at the same time, the second waits for
 -- the first. The second call returns false if the first transaction commits, and true if the first transaction rolls
 -- back. In a REPEATABLE READ or SERIALIZABLE transaction, the second call may fail with a serialization error instead,
--- and the caller must try again.
+-- and the caller must try again. Calls with different groups never wait for each other, and cause no such error.
 --
 -- Arguments:
 --   consumer        Name of the consumer. Each consumer can process each message once. The rules for queue names apply.
@@ -3022,48 +3038,20 @@ REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boole
 --                   in other messages, where producers may use it for their own ends.
 --   consumer_group  With a group, the result is true once in each group. NULL stands for all groups: such a call is
 --                   false after a call of any group, and makes the calls of all groups false.
--- Result: true for the first call, false for later calls. Maintenance deletes the entry after
---         queen.processed_message_days days.
+-- Result: true for the first call, false for later calls. Maintenance deletes each entry
+--         queen.processed_message_days days after the call that stored it.
 -- Errors: QN001 (invalid name); 22023 (message_id is NULL).
 -- Example: SELECT queen.process_once('billing', message_id) FROM queen.pop('orders', 'billing');
--- Tables: queen.processed_message (written).
--- Locks: The entry for this consumer and message, for all groups, until the transaction ends.
+-- Tables: queen.processed_message, queen.processed_in_group (read, written).
+-- Locks: The entry for this consumer, message and group, until the transaction ends. It takes no room in PostgreSQL's
+--        lock table.
 -- Read-only: no
 -- Router: refused; its mark must commit with the caller's work
 -- Test: SELECT queen.process_once('c', :id);
 CREATE FUNCTION queen.process_once(consumer text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS boolean
-    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-#variable_conflict use_variable
-BEGIN
-    IF btrim(coalesce(consumer, '')) = '' OR length(consumer) > 255 OR consumer ~ '[[:cntrl:]]' THEN
-        RAISE EXCEPTION 'the consumer name must have 1 to 255 characters, not be blank and have no control characters'
-              USING ERRCODE = 'QN001';
-    END IF;
-    IF message_id IS NULL THEN
-        RAISE EXCEPTION 'message_id must not be NULL' USING ERRCODE = '22023';
-    END IF;
-    IF consumer_group IS NULL THEN
-        INSERT INTO queen.processed_message AS m (tenant, consumer, message_id)
-        VALUES (queen.current_tenant(), consumer, message_id)
-            ON CONFLICT DO NOTHING;
-        RETURN FOUND;
-    END IF;
-    IF btrim(consumer_group) = '' OR length(consumer_group) > 255 OR consumer_group ~ '[[:cntrl:]]' THEN
-        RAISE EXCEPTION 'the group name must have 1 to 255 characters, not be blank and have no control characters'
-              USING ERRCODE = 'QN001';
-    END IF;
-    -- All groups share one row, so that calls with and without a group exclude each other at every isolation level.
-    INSERT INTO queen.processed_message AS m (tenant, consumer, message_id, consumer_groups)
-    VALUES (queen.current_tenant(), consumer, message_id, ARRAY[consumer_group])
-        ON CONFLICT ON CONSTRAINT processed_message_pkey
-        DO UPDATE SET consumer_groups = m.consumer_groups || excluded.consumer_groups, at = greatest(m.at, excluded.at)
-        WHERE NOT m.consumer_groups @> excluded.consumer_groups;
-    RETURN FOUND;
-END
-$$;
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_process_once';
 
 COMMENT ON FUNCTION queen.process_once(text, uuid, text) IS
 'Returns whether a consumer processes a message for the first time. If the caller''s transaction rolls back, the call does not count.
@@ -6175,6 +6163,9 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 -- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
 -- who gets it: only the group that has failed, or every group. In another queue, every group gets it.
 --
+-- Messages arrive in the order of the calls. queen.dlq lists the newest failure first, so sort its rows as in the example.
+-- Keep the call in the select list, because PostgreSQL runs a function in the FROM clause before it sorts.
+--
 -- The name has a version number, because programs depend on the form of the result. Another form would get a new
 -- function.
 --
@@ -6194,7 +6185,7 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
 --         paused or canary_done).
--- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq('orders');
+-- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq('orders', max_rows => 2147483647, max_payload_bytes => 0) ORDER BY enqueued_at, "offset";
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no
@@ -6207,7 +6198,7 @@ CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_pa
 
 COMMENT ON FUNCTION queen.dlq_move_v1(uuid, text, text) IS
 'Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
-Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq(''orders'');';
+Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq(''orders'', max_rows => 2147483647, max_payload_bytes => 0) ORDER BY enqueued_at, "offset";';
 REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_note.sql
@@ -6344,7 +6335,7 @@ REVOKE ALL ON FUNCTION queen.dlq_reject_discard(uuid) FROM PUBLIC;
 --         (blank or too long reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer);
 --         QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
 --         valid encryption key).
--- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders');
+-- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
 -- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
@@ -6364,7 +6355,7 @@ CREATE FUNCTION queen.dlq_repair(
 
 COMMENT ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) IS
 'Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
-Example: SELECT queen.dlq_repair(id, ''{"id": 7, "total": 12}'', ''total was text'') FROM queen.dlq(''orders'');';
+Example: SELECT queen.dlq_repair(id, ''{"id": 7, "total": 12}'', ''total was text'') FROM queen.dlq(''orders'', max_rows => 1);';
 REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_request_discard.sql

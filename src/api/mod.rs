@@ -33,6 +33,7 @@ pub mod payloads;
 pub mod planned_repair;
 pub mod pop;
 mod pop_output;
+pub mod process_once;
 pub mod push;
 pub mod push_counts;
 pub mod queue;

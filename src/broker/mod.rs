@@ -11,6 +11,7 @@ pub mod housekeeping;
 pub mod inspect;
 pub mod outcomes;
 pub mod position;
+pub mod process_once;
 pub mod produce;
 pub mod queues;
 pub mod settle;

@@ -45,6 +45,7 @@ pub mod parallel_cursor;
 pub mod partition;
 pub mod partition_cache;
 pub mod planned_repair;
+pub mod processed_mark;
 pub mod queue;
 mod rare_feature;
 pub mod rate_window;

@@ -39,6 +39,7 @@ mod pairs;
 mod parallel;
 mod pause;
 mod prepared;
+mod process_once;
 mod quiet_wait;
 mod random_consumers;
 mod schedules;

@@ -5,6 +5,7 @@ use queen_tests::session::Session;
 use queen_tests::shared_cluster;
 
 const ID: &str = "0190aaaa-0000-7000-8000-00000000000f";
+const FORGET: &str = "DELETE FROM queen.processed_message; DELETE FROM queen.processed_in_group";
 
 #[queen_tests::on_both_engines]
 async fn process_once_is_true_once_for_each_consumer_and_tenant() {
@@ -62,7 +63,7 @@ async fn each_group_processes_once_and_a_call_without_a_group_stands_for_all() {
         [("'crm'", "t"), ("'mail'", "t"), ("'crm'", "f"), ("'mail'", "f"), ("NULL", "f"), ("'__QUEUE_MODE__'", "t")],
         [("NULL", "t"), ("'mail'", "f"), ("'crm'", "f"), ("'mail'", "f"), ("NULL", "f"), ("'__QUEUE_MODE__'", "f")],
     ] {
-        db.run("DELETE FROM queen.processed_message").await;
+        db.run(FORGET).await;
         for (group, expected) in calls {
             assert_eq!(db.rows(&once_in(group)).await, expected, "{group} in {calls:?}");
         }
@@ -77,7 +78,7 @@ async fn workers_with_and_without_a_group_never_both_process() {
     let (first, second, observer) = (open().await, open().await, open().await);
     for (one, other) in [("NULL", "'g'"), ("'g'", "NULL"), ("'g'", "'g'")] {
         for (end, expected) in [("COMMIT", "f"), ("ROLLBACK", "t")] {
-            first.run("DELETE FROM queen.processed_message").await;
+            first.run(FORGET).await;
             first.run("BEGIN").await;
             assert_eq!(first.one(&once_in(one)).await, "t");
             let (started, waits) = second.start_and_watch(&observer, &once_in(other)).await;
@@ -89,10 +90,62 @@ async fn workers_with_and_without_a_group_never_both_process() {
 }
 
 #[tokio::test]
-async fn an_entry_ages_from_the_call_of_its_last_group() {
+async fn the_entry_of_each_group_ages_from_its_own_call() {
     let db = Db::new().await;
     db.run(&once_in("'crm'")).await;
-    db.run("UPDATE queen.processed_message SET at = now() - interval '31 days'").await;
+    db.run("UPDATE queen.processed_in_group SET at = now() - interval '31 days'").await;
     db.run(&once_in("'mail'")).await;
-    assert_eq!(db.rows("SELECT queen.maintain() ->> 'processedForgotten'").await, "0");
+    assert_eq!(db.rows("SELECT queen.maintain() ->> 'processedForgotten'").await, "1");
+    for (group, expected) in [("'mail'", "f"), ("NULL", "f"), ("'crm'", "t")] {
+        assert_eq!(db.rows(&once_in(group)).await, expected, "{group}");
+    }
+}
+
+#[tokio::test]
+async fn an_entry_with_a_list_of_groups_counts_for_these() {
+    let db = Db::new().await;
+    // An update may have added the list behind an administrator's column. The long list is stored in TOAST.
+    db.run(&format!(
+        "ALTER TABLE queen.processed_message DROP consumer_groups, ADD note int, ADD consumer_groups text[];
+         INSERT INTO queen.processed_message (tenant, consumer, message_id, consumer_groups)
+         VALUES (queen.current_tenant(), 'short', '{ID}', '{{crm, mail}}'),
+                (queen.current_tenant(), 'long', '{ID}',
+                 ARRAY(SELECT md5(n::text) FROM generate_series(1, 500) n) || '{{crm, mail}}')"
+    ))
+    .await;
+    for consumer in ["short", "long"] {
+        for (group, expected) in [("'crm'", "f"), ("'mail'", "f"), ("NULL", "f"), ("'new'", "t"), ("'new'", "f")] {
+            let once = format!("SELECT queen.process_once('{consumer}', '{ID}', {group})");
+            assert_eq!(db.rows(&once).await, expected, "{once}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_batch_takes_no_room_in_the_lock_table_and_sees_its_own_entries() {
+    let db = Db::new().await;
+    let locks = "SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND (locktype <> 'relation' OR mode = 'SIReadLock')";
+    for group in ["NULL", "'g'"] {
+        db.run(&format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {}", once_in(group))).await;
+        let before = db.rows(locks).await;
+        let batch = format!(
+            "SELECT count(*) FILTER (WHERE queen.process_once('c', md5((n % 20000)::text)::uuid, {group}))
+               FROM generate_series(1, 21000) n"
+        );
+        assert_eq!(db.rows(&batch).await, "20000");
+        assert_eq!(db.rows(locks).await, before);
+        db.run("ROLLBACK").await;
+    }
+}
+
+#[tokio::test]
+async fn consumer_and_group_may_both_have_the_longest_name() {
+    let db = Db::new().await;
+    let longest = "(SELECT string_agg(chr(70000 + n * 251), '') FROM generate_series(1, 255) n)";
+    for name in [longest, "chr(160)"] {
+        assert_eq!(db.rows(&format!("SELECT queen.process_once({name}, '{ID}', {name})")).await, "t");
+    }
+    for name in ["NULL", "repeat('x', 256)", "chr(10)"] {
+        assert_eq!(db.sqlstate(&format!("SELECT queen.process_once({name}, '{ID}')")).await, "QN001");
+    }
 }

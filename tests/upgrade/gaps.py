@@ -7,6 +7,7 @@ from database import Database
 # What `fill` leaves out, and why. The expect file keeps this list as it was at the release.
 REASONS = {
     "version_history.updated_from": "only an update sets it; the dumps of older releases get such a row",
+    "processed_message.consumer_groups": "only 0.2.0 to 0.4.0 have written it; their dumps have such rows",
     "flow.is_stalled": "a hint, which each count of the flow writes again",
 }
 

@@ -230,6 +230,7 @@ def freeze(db):
                                next_run_at = next_run_at + '48 years'
          WHERE due_at > now() + '1 day' OR cron IS NOT NULL""")
     db.rows("""
+        UPDATE queen.processed_in_group SET at = at + '18000 days';
         UPDATE queen.processed_message SET at = at + '18000 days';
         UPDATE queen.replay_plan SET expires_at = expires_at + '18000 days';
         UPDATE queen.replay_plan p

@@ -108,6 +108,14 @@ pub fn check_group(name: &str) -> Result<(), NameError> {
     check_name("consumer group", name)
 }
 
+/// Checks the consumer or the group of `process_once`, where only spaces make a name blank.
+pub fn check_name_in_mark(what: &'static str, name: &str) -> Result<(), NameError> {
+    match check_name(what, name) {
+        Err(NameError::Blank { .. }) if name.chars().any(|c| c != ' ') => Ok(()),
+        result => result,
+    }
+}
+
 /// Returns the candidate that the user probably meant by the misspelled `name`, or `None` if all candidates are too
 /// different.
 pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {

@@ -63,6 +63,8 @@ pub enum Resource {
     Appending(i64),
     /// The right to make the next shared append in a partition whose appends overlap. Nobody queues for it.
     Sharing(i64),
+    /// The right to insert the mark of `process_once` that has this hash, held only until its row is inserted.
+    ProcessedMark(u64),
 }
 
 impl Resource {
@@ -90,6 +92,7 @@ fn key(what: &Resource) -> u64 {
         Resource::Restore => mix(4, 3),
         Resource::Appending(pid) => mix(11, pid as u64),
         Resource::Sharing(pid) => mix(13, pid as u64),
+        Resource::ProcessedMark(hash) => mix(14, hash),
         Resource::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
         Resource::GroupInUse(gid) => mix(15, gid as u64),
         Resource::Count(gid) => mix(6, gid as u64),

@@ -32,6 +32,12 @@ impl StatementSnapshot {
         }
     }
 
+    /// Returns what later statements of the transaction will see, which is everything under READ COMMITTED.
+    pub fn of_transaction() -> Self {
+        // SAFETY: at these isolation levels, the snapshot stays registered until the transaction ends.
+        Self(xact::old_snapshot().then(|| unsafe { pg_sys::GetTransactionSnapshot() }))
+    }
+
     /// Returns whether the statement sees what the writer of a committed or own row has written.
     pub fn sees(self, origin: Origin) -> bool {
         origin.writer().is_none_or(|xid| self.sees_transaction(xid))

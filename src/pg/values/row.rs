@@ -105,6 +105,13 @@ impl<'s> Row<'s> {
     pub fn opt_text(&self, column: usize) -> Option<&'s str> {
         (!self.nulls[column]).then(|| self.text(column))
     }
+    /// Copies an array of texts, without its NULL elements.
+    pub fn opt_texts(&self, column: usize) -> Option<Vec<String>> {
+        // SAFETY: callers pass the number of a `text[]` column, and the index scan pins the row's page.
+        let texts: Vec<Option<String>> =
+            unsafe { pgrx::FromDatum::from_datum(self.values[column], self.nulls[column]) }?;
+        Some(texts.into_iter().flatten().collect())
+    }
     pub fn bytes(&self, column: usize) -> &'s [u8] {
         // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the index scan pins the row's
         // page.

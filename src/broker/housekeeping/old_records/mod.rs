@@ -43,13 +43,18 @@ pub fn delete_all(delete_some: fn() -> Deleted) -> i64 {
 const LIMIT: &str = "now() - make_interval(hours => 24 * $1)";
 
 fn processed_messages() -> Deleted {
-    let statement = format!(
-        "DELETE FROM queen.processed_message m USING (SELECT tenant, consumer, message_id \
-           FROM queen.processed_message WHERE at < {LIMIT} LIMIT $2) old \
-          WHERE m.tenant = old.tenant AND m.consumer = old.consumer AND m.message_id = old.message_id AND m.at < {LIMIT}"
-    );
-    let args = [settings::processed_message_days().into(), BATCH.into()];
-    Deleted::of_batch(spi::execute("deleting processed messages", &statement, &args))
+    let rows = ["processed_message", "processed_in_group"].map(|table| {
+        let statement = format!(
+            "DELETE FROM queen.{table} WHERE ctid = ANY (ARRAY( \
+                 SELECT ctid FROM queen.{table} WHERE at < {LIMIT} ORDER BY at LIMIT $2))"
+        );
+        spi::execute(
+            "deleting processed messages",
+            &statement,
+            &[settings::processed_message_days().into(), BATCH.into()],
+        )
+    });
+    Deleted::of_batch(rows.iter().sum())
 }
 
 fn traces() -> Deleted {

@@ -1,0 +1,45 @@
+//! Decides whether a consumer processes a message for the first time.
+//!
+//! No unique index can say that a mark for all groups excludes that of each group. So a call searches for such rivals,
+//! also uncommitted ones, and inserts its mark under the same advisory locks. It releases them at once: from then on,
+//! others find the row and wait for its transaction. A large batch therefore takes no room in the lock table.
+
+use crate::pg::commit::advisory_lock::{Guard, Resource};
+use crate::pg::commit::statement_snapshot::StatementSnapshot;
+use crate::pg::commit::transaction;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::IfLocked;
+use crate::tables::processed_mark::{self, Mark};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// Stores the mark and returns true, unless it has a rival. Waits for a rival that is not committed.
+pub fn mark_if_new(tables: &Tables, mark: Mark<'_>) -> bool {
+    let snapshot = StatementSnapshot::of_transaction();
+    loop {
+        let locks = lock(mark);
+        let rivals = processed_mark::rivals(tables, mark);
+        if rivals.is_empty() {
+            processed_mark::insert(tables, mark);
+            return true;
+        }
+        drop(locks);
+        if rivals.iter().any(|rival| rival.open_writer.is_none() && snapshot.sees(rival.origin)) {
+            return false;
+        }
+        match rivals.iter().find_map(|rival| rival.open_writer) {
+            Some(writer) => writer.wait(),
+            // The caller would be told of work whose results it cannot read.
+            None => transaction::fail_to_serialize("another transaction has processed the message"),
+        }
+    }
+}
+
+/// Excludes the calls that could insert a rival, and no others.
+fn lock(mark: Mark<'_>) -> [Option<Guard>; 2] {
+    let ids = [mark.tenant, mark.message_id].map(u128::to_le_bytes);
+    let message = xxh3_64_with_seed(mark.consumer.as_bytes(), xxh3_64(ids.as_flattened()));
+    let all_groups = Resource::ProcessedMark(message);
+    let Some(group) = mark.group else { return [Guard::exclusive(all_groups, IfLocked::Wait), None] };
+    let one_group = Resource::ProcessedMark(xxh3_64_with_seed(group.as_bytes(), message));
+    [Guard::shared(all_groups, IfLocked::Wait), Guard::exclusive(one_group, IfLocked::Wait)]
+}
