@@ -1,7 +1,7 @@
 //! Tests that every non-public route checks the client's token before its handler runs. These tests need no database,
 //! because unauthorized requests never reach it.
 
-use crate::auth::tests::required_levels::ROUTES;
+use crate::auth::tests::required_levels::routes;
 use crate::auth::tests::{SECRET, token};
 use crate::auth::{Level, Role};
 use crate::config::Config;
@@ -48,7 +48,7 @@ async fn every_route_needs_a_token_with_a_sufficient_role() {
         (Role::ReadOnly, "read-only"),
         (Role::WriteOnly, "write-only"),
     ];
-    for (method, path, level) in ROUTES.iter().filter(|(_, _, level)| *level != Level::Public) {
+    for (method, path, level) in routes().iter().filter(|(_, _, level)| *level != Level::Public) {
         let none = answer(&router, method, path, None).await;
         assert_eq!(none, (401, json!({ "error": "Authentication required" })), "{method} {path}");
         for (role, name) in roles.iter().filter(|(role, _)| !role.satisfies(*level)) {

@@ -68,7 +68,11 @@ fn all_routes_are_documented() {
             let (path, _) = literal.unwrap_or_else(|| panic!("{}: a route that is not a literal", file.display()));
             // OpenAPI has no wildcard parameters, so treat `{*path}` as `{path}`.
             let path = &path.replace("{*", "{");
-            assert!(documented.contains_key(path), "{path} is not documented ({})", file.display());
+            assert!(
+                documented.contains_key(path),
+                "add \"{path}\" of {} to the paths in sidecar/openapi/",
+                file.display()
+            );
             served += 1;
         }
     }
@@ -94,7 +98,10 @@ fn documented_levels_are_the_required_ones() {
                 Level::ReadWrite => "read-write",
                 Level::Admin => "admin",
             };
-            assert_eq!(operation["x-level"], required, "{method} {path}");
+            assert_eq!(
+                operation["x-level"], required,
+                "{method} {path}: left is sidecar/openapi/, right src/auth/roles.rs"
+            );
         }
     }
 }
