@@ -37,7 +37,10 @@ def report_gaps(db, reasons):
     """Prints each gap without a reason, and each reason without a gap. Returns the exit status."""
     found = find_gaps(db)
     problems = [
-        f"the data set has nothing in {gap}: store it, or give the reason" for gap in found if gap not in reasons
+        f"the data set has nothing in {gap}: store it in tests/upgrade/stored_*.py, "
+        f'or add this line to REASONS in tests/upgrade/gaps.py: "{gap}": "REASON",'
+        for gap in found
+        if gap not in reasons
     ]
     problems += [f"the data set has {gap}: remove its reason" for gap in reasons if gap not in found]
     for problem in problems:

@@ -37,12 +37,17 @@ fn restored(release: &str) -> String {
     database
 }
 
-/// Loads the dump with psql, and returns the errors.
-fn load_frozen_dump(release: &str, database: &str) -> Vec<String> {
+fn create_roles_of_data_set() {
     let cluster = shared_cluster();
     cluster.once("roles of the dumps", || {
         cluster.psql(SUPERUSER, "CREATE ROLE upg_app; CREATE ROLE upg_operator IN ROLE queen_operator");
     });
+}
+
+/// Loads the dump with psql, and returns the errors.
+fn load_frozen_dump(release: &str, database: &str) -> Vec<String> {
+    create_roles_of_data_set();
+    let cluster = shared_cluster();
     let dump = Command::new("gzip").arg("-dc").arg(frozen(release, "dump.sql.gz")).output().expect("gzip");
     assert!(dump.status.success());
     let file = std::env::temp_dir().join(format!("queen-upgrade-{}-{database}", std::process::id()));

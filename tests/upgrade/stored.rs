@@ -101,6 +101,14 @@ fn the_newest_dump_has_something_in_every_table_column_and_option() {
     assert!(!passed && output.contains("nothing in first_wait:") && output.contains("in timer.runs_left:"), "{output}");
 }
 
+/// The next release freezes this data set. Without this test, a gap would show only then.
+#[test]
+fn the_data_set_has_something_in_every_table_column_and_option() {
+    let database = shared_cluster().fresh_database_blocking();
+    crate::create_roles_of_data_set();
+    check("fill", &database, &["--expect", "/dev/null"]);
+}
+
 /// No function shows every column, so this compares the rows themselves. An update that converts rows lists their table.
 #[test]
 fn the_update_changes_no_stored_value_of_the_newest_release() {

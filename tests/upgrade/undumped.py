@@ -66,7 +66,9 @@ def record_undumped(db, facts):
                    AND c.oid <> ALL (e.extconfig) AND c.relname <> ALL (%s)"""
     rows = {table: db.one(f"SELECT json_agg(t)::text FROM queen.{table} t") for table in db.one(tables, LEFT_OUT)}
     empty = [table for table in rows if rows[table] is None]
-    assert not empty, f"the data set has nothing in {empty}"
+    assert not empty, (
+        f"the data set has nothing in {empty}: extend fill_undumped or LEFT_OUT in tests/upgrade/undumped.py"
+    )
     facts["undumped"]["rows"] = rows
 
 
