@@ -4,9 +4,9 @@
 
 use queen_tests::session::{Session, WAIT_TIMEOUT, sqlstate};
 use queen_tests::sidecar::Sidecar;
-use queen_tests::{Cluster, shared_cluster};
+use queen_tests::{Cluster, releases, shared_cluster};
 use std::io::Write;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The text of the item of `status` that reports held work.
@@ -425,15 +425,15 @@ async fn restore_waits_for_running_background_work() {
 async fn hold_ends_without_the_tables_that_an_older_release_lacks() {
     let cluster = shared_cluster();
     let source = source(cluster).await;
-    let added = [
-        "early_loss|event_type|first_poll|flow_member|group_replay|job_alias|kept_outcome|missed_count|start_offset",
-        "actor_name|cancelled_timer|flow|job_value|outcome|schedule_run|watched_job",
-        "compatible_release|first_wait|version_history",
-        "count_history|delivery|parallel_cursor|timer",
-    ];
-    for (releases, installations) in [(1, "2"), (2, "2"), (3, "1"), (4, "1")] {
-        let newer = added[..releases].join("|");
-        let file = cluster.pg_dump(&source, &[&format!("--exclude-table-data=queen.({newer})")]);
+    for release in releases::older() {
+        // The dump that the release has really written says which tables it had.
+        let dump = Command::new("zcat").arg(releases::frozen(release, "dump.sql.gz")).output().expect("zcat");
+        assert!(dump.status.success(), "the dump of {release}");
+        let dump = String::from_utf8_lossy(&dump.stdout).replace('"', "");
+        let mut newer = dumped_tables(cluster, &source);
+        newer.retain(|table| !dump.contains(&format!("\nCOPY queen.{table} ")));
+        let installations = if newer.iter().any(|table| table == "version_history") { "1" } else { "2" };
+        let file = cluster.pg_dump(&source, &[&format!("--exclude-table-data=queen.({})", newer.join("|"))]);
         let copy = cluster.empty_database();
         cluster.pg_restore(&file, &copy, &[]);
         assert_eq!(cluster.psql(&copy, "SELECT count(*) FROM queen.version_history"), installations);
@@ -454,12 +454,17 @@ async fn each_missing_table_is_named_until_the_restore_is_declared_finished() {
     let hold = session.one(HOLD).await;
     assert!(hold.contains(": count_history. ") && hold.contains("queen.finish_restore()"), "{hold}");
 
-    // A new table of the extension needs the trigger, and its place in hold_reason.
     for table in dumped_tables(cluster, &source).iter().filter(|table| !UNWATCHED.contains(&table.as_str())) {
         session.run("BEGIN").await;
         let forget = format!("DELETE FROM queen.restored_table WHERE name = '{table}' RETURNING name");
-        assert!(session.one(&forget).await == *table || table == "count_history", "{table} is not recorded");
-        assert!(session.one(HOLD).await.contains(&format!(" {table}")), "{table} is not expected");
+        assert!(
+            session.one(&forget).await == *table || table == "count_history",
+            "{table} is not recorded: if no background work needs it, add \"{table}\" to UNWATCHED in tests/durability/restore.rs"
+        );
+        assert!(
+            session.one(HOLD).await.contains(&format!(" {table}")),
+            "{table} is not expected. If it is the only new table of its version, see docs/internals/declarations.md"
+        );
         session.run("ROLLBACK").await;
     }
 

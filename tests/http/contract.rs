@@ -270,5 +270,7 @@ async fn every_operation_has_a_successful_response_as_documented() {
     ] {
         tour.run(id).await;
     }
-    assert!(tour.left.is_empty(), "add these operations to this test: {:?}", tour.left);
+    let missing: Vec<String> =
+        tour.left.iter().map(|id| format!(r#"tour.post("{id}", json!({{ … }})).await;"#)).collect();
+    assert!(missing.is_empty(), "add these lines to this test in tests/http/contract.rs:\n{}", missing.join("\n"));
 }

@@ -1,7 +1,10 @@
 //! Checks that the histories have used every queue option and every writing function of the installed extension.
 
 use crate::reference::outcomes::Outcomes;
+use queen_tests::{Cluster, headers};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 
 /// Options that no history sets, each with the reason.
 const OPTIONS_LEFT_OUT: &[(&str, &str)] = &[
@@ -9,13 +12,11 @@ const OPTIONS_LEFT_OUT: &[(&str, &str)] = &[
     ("replayTo", "is drawn and judged in neighbours.rs"),
 ];
 
-/// Volatile functions that no history calls, with the reason.
+/// Functions that the histories must call, although their headers say `Read-only: yes`.
+const READERS_IN_HISTORIES: [&str; 4] = ["dlq_plan_repair", "job_state", "wait", "wait_any"];
+
+/// Volatile functions that are not read-only and that no history calls, with the reason.
 const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
-    (
-        "background_problems dlq dlq_count dlq_effect dlq_failures dlq_list dlq_list_json dlq_stats due_json hold_reason \
-         find_jobs has_handler has_work oldest_transaction status wait_changes",
-        "only reads",
-    ),
     (
         "ack_batch_json ack_many_json pop_json pop_matching_json renew_lease_json timers_json transaction_json",
         "is a call that the histories make, in the format of the HTTP API, which the layer http tests",
@@ -24,15 +25,10 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
         "delete_traces dlq_note process_once record_counts record_reveal record_trace report_worker set_actor_name",
         "writes only a table of its own, which no delivery reads",
     ),
-    (
-        "flow_members flow_state job_result wait_job",
-        "only reads; the checks of outcomes and flows compare what it reads",
-    ),
     ("declare_events dlq_plan_for pop_events", "is called and judged in neighbours.rs"),
-    ("checkup job_setup problems stalls", "only reads"),
     ("cancel_after", "limits the logins of a router, and no role may call it"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
-    ("dlq_export dlq_record_reveal", "reads, and at most adds to the audit log"),
+    ("dlq_record_reveal", "reads, and at most adds to the audit log"),
     ("declare_jobs keep_rate", "only chooses options, and stores them as configure does"),
     ("begin_background_work", "is a part of the procedures for housekeeping, and no role may call it"),
 ];
@@ -68,17 +64,9 @@ impl Coverage {
     }
 
     /// Returns what is neither used nor listed, and what is listed but does not exist.
-    pub fn gaps(&self, cluster: &queen_tests::Cluster) -> Vec<String> {
-        let database = cluster.fresh_database_blocking();
-        let options = cluster.psql(&database, "SELECT jsonb_object_keys(queen.configure('q')) EXCEPT SELECT 'queue'");
-        let functions = cluster.psql(
-            &database,
-            "SELECT proname FROM pg_proc
-              WHERE pronamespace = 'queen'::regnamespace AND provolatile = 'v' AND prorettype <> 'trigger'::regtype",
-        );
+    pub fn gaps(&self, cluster: &Cluster) -> Vec<String> {
         let has_varied = |name: &str| self.options.get(name).is_some_and(|values| values.len() > 1);
-        let mut found = gaps("option", &options, OPTIONS_LEFT_OUT, has_varied);
-        found.extend(gaps("function", &functions, FUNCTIONS_LEFT_OUT, |name| self.functions.contains_key(name)));
+        let mut found = unused(cluster, has_varied, |name| self.functions.contains_key(name));
         if self.aliases == 0 {
             found.push("no id has moved on".to_owned());
         }
@@ -89,10 +77,53 @@ impl Coverage {
     }
 }
 
-fn gaps(kind: &str, existing: &str, left_out: &[(&str, &str)], is_used: impl Fn(&str) -> bool) -> Vec<String> {
-    let existing: BTreeSet<&str> = existing.lines().collect();
+/// Compares the options and the writing functions of the extension with those that are used or listed.
+fn unused(cluster: &Cluster, uses_option: impl Fn(&str) -> bool, uses_function: impl Fn(&str) -> bool) -> Vec<String> {
+    let database = cluster.fresh_database_blocking();
+    let options = cluster.psql(&database, "SELECT jsonb_object_keys(queen.configure('q')) EXCEPT SELECT 'queue'");
+    let volatile = cluster.psql(
+        &database,
+        "SELECT proname FROM pg_proc
+          WHERE pronamespace = 'queen'::regnamespace AND provolatile = 'v' AND prorettype <> 'trigger'::regtype",
+    );
+    let mut functions: BTreeSet<&str> = volatile.lines().collect();
+    for header in headers::all().iter().filter(|header| header.is_read_only()) {
+        functions.remove(header.function.as_str());
+    }
+    functions.extend(READERS_IN_HISTORIES);
+    let mut found = gaps("OPTIONS_LEFT_OUT", OPTIONS_LEFT_OUT, &options.lines().collect(), uses_option);
+    found.extend(gaps("FUNCTIONS_LEFT_OUT", FUNCTIONS_LEFT_OUT, &functions, uses_function));
+    found
+}
+
+fn gaps(list: &str, left_out: &[(&str, &str)], needed: &BTreeSet<&str>, is_used: impl Fn(&str) -> bool) -> Vec<String> {
+    let place = format!("{list} in tests/model/coverage.rs");
     let listed: BTreeSet<&str> = left_out.iter().flat_map(|(names, _)| names.split_whitespace()).collect();
-    let unused = existing.difference(&listed).filter(|name| !is_used(name));
-    let unused = unused.map(|name| format!("the {kind} {name} is neither drawn nor listed with a reason"));
-    unused.chain(listed.difference(&existing).map(|name| format!("the listed {kind} {name} does not exist"))).collect()
+    let unused = needed.difference(&listed).filter(|name| !is_used(name));
+    let unused =
+        unused.map(|name| format!(r#"use {name} in a history, or add this line to {place}: ("{name}", "REASON"),"#));
+    let surplus = listed.difference(needed).map(|name| format!("remove {name} from {place}: it is gone, or read-only"));
+    unused.chain(surplus).collect()
+}
+
+/// An early answer from the source of the histories. Only running them shows whether they really draw each of these.
+#[test]
+fn each_option_and_writing_function_is_in_a_history_or_listed() {
+    let source = source_below(&Path::new(env!("CARGO_MANIFEST_DIR")).join("model/history"));
+    let has_values = |name: &str| crate::options::OPTIONS.iter().any(|(option, _)| *option == name);
+    let is_quoted = |name: &str| source.contains(&format!("\"{name}\""));
+    let is_called = |name: &str| ["queen.", "\""].iter().any(|before| source.contains(&format!("{before}{name}(")));
+    let found = unused(
+        queen_tests::shared_cluster(),
+        |option| has_values(option) || is_quoted(option),
+        |function| is_called(function) || is_quoted(function),
+    );
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+fn source_below(path: &Path) -> String {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| source_below(&entry.expect("an entry").path())).collect(),
+        Err(_) => fs::read_to_string(path).expect("a source file"),
+    }
 }

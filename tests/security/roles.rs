@@ -3,7 +3,7 @@
 use crate::calls::{self, Call};
 use crate::recorded::Surface;
 use crate::{database, rows, try_rows};
-use queen_tests::{Cluster, shared_cluster};
+use queen_tests::{Cluster, headers, shared_cluster};
 use std::collections::BTreeSet;
 
 const PRODUCER: &str = "queen_producer";
@@ -121,14 +121,17 @@ async fn the_sidecar_can_call_the_functions_that_its_routes_need() {
 #[tokio::test]
 async fn the_tested_calls_include_every_function_of_the_extension() {
     let (_, admin) = database().await;
-    let tested: BTreeSet<String> = calls::prepare(&admin).await.into_iter().map(|call| call.function).collect();
+    let mut tested: BTreeSet<String> = headers::all().into_iter().map(|header| header.function).collect();
+    // This trigger function stands beside its table, and has no header.
+    tested.insert("dlq_tally_change".to_owned());
     let all: BTreeSet<String> =
         rows(&admin, "SELECT DISTINCT proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace")
             .await
             .lines()
             .map(str::to_owned)
             .collect();
-    assert_eq!(tested, all);
+    let unmatched: Vec<_> = tested.symmetric_difference(&all).collect();
+    assert!(unmatched.is_empty(), "give each of these functions its own file in sql/functions/: {unmatched:?}");
 }
 
 #[tokio::test]

@@ -143,6 +143,10 @@ async fn the_sidecars_role_can_run_every_query_with_custom_and_generic_plans() {
             }
         }
     }
+}
+
+#[test]
+fn each_file_of_a_query_is_listed() {
     let files: BTreeSet<String> = std::fs::read_dir(sidecar_sql::folder())
         .expect("the folder of queries")
         .filter_map(|f| f.ok()?.file_name().to_str()?.strip_suffix(".sql").map(str::to_owned))
@@ -150,7 +154,12 @@ async fn the_sidecars_role_can_run_every_query_with_custom_and_generic_plans() {
         .filter(|name| name != "fitness")
         .collect();
     let tested: BTreeSet<String> = all_queries("").into_iter().map(|(name, _)| name.to_owned()).collect();
-    assert_eq!(tested, files, "all_queries must contain every file");
+    if let Some(name) = files.difference(&tested).next() {
+        panic!(
+            r#"add this line to all_queries in tests/semantics/sidecar_queries.rs: ("{name}", "ARGUMENTS".to_owned()),"#
+        );
+    }
+    assert_eq!(tested, files, "all_queries names a file that does not exist");
 }
 
 /// So no query can depend on how rows are stored, or bypass the check of the tenant: docs/internals/read-models.md.

@@ -9,15 +9,6 @@ use queen_tests::compare;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// A router refuses these functions.
-const REFUSED: [&str; 6] = [
-    "queen.checkup",
-    "queen.use_defaults",
-    "queen.flush",
-    "queen.process_once",
-    "queen.next",
-    "queen.set_compatibility",
-];
 /// Queues that the examples use in one call, which therefore must be on the same shard.
 const TOGETHER: &str = "{orders,orders.repair,refunds,shop.orders,shop.invoices}";
 
@@ -40,8 +31,10 @@ async fn examples_of_the_reference_have_the_same_results() {
     let output = tokio::task::block_in_place(|| psql(&setup, script));
     let outputs: Vec<&str> = output.split("=====8<=====\n").collect();
     assert_eq!(outputs.len(), examples.len() + 1, "{output}");
+    let refused = "SELECT 'queen.' || name || '(' FROM queen_shards.rule WHERE kind = 'refused'";
+    let refused = setup.router.psql(DATABASE, refused);
     for (example, output) in examples.iter().zip(outputs) {
-        if REFUSED.iter().any(|function| example.code.contains(function)) {
+        if refused.lines().any(|function| example.code.contains(function)) {
             assert!(output.contains("cannot run through a router"), "{output}");
             continue;
         }

@@ -64,3 +64,20 @@ async fn shards_keep_their_placements_and_a_router_is_replaced() {
         );
     }
 }
+
+/// The router is frozen: it may refuse a new function, but keeps the kind of rule that a released one has.
+#[test]
+fn each_function_of_the_last_release_keeps_its_kind_of_rule() {
+    let cluster = Cluster::start();
+    let rules_of = |version: &str| {
+        let database = cluster.empty_database();
+        let create =
+            format!("CREATE EXTENSION queen VERSION '{version}'; CREATE EXTENSION queen_shards VERSION '{version}'");
+        cluster.psql(&database, &create);
+        cluster.psql(&database, "SELECT format('%s needs `Router: %s`', name, kind) FROM queen_shards.rule")
+    };
+    let current = rules_of(env!("CARGO_PKG_VERSION"));
+    for released in rules_of(queen_tests::releases::older().last().expect("a release")).lines() {
+        assert!(current.lines().any(|rule| rule == released), "the header of {released}");
+    }
+}

@@ -185,7 +185,10 @@ pub async fn routes(http: &Sidecar, shard: usize, lost: &Value, healthy: &Value)
             };
             if !allowed.contains(&answer) {
                 let (id, queue, Response { status, text, .. }) = (&operation.id, &values["queue"], response);
-                wrong.push(format!("{id} for {queue}: {answer}, not {allowed:?}: {status} {text:.200}"));
+                wrong.push(format!(
+                    "{id} for {queue}: {answer}, not {allowed:?}: {status} {text:.200} \
+                     (a new operation may need \"{id}\" in LOCAL, LISTS or `body` of tests/shards/walk.rs)"
+                ));
             }
         };
         if operation.is_in(LOCAL) {
