@@ -2245,7 +2245,8 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
---        and other changes of the tenant's schedules wait. So transactions can declare several in any order. Sessions
+--        and other changes of the tenant's schedules wait. So transactions can declare several in any order. A change does
+--        not wait for a transaction that is itself waiting for the caller, unless both change the same schedule. Sessions
 --        with queen.lock_each_schedule wait for each other only at the same schedule, and must keep one order, as for rows.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
@@ -2843,7 +2844,8 @@ REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text,
 --
 -- Several connections can then acknowledge the messages at the same time, each in its own transaction. Commit the pop before
 -- they do. The call does what `batch` single pops would, so an ordered partition gives one message.
--- Outside a transaction block, a call takes only one message of each expired lease.
+-- Outside a transaction block, a call takes only one message of each expired lease. A message that maxDeliveries
+-- lets come alone is the only one of its call.
 --
 -- Arguments:
 --   queue              The same as in queen.pop.

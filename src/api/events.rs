@@ -65,13 +65,14 @@ pub fn pop_events(call: &Call, args: PopArguments<'_>) -> Result<Datum> {
     };
     let (interest, mut bytes) =
         (Rc::new(Interest { subscriber, stored_types, passed: 0.into(), has_spanned: false.into() }), 0);
-    for _ in 0..leases {
+    for n in 0..leases {
         let mut request = ClaimRequest::new(interest.subscriber.largest_batch(), lease_seconds, false, None);
         (request.budget.caller, request.budget.events) = (caller, Some(Box::new(Selection::new(interest.clone()))));
+        request.budget.follows_other_lease = n > 0;
         let mut search = Search::new(&tables, group, request, super::pop::wish(Some("all"), None), 0, None)?;
         search.of_known_group(tenant, queue, gid)?;
         bytes += put_lease(&mut rows, &search.found, &interest)?;
-        if search.found.is_empty() || bytes >= POP_BYTES {
+        if search.found.is_empty() || bytes >= POP_BYTES || search.has_lone_message() {
             break;
         }
     }

@@ -144,6 +144,7 @@ fn repeat_pop(
     for n in 0..count {
         let mut request = request(target.batch, options, None, caller)?;
         request.is_for_jobs = is_for_jobs;
+        request.budget.follows_other_lease = n > 0;
         let search = pop_queue(&tables, target, options, output.conflation, request, Interface::Sql)?;
         if search.found.is_empty() {
             if n == 0 && target.partition.is_none() {
@@ -152,7 +153,7 @@ fn repeat_pop(
             break;
         }
         bytes += put_rows(&mut rows, &search.found, output.jsonb_payload)?;
-        if bytes >= POP_BYTES {
+        if bytes >= POP_BYTES || search.has_lone_message() {
             break;
         }
     }

@@ -70,6 +70,7 @@ pub fn configure_group(call: &Call, args: ConfigureGroupArguments<'_>) -> Result
     let start = super::pop::start(args.subscription_mode.or(Some("all")), None)?;
     let (queue, group) = group_options::lock(&tables, settings::tenant()?, args.queue, name, start)?;
     let own = group_options::configure(&tables, &queue, &group, &changes)?;
+    warn_of_delivery_limit(&changes);
     name_idle_options(&own.over(&queue.options), &changes);
     Ok(call.value(Value::Jsonb(&own.describe(&queue.options).to_string())))
 }
@@ -77,6 +78,12 @@ pub fn configure_group(call: &Call, args: ConfigureGroupArguments<'_>) -> Result
 fn name_idle_options(options: &QueueOptions, changes: &str) {
     for (option, reason) in options.without_effect(changes) {
         pgrx::notice!("option {option} has no effect: {reason}");
+    }
+}
+
+fn warn_of_delivery_limit(changes: &str) {
+    if let Some(warning) = queen_core::delivery::limit::warning(changes) {
+        pgrx::warning!("{warning}");
     }
 }
 
@@ -103,6 +110,7 @@ fn apply(
     for conflict in options.conflicts(changes) {
         pgrx::warning!("{conflict}");
     }
+    warn_of_delivery_limit(changes);
     if options.encryption_enabled && settings::key_ring().map_or(true, |ring| ring.is_empty()) {
         pgrx::warning!(
             "queue \"{}\" is encrypted, but no usable key is configured: pushes are refused until queen.encryption_keys \

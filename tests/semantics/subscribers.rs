@@ -107,9 +107,9 @@ async fn the_types_of_running_subscribers_hold_whoever_has_declared_last() {
 }
 
 #[tokio::test]
-async fn each_event_of_a_failed_batch_comes_alone_although_one_delivery_is_allowed() {
+async fn each_event_of_a_failed_batch_comes_alone_for_its_last_delivery() {
     let db = Db::new().await;
-    db.configure("q", r#"{"maxDeliveries": 1}"#).await;
+    db.configure("q", r#"{"maxDeliveries": 2}"#).await;
     publish(&db, "k", "a1 a2").await;
     publish(&db, "l", "a3").await;
     let settings = json!({"handlers": [{"types": ["a"], "batch": 9}]});

@@ -204,10 +204,10 @@ async fn deliveries_are_counted_for_each_message_of_a_batch() {
     db.configure("q", r#"{"maxDeliveries": 3}"#).await;
     db.push("q", "a b c").await;
     pop_without_ack(&db, 1, "'q', 'g', batch => 2, subscription_mode => 'all'").await;
-    // Each of the two comes twice more, alone.
-    pop_without_ack(&db, 4, "'q', 'g', batch => 3").await;
+    // The two come once with the third, and then each comes alone.
+    pop_without_ack(&db, 3, "'q', 'g', batch => 3").await;
     let batch = db.pop(POP_ALL).await;
-    assert_eq!((batch.ids.as_str(), batch.attempt), ("c", 1));
+    assert_eq!((batch.ids.as_str(), batch.attempt), ("c", 2));
     assert_eq!(dead_letters(&db).await, "a max_deliveries, b max_deliveries");
 }
 

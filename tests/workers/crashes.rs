@@ -39,3 +39,27 @@ pub async fn a_job_that_always_kills_its_worker_becomes_a_dead_letter(language: 
     // On a busy machine, a lease can end before its job starts.
     assert!((1..=3).contains(&scene.attempts("poison").len()));
 }
+
+/// With one attempt, the worker's own limit is three deliveries, which is the least that it ever sets.
+pub async fn a_job_that_kills_its_worker_spares_the_jobs_in_the_other_slots(language: Language) {
+    let scene = Scene::new(language).await;
+    // The others are still running at the first two crashes.
+    let others = (1..16).map(|n| task(&n.to_string(), &["gate"]));
+    scene.push(std::iter::once(task("poison", &["crash"])).chain(others)).await;
+    let settings = json!({"attempts": 1, "lease": 2, "concurrency": 16});
+    for _ in 0..2 {
+        assert_eq!(scene.worker(settings.clone()).exit().await.signal(), Some(libc::SIGKILL));
+    }
+    scene.open_gate();
+    // No last delivery must expire because the machine is busy.
+    let settings = json!({"attempts": 1, "concurrency": 16});
+    let mut worker = scene.worker(settings.clone());
+    wait_for("the end of the other jobs", async || {
+        if worker.status().is_some() {
+            worker = scene.worker(settings.clone());
+        }
+        scene.unsettled().await <= 1
+    })
+    .await;
+    assert_eq!(scene.all("done").len(), 15);
+}

@@ -198,6 +198,7 @@ fn suite(route: Route) -> Vec<Trial> {
         crashes::{
             the_job_of_a_killed_worker_runs_again_as_the_same_attempt,
             a_job_that_always_kills_its_worker_becomes_a_dead_letter,
+            a_job_that_kills_its_worker_spares_the_jobs_in_the_other_slots,
         },
         sessions::{
             sessions_may_be_read_only_by_default,

@@ -2,7 +2,8 @@
 --
 -- Several connections can then acknowledge the messages at the same time, each in its own transaction. Commit the pop before
 -- they do. The call does what `batch` single pops would, so an ordered partition gives one message.
--- Outside a transaction block, a call takes only one message of each expired lease.
+-- Outside a transaction block, a call takes only one message of each expired lease. A message that maxDeliveries
+-- lets come alone is the only one of its call.
 --
 -- Arguments:
 --   queue              The same as in queen.pop.

@@ -125,6 +125,11 @@ impl Search<'_> {
         self.conflating.unwrap_or(self.asks_to_conflate())
     }
 
+    /// Returns whether the pop has a message that must be the only one of its call.
+    pub fn has_lone_message(&self) -> bool {
+        self.request.budget.has_lone_message
+    }
+
     /// Returns whether the pop has found or created its consumer group.
     pub fn has_group(&self) -> bool {
         self.conflating.is_some()

@@ -101,11 +101,10 @@ impl Next {
         }
         let delivered: i64 = search.found.iter().map(Batch::messages).sum();
         let (Some(first), Some(queue)) = (search.found.first(), search.queue) else { return Ok(Popped::Nothing) };
-        // A short batch does not prove that the queue is empty: messages of an expired lease are delivered one by one,
+        // A short batch does not prove that the queue is empty: a redelivered message may come alone,
         // and a concurrency or rate limit also shortens batches.
         let limits = queue.options.concurrency_limits();
         let may_be_cut_short = first.attempt > 1
-            || queue.options.is_last_delivery(first.attempt)
             || limits.group > 0
             || limits.partition > 0
             || queue.options.rate_limit > 0

@@ -149,9 +149,7 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
         Verdict::Dropped => failure::note_death(consumer, message.first),
         Verdict::Deferred | Verdict::Released => {
             // This attempt does not count towards `maxDeliveries`, which is for messages that crash their consumers.
-            // After a shared lease, it may have been one above the limit.
-            let limit = Some(consumer.options().max_deliveries).filter(|&limit| limit > 0);
-            let attempts = message.attempts.min(limit.unwrap_or(i32::MAX)).saturating_sub(1);
+            let attempts = message.attempts.saturating_sub(1);
             let deferrals = message.deferrals.saturating_add((verdict == Verdict::Deferred).into());
             give_back(consumer, &Delivery { due_at: pause_end(None), deferrals, attempts, ..*message });
         }

@@ -301,7 +301,7 @@ impl History {
         }
         progress.failures.add(ack, options, self.now);
         if matches!(ack.status, Status::Retry | Status::Release) {
-            progress.attempts = progress.attempts.min(options.limit("maxDeliveries").unwrap_or(i64::MAX)) - 1;
+            progress.attempts -= 1;
         }
         progress.deferrals += i64::from(ack.status == Status::Retry);
         self.write_progress(place, offset, Progress { lease: None, ..progress });

@@ -18,6 +18,18 @@ const FULL_WINDOW: i64 = 100;
 /// The rows of a pop from one partition, by offset. A message without a row was given up as undeliverable.
 pub type Taken<'a> = BTreeMap<i64, Option<&'a Value>>;
 
+/// The law of `maxDeliveries`: it is never exceeded, and a last redelivery shares its lease with no `others`.
+fn check_delivery_limit(before: &State, place: &Place, offset: i64, others: usize) {
+    let Some(limit) = before.options_at(place).limit("maxDeliveries") else { return };
+    let delivery = before.position(place).progress(offset).attempts + 1;
+    ensure!(delivery <= limit, "limit: delivery {delivery} of offset {offset} of {place} exceeds maxDeliveries");
+    let is_last_redelivery = delivery > 1 && delivery == limit;
+    ensure!(
+        !is_last_redelivery || others == 0,
+        "limit: offset {offset} of {place} is not alone in its last redelivery"
+    );
+}
+
 impl History {
     pub(super) fn judge_pop(&mut self, pop: &Pop, rows: &[Value]) {
         ensure!(rows.len() <= pop.batch, "limit: the pop returns {} messages", rows.len());
@@ -35,18 +47,12 @@ impl History {
             let mut taken: Taken<'_> = own.map(|row| (row["offset"].number(), Some(row))).collect();
             ensure!(before.is_parallel(&place) || offsets.is_sorted(), "order: the pop returns {offsets:?} of {place}");
             ensure!(taken.len() == offsets.len(), "twice: the pop returns {offsets:?} of {place}");
+            for &offset in &offsets {
+                check_delivery_limit(&before, &place, offset, if pop.auto_ack { 0 } else { rows.len() - 1 });
+            }
             taken.extend(self.read_given_up(&before, &place, &offsets).into_iter().map(|offset| (offset, None)));
             if !taken.is_empty() {
                 self.judge_taken(&before, pop, &place, &taken);
-                let (was_shared, is_batch, offsets, place) =
-                    (rows.len() > 1, pop.batch > 1, offsets.clone(), place.clone());
-                self.change(move |state| {
-                    state.change_position(&place, |position| {
-                        for (_, one) in position.messages.iter_mut().filter(|(offset, _)| offsets.contains(offset)) {
-                            (one.was_shared, one.was_in_batch) = (was_shared, one.was_in_batch || is_batch);
-                        }
-                    })
-                });
             }
             delivered.push((place, offsets));
         }
@@ -140,19 +146,8 @@ impl History {
             );
             self.record_taken(place, offset);
             let Some(row) = row else { continue };
-            // A message that was not alone in its last delivery gets one more.
-            let counted = if progress.was_in_batch
-                && (progress.was_shared || progress.attempts <= options.number("maxDeliveries"))
-            {
-                0
-            } else {
-                progress.attempts
-            };
-            let is_undeliverable = is_undeliverable(message, counted, options, self.now);
-            ensure!(
-                !is_undeliverable.is_sure(),
-                "limit: offset {offset} of {place} is past its deadline or maxDeliveries"
-            );
+            let is_late = is_undeliverable(message, 0, options, self.now);
+            ensure!(!is_late.is_sure(), "limit: offset {offset} of {place} is past its deadline");
             let content = (row["transaction_id"].text(), row["payload"]["n"].number());
             ensure_same!(content, (message.key.as_str(), message.number), "offset {offset} of {place}");
             if let Some(lease) = row["lease_id"].as_str() {
@@ -291,12 +286,6 @@ impl History {
         let (options, attempts) = (state.options_at(place), state.position(place).progress(offset).attempts);
         let is_late = is_undeliverable(state.partition(place).message(offset), 0, options, self.now).is_possible();
         let is_exhausted = options.limit("maxDeliveries").is_some_and(|limit| attempts >= limit);
-        let Progress { lease, was_shared, .. } = state.position(place).progress(offset);
-        let has_expired = lease.is_some_and(|lease| lease.is_ordered != state.is_parallel(place));
-        ensure!(
-            is_late || !(has_expired && was_shared),
-            "lost: offset {offset} of {place} is poison without having been alone"
-        );
         let outcomes = [is_late.then_some(Outcome::Expired), is_exhausted.then_some(Outcome::Dead)];
         self.end_as(place, offset, Outcomes::from_iter(outcomes.into_iter().flatten()));
         if state.options_at(place).keeps_dead_letters() {

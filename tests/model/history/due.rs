@@ -116,10 +116,11 @@ impl History {
         partitions: usize,
         rule: &str,
     ) {
-        // A message that may be poison comes alone.
+        // A message comes alone for its last redelivery, and after two expiries, which take two deliveries.
         let has_suspect = |place: &Place| {
-            let has_delivered = before.position(place).messages.values().any(|one| one.attempts > 0);
-            before.options_at(place).limit("maxDeliveries").is_some_and(|limit| limit == 1 || has_delivered)
+            let Some(limit) = before.options_at(place).limit("maxDeliveries") else { return false };
+            let may_come_alone = |attempts| attempts >= 2 || (attempts == 1 && limit == 2);
+            before.position(place).messages.values().any(|one| may_come_alone(one.attempts))
         };
         if partitions > 0
             && pop
@@ -135,13 +136,14 @@ impl History {
             let (position, partition) = (before.position(place), before.partition(place));
             let due = self.due_offsets(before, place, self.now);
             let mut keys = BTreeSet::new();
-            // A batch ends before a repeated transaction id or an undeliverable message. The messages of an expired
-            // lease come one at a time.
+            // A batch ends before a repeated transaction id or an undeliverable message. Without a limit of deliveries,
+            // the messages of an expired parallel lease come one at a time.
+            let is_unlimited = before.options_at(place).limit("maxDeliveries").is_none();
             let ends_batch = |message: &std::rc::Rc<Message>| {
                 let progress = position.progress(message.offset);
                 !keys.insert(message.key.clone())
                     || is_undeliverable(message, progress.attempts, before.options_at(place), self.now).is_possible()
-                    || (before.is_parallel(place) && progress.lease.is_some())
+                    || (is_unlimited && before.is_parallel(place) && progress.lease.is_some())
             };
             let may_end_early =
                 before.group_at(place).conflates || position.unsettled(partition).iter().any(ends_batch);

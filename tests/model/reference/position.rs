@@ -21,10 +21,6 @@ pub struct Progress {
     /// Stays here after it has expired.
     pub lease: Option<Lease>,
     pub attempts: i64,
-    /// Whether its last lease had other messages.
-    pub was_shared: bool,
-    /// Whether it has ever come in a pop that had room for more.
-    pub was_in_batch: bool,
     pub deferrals: i64,
     /// Only in a parallel partition.
     pub failures: Failures,

@@ -4,5 +4,6 @@ pub mod ack;
 pub mod behind;
 pub mod delivery_counts;
 pub mod lease_keys;
+pub mod limit;
 pub mod parallel;
 pub mod retry;

@@ -171,11 +171,6 @@ pub fn lease_id(unix_micros: u64, group: i64, partition: i64) -> u128 {
     id_at(unix_micros, ((group as u128) << PARTITION_BITS | partition as u128 & PARTITION_MASK) & COUNTER_MASK)
 }
 
-/// Returns whether a pop has given this lease to several messages, or may have. Pops mark that by an odd microsecond.
-pub fn is_shared_lease(lease: u128) -> bool {
-    unix_micros(lease).is_some_and(|time| time % 2 == 1)
-}
-
 /// Returns the keys of the group and the partition that a lease id contains. The result has no meaning if the id is not
 /// a lease id.
 pub fn cursor_of_lease(lease: u128) -> (i64, i64) {

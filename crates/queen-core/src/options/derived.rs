@@ -15,11 +15,6 @@ pub struct ConcurrencyLimits {
 }
 
 impl QueueOptions {
-    /// Returns whether `maxDeliveries` allows none after so many.
-    pub fn is_last_delivery(&self, deliveries: i32) -> bool {
-        self.max_deliveries > 0 && deliveries >= self.max_deliveries
-    }
-
     /// Returns the name of the queue that gets copies of the dead letters of `queue`. Returns `None` if the option
     /// `deadLetterTo` is empty, or names the queue itself.
     pub fn dead_letter_destination(&self, queue: &str) -> Option<String> {

@@ -154,7 +154,8 @@ queue_options! {
 
     /// Deliveries, expired leases included, after which a message becomes a dead letter. A delivery that ends with
     /// `release` is not counted. In a parallel partition, neither is one that ends with `retry`.
-    /// The messages of an expired lease come one at a time, and one that has reached the limit in a batch comes once more, alone.
+    /// The limit is never exceeded. An expired batch is repeated whole once; its messages come alone from the second expiry, and
+    /// for their last redelivery. With a limit of 1, a whole batch becomes dead letters if its lease expires.
     /// [Workers](sql.md#declare_jobs) raise the limit unless you have set it. 0 means no limit.
     "maxDeliveries" => max_deliveries: i32 = 0, NOT_NEGATIVE, Retries, for_groups: true;
 

@@ -36,7 +36,6 @@ pub struct ClaimRequest {
     pub parallel_room: i64,
     /// The id of the pop's lease, or `None` until the pop has claimed messages.
     lease_id: Option<u128>,
-    batch: i32,
 }
 
 impl ClaimRequest {
@@ -45,15 +44,7 @@ impl ClaimRequest {
         let mut budget = Budget::new(batch, max_bytes);
         budget.keys = (batch > 1 && !auto_ack).then(Default::default);
         budget.is_unleased = auto_ack;
-        ClaimRequest {
-            budget,
-            lease_seconds,
-            auto_ack,
-            parallel_room: i64::MAX,
-            lease_id: None,
-            is_for_jobs: false,
-            batch,
-        }
+        ClaimRequest { budget, lease_seconds, auto_ack, parallel_room: i64::MAX, lease_id: None, is_for_jobs: false }
     }
 
     /// Returns how many messages the pop may lease within the limit of the partition `pid`, or of the whole group. The
@@ -66,34 +57,20 @@ impl ClaimRequest {
     }
 
     /// Returns the lease for a delivery of `found`, or `None` if the pop acknowledges them itself. The id encodes the pop's
-    /// first group and partition, and whether the lease is [shared](queen_core::id::is_shared_lease).
-    fn lease(
-        &mut self,
-        consumer: &Consumer<'_>,
-        found: &Messages,
-        attempt: i32,
-        has_company: bool,
-        now: i64,
-    ) -> Option<Lease> {
+    /// first group and partition.
+    fn lease(&mut self, consumer: &Consumer<'_>, found: &Messages, now: i64) -> Option<Lease> {
         if self.auto_ack {
             transaction::require_durable();
             return None;
         }
         let (gid, pid) = consumer.ids();
-        let id = *self.lease_id.get_or_insert_with(|| {
-            // Only a message that was alone can become poison, so one that is alone in its last delivery stays so.
-            if !has_company && consumer.options().is_last_delivery(attempt) {
-                self.budget.close();
-            }
-            let is_shared = has_company || (self.batch > 1 && !self.budget.is_closed());
-            lease_id(clock::to_unix(unused_time(now) + i64::from(is_shared)), gid, pid)
-        });
+        let id = *self.lease_id.get_or_insert_with(|| lease_id(clock::to_unix(unused_time(now)), gid, pid));
         let seconds = self.lease_seconds.unwrap_or(consumer.queue.options.lease_time);
         Some(Lease { id, batch_end: found.last, expires_at: now + i64::from(seconds) * 1_000_000 })
     }
 }
 
-/// Returns an even time: `now`, or a few microseconds more if this backend has used that time for a lease id. With a coarse clock,
+/// Returns `now`, or a few microseconds more if this backend has used that time for a lease id. With a coarse clock,
 /// the leases of one `pop_each` would otherwise be the same.
 fn unused_time(now: i64) -> i64 {
     /// If the last time is further ahead, the clock has been set back.
@@ -101,7 +78,7 @@ fn unused_time(now: i64) -> i64 {
     thread_local! {
         static LAST: Cell<i64> = const { Cell::new(0) };
     }
-    LAST.set(if (0..MAX_LEAD).contains(&(LAST.get() - now)) { LAST.get() + 2 } else { now + (now & 1) });
+    LAST.set(if (0..MAX_LEAD).contains(&(LAST.get() - now)) { LAST.get() + 1 } else { now });
     LAST.get()
 }
 

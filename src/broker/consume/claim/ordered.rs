@@ -10,7 +10,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::segment;
-use queen_core::id::is_shared_lease;
+use queen_core::delivery::limit::Allowed;
 
 pub(super) fn claim(
     consumer: &Consumer<'_>,
@@ -30,9 +30,8 @@ pub(super) fn claim(
     if cursor.retries > 0 && segment::trimmed(tables, cursor.pid) >= cursor.failing_offset(group.conflation) {
         cursor.forget_failures();
     }
-    if let Some(expired) = cursor.lease.as_ref().filter(|_| consumer.options().max_deliveries > 0) {
-        let untried = if is_shared_lease(expired.id) { cursor.committed } else { expired.batch_end } + 1;
-        cursor.deliveries.suspect(untried, expired.batch_end);
+    if let Some(expired) = &cursor.lease {
+        cursor.deliveries.record_expiry(expired.batch_end);
     }
     let mut range = Range {
         failures: cursor.retries,
@@ -82,11 +81,10 @@ pub(super) fn claim(
     }
     // An open push may rely on the existing hint instead of writing its own.
     let is_growing = || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed;
+    let allowed = cursor.deliveries.history_of(cursor.committed + 1).allowed(consumer.options().max_deliveries);
     read.map(|_| match delayed_until {
-        // A suspect keeps its place in line, so that it comes first in one of the next pops.
-        Some(time) if time <= now && cursor.deliveries.is_suspect(cursor.committed + 1) => {
-            Claim::nothing(Revisit::Soon)
-        }
+        // A message that must come alone keeps its place in line, so that it comes first in one of the next pops.
+        Some(time) if time <= now && allowed == Allowed::Alone => Claim::nothing(Revisit::Soon),
         Some(time) => Claim::nothing(Revisit::At(time)),
         None if !matches!(found_by, FoundBy::Name) && is_growing() => Claim::nothing(Revisit::Soon),
         None => Claim::nothing(Revisit::Never),
@@ -103,16 +101,11 @@ fn lease(
     store: impl FnOnce(&mut Cursor, i64),
 ) -> Batch {
     let (attempt, failures) = (cursor.deliveries.record(found.first, found.last), cursor.retries);
-    let has_company = found.last > found.first || request.lease_id.is_some();
-    cursor.lease = request.lease(consumer, &found, attempt, has_company, now);
+    cursor.lease = request.lease(consumer, &found, now);
     match &cursor.lease {
         Some(lease) => {
             // This moves the cursor past messages that retention has deleted.
             cursor.committed = found.leased_after;
-            // One failure returns the whole batch, which must not die with it.
-            if consumer.options().is_last_delivery(attempt) && has_company {
-                cursor.deliveries.suspect(found.first, found.last);
-            }
             last_lease::record(lease.id, LeasedFrom::OneOrdered { gid: cursor.gid, pid: cursor.pid });
         }
         None => cursor.skip_to(found.last),

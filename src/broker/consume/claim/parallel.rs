@@ -14,7 +14,7 @@ use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery, Due};
 use crate::tables::segment;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
-use queen_core::id::is_shared_lease;
+use queen_core::delivery::limit::History;
 use std::cell::Cell;
 
 pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &mut ClaimRequest) -> Result<Claim> {
@@ -34,7 +34,6 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
         batches: Vec::new(),
         has_more: free <= 0,
         is_alone: false,
-        has_several_due: false,
         not_before: None,
         key_error: None,
     };
@@ -79,6 +78,12 @@ fn is_turn_of_new(due: &Due, now: i64) -> bool {
     IN_A_ROW.get().max(first.attempts.saturating_add(first.deferrals)) > MAX_PRECEDENCE && coin
 }
 
+/// A row has no count of expiries. If its lease has expired, all its deliveries without a failure stand for them.
+fn history(due: &Delivery) -> History {
+    let expiries = if due.lease.is_some() { due.attempts.saturating_sub(due.failures) } else { 0 };
+    History { deliveries: due.attempts, expiries }
+}
+
 struct Pop<'a, 'h> {
     consumer: &'a Consumer<'a>,
     held: HeldReceived<'h>,
@@ -88,10 +93,8 @@ struct Pop<'a, 'h> {
     batches: Vec<Batch>,
     /// Whether the next pop may find messages that were received before.
     has_more: bool,
-    /// Whether the pop has a message of an expired lease, and so takes no other from this partition.
+    /// Whether the pop has a message that [comes singly](Self::comes_singly), and so takes no other from this partition.
     is_alone: bool,
-    /// Whether several deliveries are due that can come together.
-    has_several_due: bool,
     /// The time until which the next new message is delayed.
     not_before: Option<i64>,
     /// Invalid keys fail the whole pop, unlike damage, which only postpones its messages.
@@ -101,6 +104,16 @@ struct Pop<'a, 'h> {
 impl Pop<'_, '_> {
     fn is_complete(&self) -> bool {
         self.is_alone || self.key_error.is_some() || self.request.budget.is_spent()
+    }
+
+    fn must_come_alone(&self, due: &Delivery) -> bool {
+        self.request.budget.isolates(history(due).allowed(self.consumer.options().max_deliveries))
+    }
+
+    /// Returns whether a pop takes only one of these messages. Without a limit of deliveries, that holds from the first
+    /// expiry on, but other partitions may fill the batch.
+    fn comes_singly(&self, due: &Delivery) -> bool {
+        self.must_come_alone(due) || (self.consumer.options().max_deliveries == 0 && due.lease.is_some())
     }
 
     fn deliver_new(&mut self) -> Result<()> {
@@ -158,34 +171,32 @@ impl Pop<'_, '_> {
     /// delayed or undeliverable messages.
     fn deliver_due(&mut self, mut due: Due) -> bool {
         let (tables, caller) = (self.consumer.tables, self.request.budget.caller);
-        if split::would_hide_rest(&due.deliveries, self.request.budget.messages)
+        if split::would_hide_rest(&due.deliveries, self.request.budget.messages, |one| self.comes_singly(one))
             && split::run_worker(tables, self.consumer.ids(), caller)
         {
             self.now = clock::now();
             due = self.find_due();
         }
-        self.has_several_due = due.deliveries.iter().filter(|one| one.lease.is_none()).count() > 1;
         let mut has_read_in_vain = false;
         for delivery in due.deliveries {
-            // After a lease has expired, its messages come one at a time, because one may have crashed the consumer.
-            let has_expired = delivery.lease.is_some();
-            let has_others = !self.batches.is_empty()
-                || (self.request.lease_id.is_some() && self.consumer.options().max_deliveries > 0);
+            let is_single = self.comes_singly(&delivery);
+            let has_others =
+                !self.batches.is_empty() || (self.must_come_alone(&delivery) && self.request.budget.has_company());
             let must_wait =
-                self.is_complete() || (has_expired && has_others) || !split::is_return_seen(&delivery, caller);
+                self.is_complete() || (is_single && has_others) || !split::is_return_seen(&delivery, caller);
             if must_wait || delivery::lock(tables, &delivery, IfLocked::Skip) != Lock::Held {
                 self.has_more = true;
                 continue;
             }
             delivery::delete(tables, &delivery);
             let batches = self.batches.len();
-            let rest = self.deliver_again(&delivery, if has_expired { delivery.first } else { delivery.last });
+            let rest = self.deliver_again(&delivery, if is_single { delivery.first } else { delivery.last });
             has_read_in_vain |= (rest.first > rest.last || rest.due_at > self.now) && self.batches.len() == batches;
             if rest.first <= rest.last {
                 self.has_more |= rest.due_at <= self.now;
                 delivery_hints::store_rest(self.consumer, &rest, delivery.due_at);
             }
-            if has_expired && !self.batches.is_empty() {
+            if is_single && !self.batches.is_empty() {
                 self.is_alone = true;
             }
         }
@@ -196,10 +207,7 @@ impl Pop<'_, '_> {
 
     /// Delivers the messages of `delivery` up to the offset `upto`, and returns the rest, which may be empty.
     fn deliver_again(&mut self, delivery: &Delivery, upto: i64) -> Delivery {
-        let mut counts = DeliveryCounts::of_range(delivery.last, delivery.attempts);
-        if let Some(expired) = delivery.lease {
-            counts.suspect(if is_shared_lease(expired) { delivery.first } else { delivery.last + 1 }, delivery.last);
-        }
+        let counts = DeliveryCounts::of_history(delivery.last, history(delivery));
         let mut range = Range {
             failures: delivery.failures,
             failing_since: delivery.failing_since,
@@ -234,8 +242,7 @@ impl Pop<'_, '_> {
     /// Leases messages, whose counts before this pop are those of `state`.
     fn add(&mut self, found: Messages, state: &Delivery) {
         let attempts = state.attempts.saturating_add(1);
-        let has_company = found.last > found.first || (self.has_several_due && !self.request.budget.is_spent());
-        let lease = self.request.lease(self.consumer, &found, attempts, has_company, self.now);
+        let lease = self.request.lease(self.consumer, &found, self.now);
         let popped =
             Delivery { due_at: self.now, first: found.first, last: found.last, lease: None, attempts, ..*state };
         if let Some(lease) = &lease {

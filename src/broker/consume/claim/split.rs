@@ -16,9 +16,9 @@ use std::cell::RefCell;
 const MAX_ROWS: usize = 1000;
 
 /// Returns whether a pop of `wanted` messages may leave a part of one of the deliveries uncommitted for long.
-pub(super) fn would_hide_rest(due: &[Delivery], mut wanted: i64) -> bool {
+pub(super) fn would_hide_rest(due: &[Delivery], mut wanted: i64, comes_singly: impl Fn(&Delivery) -> bool) -> bool {
     let is_cut = |delivery: &Delivery| {
-        let taken = if delivery.lease.is_some() { wanted.min(1) } else { wanted };
+        let taken = if comes_singly(delivery) { wanted.min(1) } else { wanted };
         wanted -= delivery.messages();
         !delivery.is_own && (1..delivery.messages()).contains(&taken)
     };

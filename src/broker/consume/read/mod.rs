@@ -16,6 +16,7 @@ use crate::tables::{duplicate_commit, segment, stored_time};
 use events::{Selected, Selection};
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::lease_keys::LeaseKeys;
+use queen_core::delivery::limit::Allowed;
 use std::cell::LazyCell;
 use undeliverable::Next;
 
@@ -34,7 +35,11 @@ pub struct Budget {
     /// Whether only the pop's first message may exceed `bytes`. Otherwise, all messages of its last segment may.
     exact_bytes: bool,
     has_messages: bool,
-    /// Whether the pop takes no more: it has left a message because of its size, or has one that must come alone.
+    /// Whether the same call has leased messages in an earlier pop.
+    pub follows_other_lease: bool,
+    /// Whether the pop has a message that must be the only one of its call.
+    pub has_lone_message: bool,
+    /// Whether the pop takes no more, for example because it has left a message that is too large.
     is_full: bool,
     /// The keys that the pop has leased, or `None` if they cannot be confused.
     pub keys: Option<LeaseKeys>,
@@ -58,6 +63,8 @@ impl Budget {
             bytes,
             exact_bytes,
             has_messages: false,
+            follows_other_lease: false,
+            has_lone_message: false,
             is_full: false,
             keys: None,
             is_unleased: false,
@@ -69,15 +76,17 @@ impl Budget {
     }
 
     pub fn is_spent(&self) -> bool {
-        self.messages <= 0 || self.bytes == 0 || self.is_full
+        self.messages <= 0 || self.bytes == 0 || self.is_full || self.has_lone_message
     }
 
-    pub fn close(&mut self) {
-        self.is_full = true;
+    /// Returns whether a message with this verdict comes alone. Without a lease, no crash brings the others back.
+    pub fn isolates(&self, allowed: Allowed) -> bool {
+        allowed == Allowed::Alone && !self.is_unleased
     }
 
-    pub fn is_closed(&self) -> bool {
-        self.is_full
+    /// Returns whether the call has messages already.
+    pub fn has_company(&self) -> bool {
+        self.has_messages || self.follows_other_lease
     }
 
     /// Lowers `messages` to `limit` for a while. Returns the number that the caller must add again.
@@ -270,13 +279,14 @@ impl<'a> Reader<'a> {
             }
             found.narrow(found.first, offset - 1);
         }
-        // One message of an expired lease may have crashed its consumer, so each comes alone.
-        if self.consumer.options().max_deliveries > 0 && range.counts.is_suspect(found.first) && !budget.is_unleased {
-            if budget.has_messages {
+        // No message has had more deliveries or expiries than the first.
+        let limit = self.consumer.options().max_deliveries;
+        if budget.isolates(range.counts.history_of(found.first).allowed(limit)) {
+            if budget.has_company() {
                 return Ok(Deliverable::Later(self.now));
             }
             found.narrow(found.first, found.first);
-            budget.close();
+            budget.has_lone_message = true;
         }
         // End the batch before a repeated transaction id, which an acknowledgment could not tell from the first.
         if let Some(keys) = &mut budget.keys {
@@ -286,6 +296,9 @@ impl<'a> Reader<'a> {
                 Some(offset) => found.narrow(found.first, offset - 1),
                 None => {}
             }
+        }
+        if limit > 0 && !budget.is_unleased {
+            found.narrow(found.first, range.counts.countable_end(found.first, found.last));
         }
         if let Some((first, last)) = hole {
             pgrx::log!("queen: a pop passes offsets {first} to {last} of partition key {pid}, whose push has failed");

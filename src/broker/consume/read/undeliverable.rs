@@ -12,6 +12,7 @@ use crate::pg::values::timestamp::iso;
 use crate::tables::{compatible_release, outcome};
 use queen_core::deadline;
 use queen_core::defaults::Rule;
+use queen_core::delivery::limit::Allowed;
 use queen_core::failure::classify::Class;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::Frame;
@@ -97,9 +98,8 @@ impl Reader<'_> {
                 return Some(Cause::Expired(deadline));
             }
         }
-        let deliveries = range.counts.attempts_of(offset);
-        (options.is_last_delivery(deliveries) && !range.counts.is_untried(offset))
-            .then_some(Cause::Deliveries(deliveries))
+        let history = range.counts.history_of(offset);
+        (history.allowed(options.max_deliveries) == Allowed::NotAgain).then_some(Cause::Deliveries(history.deliveries))
     }
 
     fn file(&self, range: &mut Range<'_>, offset: i64, cause: Cause) -> Result<()> {

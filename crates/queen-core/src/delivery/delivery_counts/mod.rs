@@ -3,12 +3,14 @@
 //! Every delivery starts at the first unsettled message, so no message was delivered more often than an earlier one. So
 //! all counts can be stored as a few ranges of offsets with equal counts.
 
-/// Maximum number of stored ranges. If a consumer takes smaller and smaller batches without settling any message, there
-/// are too few ranges, and the counts of the last messages are too low, but the count of the first message is exact.
+use super::limit::{EXPIRIES_UNTIL_ALONE, History};
+
+/// Maximum number of stored ranges. If many batches end at different unsettled messages, there are too few ranges, and the
+/// counts of the last messages are too low. [`DeliveryCounts::countable_end`] avoids that.
 pub const MAX_RANGES: usize = 16;
 
 const RANGE_BYTES: usize = 12;
-const SUSPECTS_BYTES: usize = 16;
+const EXPIRIES_BYTES: usize = 16;
 
 /// Delivery counts of one consumer group in one partition.
 ///
@@ -16,15 +18,16 @@ const SUSPECTS_BYTES: usize = 16;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeliveryCounts {
     ranges: Vec<Range>,
-    suspects: Option<Suspects>,
+    expiries: Option<Expiries>,
 }
 
-/// Messages of which one may crash its consumer, so that they come one at a time.
+/// Which messages have been in expired leases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Suspects {
-    /// Those before this offset have come alone.
-    untried: i64,
-    last: i64,
+struct Expiries {
+    /// The first offset that has been in none.
+    never_from: i64,
+    /// The last offset that has been in two or more, or -1.
+    twice_upto: i64,
 }
 
 /// A range of offsets with the same delivery count. The range begins after the previous one, and includes the offset
@@ -38,23 +41,44 @@ struct Range {
 impl DeliveryCounts {
     /// Creates delivery counts in which all messages up to and including `end` were delivered `count` times.
     pub fn of_range(end: i64, count: i32) -> Self {
-        Self { ranges: if count > 0 { vec![Range { end, count }] } else { Vec::new() }, suspects: None }
+        Self { ranges: if count > 0 { vec![Range { end, count }] } else { Vec::new() }, expiries: None }
     }
 
-    /// Lets the unsettled messages up to `last` come one at a time. Those from `untried` on were last delivered with others.
-    pub fn suspect(&mut self, untried: i64, last: i64) {
-        let last = self.suspects.map_or(last, |known| known.last.max(last));
-        self.suspects = Some(Suspects { untried, last });
+    /// Creates the counts of messages up to and including `end` that have the same history.
+    pub fn of_history(end: i64, history: History) -> Self {
+        let mut counts = Self::of_range(end, history.deliveries);
+        for _ in 0..history.expiries.min(EXPIRIES_UNTIL_ALONE) {
+            counts.record_expiry(end);
+        }
+        counts
     }
 
-    /// Returns whether the message must come alone.
-    pub fn is_suspect(&self, offset: i64) -> bool {
-        self.suspects.is_some_and(|suspects| offset <= suspects.last)
+    /// Counts the expiry of a lease that has ended at the offset `end`.
+    pub fn record_expiry(&mut self, end: i64) {
+        let Expiries { never_from, twice_upto } = self.expiries.unwrap_or(Expiries { never_from: 0, twice_upto: -1 });
+        self.expiries = Some(Expiries {
+            never_from: never_from.max(end.saturating_add(1)),
+            twice_upto: twice_upto.max(end.min(never_from.saturating_sub(1))),
+        });
     }
 
-    /// Returns whether the message must come alone once, before it may be called poison.
-    pub fn is_untried(&self, offset: i64) -> bool {
-        self.suspects.is_some_and(|Suspects { untried, last }| (untried..=last).contains(&offset))
+    /// Returns the history of an unsettled message. It has at most two expiries.
+    pub fn history_of(&self, offset: i64) -> History {
+        let deliveries = self.attempts_of(offset);
+        let expiries = match self.expiries {
+            Some(known) if offset <= known.twice_upto => 2,
+            Some(known) if offset < known.never_from => 1,
+            _ => 0,
+        };
+        // Rows of 0.4.0 have `twice_upto` from the first expiry on.
+        History { deliveries, expiries: deliveries.min(expiries) }
+    }
+
+    /// Returns where a batch from `first` to at most `end` must end, so that all counts stay exact. When the ranges run
+    /// out, it ends with one of them. The last free range is kept for a batch of one message.
+    pub fn countable_end(&self, first: i64, end: i64) -> i64 {
+        let ends = || self.ends().filter(|&known| known >= first);
+        if ends().count() < MAX_RANGES - 1 { end } else { ends().filter(|&known| known <= end).max().unwrap_or(first) }
     }
 
     /// Counts a delivery of the offsets `first` to `end`. Returns how often `first` has been delivered, including this
@@ -80,9 +104,6 @@ impl DeliveryCounts {
             ranges.remove(ranges.len() - 2);
         }
         self.ranges = ranges;
-        if let Some(suspects) = &mut self.suspects {
-            suspects.untried = suspects.untried.max(end.saturating_add(1));
-        }
         self.ranges.first().map_or(1, |range| range.count)
     }
 
@@ -92,9 +113,6 @@ impl DeliveryCounts {
             range.count -= 1;
         }
         self.ranges.retain(|range| range.count > 0);
-        let has_counts = !self.ranges.is_empty();
-        self.suspects =
-            self.suspects.filter(|_| has_counts).map(|all| Suspects { untried: all.untried.min(end), ..all });
         self.ranges.dedup_by(|later, earlier| {
             let is_same = later.count == earlier.count;
             if is_same {
@@ -122,7 +140,8 @@ impl DeliveryCounts {
     /// Removes the counts of all offsets up to and including `committed`.
     pub fn advance(&mut self, committed: i64) {
         self.ranges.retain(|range| range.end > committed);
-        self.suspects.take_if(|suspects| suspects.last <= committed || self.ranges.is_empty());
+        let is_settled = |known: &Expiries| known.twice_upto.max(known.never_from.saturating_sub(1)) <= committed;
+        self.expiries.take_if(|known| is_settled(known) || self.ranges.is_empty());
     }
 
     /// Removes all counts, because the lease was completed, or the cursor was set to another offset.
@@ -131,15 +150,15 @@ impl DeliveryCounts {
     }
 
     /// Returns the counts as bytes for the database: for each range, the end as i64 and the count as i32,
-    /// little-endian. Then the two offsets of the suspects, if there are any.
+    /// little-endian. Then the two offsets of the expiries, if there are any.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.ranges.len() * RANGE_BYTES);
         for range in &self.ranges {
             bytes.extend_from_slice(&range.end.to_le_bytes());
             bytes.extend_from_slice(&range.count.to_le_bytes());
         }
-        if let Some(Suspects { untried, last }) = self.suspects.filter(|_| !bytes.is_empty()) {
-            bytes.extend([untried, last].map(i64::to_le_bytes).as_flattened());
+        if let Some(Expiries { never_from, twice_upto }) = self.expiries.filter(|_| !bytes.is_empty()) {
+            bytes.extend([never_from, twice_upto].map(i64::to_le_bytes).as_flattened());
         }
         bytes
     }
@@ -147,10 +166,10 @@ impl DeliveryCounts {
     /// Reads the counts that [`Self::to_bytes`] has written. If the bytes are invalid, returns empty counts, because
     /// damaged counts must not prevent deliveries.
     pub fn from_bytes(bytes: &[u8]) -> Self {
-        let (bytes, suspects) = match bytes.split_last_chunk::<SUSPECTS_BYTES>() {
+        let (bytes, expiries) = match bytes.split_last_chunk::<EXPIRIES_BYTES>() {
             Some((ranges, offsets)) if !ranges.is_empty() && ranges.len().is_multiple_of(RANGE_BYTES) => {
-                let [untried, last] = [0, 1].map(|n| i64::from_le_bytes(offsets.as_chunks().0[n]));
-                (ranges, Some(Suspects { untried, last }))
+                let [never_from, twice_upto] = [0, 1].map(|n| i64::from_le_bytes(offsets.as_chunks().0[n]));
+                (ranges, Some(Expiries { never_from, twice_upto }))
             }
             _ => (bytes, None),
         };
@@ -166,7 +185,7 @@ impl DeliveryCounts {
             && ranges.len() <= MAX_RANGES
             && ranges.is_sorted_by(|a, b| a.end < b.end && a.count > b.count)
             && ranges.last().is_none_or(|range| range.count >= 1);
-        if is_valid { Self { ranges, suspects } } else { Self::default() }
+        if is_valid { Self { ranges, expiries } } else { Self::default() }
     }
 }
 

@@ -104,3 +104,33 @@ proptest! {
         prop_assert_eq!(after, before);
     }
 }
+
+#[test]
+fn expiries_are_counted_for_each_message() {
+    let mut counts = DeliveryCounts::default();
+    for (end, expected) in [(1, [1, 1, 0, 0]), (0, [2, 1, 0, 0]), (2, [2, 2, 1, 0])] {
+        counts.record(0, end);
+        counts.record_expiry(end);
+        counts = DeliveryCounts::from_bytes(&counts.to_bytes());
+        assert_eq!([0, 1, 2, 3].map(|offset| counts.history_of(offset).expiries), expected);
+    }
+    counts.advance(2);
+    assert_eq!(counts, DeliveryCounts::default());
+}
+
+proptest! {
+    #[test]
+    fn batches_with_a_countable_end_keep_all_counts_exact(
+        batches in prop::collection::vec((prop::bool::weighted(0.3), 0..100_i64), 0..100),
+    ) {
+        let (mut counts, mut exact, mut first) = (DeliveryCounts::default(), [0; 201], 0);
+        for (settles_one, more) in batches {
+            first += i64::from(settles_one);
+            let end = counts.countable_end(first, first + more);
+            prop_assert!((first..=first + more).contains(&end));
+            counts.record(first, end);
+            (first..=end).for_each(|offset| exact[offset as usize] += 1);
+            prop_assert!((first..=200).all(|offset| counts.attempts_of(offset) == exact[offset as usize]));
+        }
+    }
+}
