@@ -3,6 +3,7 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use crate::pg::commit::advisory_lock::{self, Resource};
+use crate::pg::commit::optional_turn::OptionalTurn;
 use crate::pg::values::row::IfLocked;
 use crate::settings;
 use crate::tables::timer::Timer;
@@ -82,12 +83,16 @@ pub fn find(key: Key<'_>) -> Option<Schedule> {
 }
 
 /// Transactions take turns for all schedules of a tenant, so that they can lock the rows in any order. Those with
-/// `queen.lock_each_schedule` share a turn.
+/// `queen.lock_each_schedule` share a turn. One that has gone on without its turn does not ask again.
 pub fn take_turn(tenant: u128) {
-    if settings::lock_each_schedule() {
-        advisory_lock::exclude_sharers(Resource::Schedules(tenant));
-    } else {
-        advisory_lock::lock(Resource::Schedules(tenant), IfLocked::Wait);
+    let is_first_change = advisory_lock::exclude_sharers(Resource::Schedules(tenant));
+    if is_first_change {
+        let turn = OptionalTurn {
+            turn: Resource::SchedulesTurn(tenant),
+            next: Resource::NextSchedulesTurn(tenant),
+            is_shared: settings::lock_each_schedule(),
+        };
+        turn.take();
     }
 }
 

@@ -25,6 +25,9 @@ struct shared {
 extern unsigned MyDatabaseId __attribute__((weak));
 extern int MyProcPid __attribute__((weak));
 extern void *MyProcPort __attribute__((weak));
+extern uint32_t *my_wait_event_info __attribute__((weak));
+
+#define PG_WAIT_LOCK 0x03000000U
 
 static struct shared *map_clock(unsigned database) {
     int saved_errno = errno;
@@ -86,6 +89,8 @@ int gettimeofday(struct timeval *time, void *zone) {
 int epoll_wait(int set, struct epoll_event *events, int room, int milliseconds) {
     struct shared *shared = own_clock();
     if (!shared || !MyProcPort || milliseconds <= 0) return REAL(epoll_wait)(set, events, room, milliseconds);
+    /* Polling for a lock is no sleep: only another session ends it. */
+    if ((*my_wait_event_info & 0xff000000U) == PG_WAIT_LOCK) return REAL(epoll_wait)(set, events, room, milliseconds);
     int64_t end = shared->now - shared->lead + milliseconds * INT64_C(1000);
     for (pid_t pid = getpid();; shared->has_turn = 0) {
         while (shared->held_pid == pid && !shared->has_turn) usleep(1000);

@@ -254,6 +254,9 @@ pub struct BackgroundCall {
     task: JoinHandle<Result<Vec<Row>, Error>>,
 }
 
+/// The condition for the row of `pg_locks` that marks a wait for the turn to change schedules.
+pub const POLLS_FOR_TURN: &str = "(locktype, mode) = ('advisory', 'AccessShareLock')";
+
 impl BackgroundCall {
     /// Waits until the call has ended or waits for a lock. Returns whether it waits for a lock.
     pub async fn waits_for_lock(&self, observer: &Session) -> bool {
@@ -264,7 +267,7 @@ impl BackgroundCall {
             let current = observer
                 .one(&format!(
                     "SELECT string_agg(concat_ws(' ', locktype, mode, transactionid, objid, objsubid, waitstart), ',')
-                       FROM pg_locks WHERE pid = {} AND NOT granted",
+                       FROM pg_locks WHERE pid = {} AND (NOT granted OR {POLLS_FOR_TURN})",
                     self.pid
                 ))
                 .await;

@@ -1,14 +1,27 @@
 //! Sessions that declare and run the same schedules at once.
 
-use queen_tests::session::Session;
+use queen_tests::session::{BackgroundCall, Session, sqlstate};
 use queen_tests::shared_cluster;
 
 const MAKE_DUE: &str = "UPDATE queen.timer SET next_run_at = '2026-01-01Z', deliver_at = now(), due_at = now()";
 
-async fn sessions() -> [Session; 3] {
+const UPDATE_ACCOUNT: &str = "UPDATE account SET changes = changes + 1";
+
+async fn sessions<const N: usize>() -> [Session; N] {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;
-    [Session::open(cluster, &db).await, Session::open(cluster, &db).await, Session::open(cluster, &db).await]
+    let mut sessions = Vec::new();
+    for _ in 0..N {
+        sessions.push(Session::open(cluster, &db).await);
+    }
+    sessions[0].run("CREATE TABLE account AS SELECT 0 AS changes").await;
+    sessions.try_into().unwrap_or_else(|_| unreachable!())
+}
+
+async fn start_waiting(session: &Session, observer: &Session, sql: &str) -> BackgroundCall {
+    let (call, waits) = session.start_and_watch(observer, sql).await;
+    assert!(waits, "{sql}");
+    call
 }
 
 fn declare(name: &str) -> String {
@@ -109,4 +122,88 @@ async fn a_transaction_drops_a_queue_and_declares_its_schedule_again_beside_a_ch
     assert!(waits);
     a.run(&format!("{}; COMMIT", declare("one"))).await;
     assert_eq!(change.result().await, [[Some("changed".to_owned())]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_of_different_schedules_commit_although_they_share_a_row_of_the_application() {
+    let [a, b, observer] = sessions().await;
+    let changes = [
+        format!("{}; {}", declare("bob"), declare("eve")),
+        format!("SET LOCAL queen.lock_each_schedule = on; {}", declare("bob")),
+        "SELECT queen.keep_schedule('w', false, 'q', 'bob', '0 0 29 2 *', '1')".to_owned(),
+        "SELECT queen.unschedule('other', 'old')".to_owned(),
+        "SELECT queen.drop_queue('other')".to_owned(),
+    ];
+    for (first_to_check, last_to_check) in [(&a, &b), (&b, &a)] {
+        first_to_check.run("SET deadlock_timeout = '1ms'").await;
+        last_to_check.run("SET deadlock_timeout = '5s'").await;
+        for change in &changes {
+            let update = (&a, format!("{UPDATE_ACCOUNT}; COMMIT"));
+            let change = (&b, format!("{change}; COMMIT"));
+            for [(first, first_sql), (second, second_sql)] in [[&update, &change], [&change, &update]] {
+                observer
+                    .run("SELECT queen.drop_queue('q'); SELECT queen.schedule('other', 'old', '@daily', '1')")
+                    .await;
+                a.run(&format!("BEGIN; {}", declare("ada"))).await;
+                b.run(&format!("BEGIN; {UPDATE_ACCOUNT}")).await;
+                let waiting = start_waiting(first, &observer, first_sql).await;
+                second.run(second_sql).await;
+                waiting.result().await;
+            }
+        }
+    }
+    assert_eq!(observer.number("SELECT changes FROM account").await, 40);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_change_goes_ahead_for_which_the_open_one_waits_through_a_third_transaction() {
+    let [a, b, between, bystander, observer] = sessions().await;
+    a.run(&format!("BEGIN; {}", declare("ada"))).await;
+    b.run(&format!("BEGIN; {UPDATE_ACCOUNT}")).await;
+    let other_order = start_waiting(&bystander, &observer, &format!("{}; {}", declare("eve"), declare("ada"))).await;
+    let lock = "SELECT pg_advisory_xact_lock(1)";
+    let update = start_waiting(&between, &observer, &format!("{lock}; {UPDATE_ACCOUNT}")).await;
+    let rest = start_waiting(&a, &observer, &format!("{lock}; {}; COMMIT", declare("eve"))).await;
+    b.run(&format!("{}; COMMIT", declare("bob"))).await;
+    for call in [update, rest, other_order] {
+        call.result().await;
+    }
+    assert_eq!(observer.number("SELECT count(*) FROM queen.schedules").await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_change_different_schedules_of_two_tenants_in_any_order() {
+    let [a, b, observer] = sessions().await;
+    let of_tenant = |tenant: u8, name: &str| {
+        format!("SET LOCAL queen.tenant = '00000000-0000-0000-0000-00000000000{tenant}'; {}", declare(name))
+    };
+    a.run(&format!("BEGIN; {}", of_tenant(1, "ada"))).await;
+    b.run(&format!("BEGIN; {}", of_tenant(2, "bob"))).await;
+    let waiting = start_waiting(&a, &observer, &format!("{}; COMMIT", of_tenant(2, "ada"))).await;
+    b.run(&format!("{}; COMMIT", of_tenant(1, "bob"))).await;
+    waiting.result().await;
+    assert_eq!(observer.number("SELECT count(*) FROM queen.timer").await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_changes_schedules_without_a_pause_does_not_overtake_a_waiter() {
+    let [busy, waiter, observer] = sessions().await;
+    busy.run(&format!("BEGIN; {}", declare("one"))).await;
+    let waiting = start_waiting(&waiter, &observer, &declare("two")).await;
+    assert_eq!(busy.one(&format!("COMMIT; {}", declare("two"))).await, "unchanged");
+    waiting.result().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_timeout_or_a_cancel_ends_the_wait_for_a_change_and_the_next_call_waits_again() {
+    let [a, b, observer] = sessions().await;
+    a.run(&format!("BEGIN; {}", declare("one"))).await;
+    b.run("BEGIN; SAVEPOINT attempt; SET LOCAL lock_timeout = '50ms'").await;
+    assert_eq!(sqlstate(&b.try_rows(&declare("two")).await.unwrap_err()), "55P03");
+    b.run("ROLLBACK TO attempt").await;
+    let waiting = start_waiting(&b, &observer, &declare("two")).await;
+    observer.run(&format!("SELECT pg_cancel_backend({})", b.pid)).await;
+    assert_eq!(sqlstate(&waiting.try_result().await.unwrap_err()), "57014");
+    a.run("COMMIT").await;
+    assert_eq!(a.one(&declare("two")).await, "created");
 }

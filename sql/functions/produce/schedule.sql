@@ -27,7 +27,8 @@
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
---        and other changes of the tenant's schedules wait. So transactions can declare several in any order. Sessions
+--        and other changes of the tenant's schedules wait. So transactions can declare several in any order. A change does
+--        not wait for a transaction that is itself waiting for the caller, unless both change the same schedule. Sessions
 --        with queen.lock_each_schedule wait for each other only at the same schedule, and must keep one order, as for rows.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})

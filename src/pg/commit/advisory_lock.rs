@@ -9,7 +9,7 @@ use pgrx::pg_sys;
 
 /// The value of the field `locktag_field4` in all advisory locks of this extension. PostgreSQL's functions such as
 /// `pg_advisory_lock` set `locktag_field4` to 1 or 2, so their locks never conflict with those of this extension.
-const QUEEN_LOCK_CLASS: u16 = 0x5145;
+pub(super) const QUEEN_LOCK_CLASS: u16 = 0x5145;
 
 /// The object or task that a lock protects.
 #[derive(Clone, Copy)]
@@ -52,8 +52,12 @@ pub enum Resource {
     Housekeeping,
     /// The exclusive right to add scheduled messages to their queues when their time has come.
     Timers,
-    /// The turn to change the schedules of a tenant.
+    /// Shows that a transaction changes schedules of a tenant: each calls [`exclude_sharers`].
     Schedules(u128),
+    /// The [optional turn](super::optional_turn) to change the schedules of a tenant.
+    SchedulesTurn(u128),
+    /// The right to take that turn next.
+    NextSchedulesTurn(u128),
     /// The exclusive right to compact the dead letter statistics, by summing up many rows of counts into one.
     Tally,
     /// Keeps background work and a restore apart. Background work takes this lock in shared mode, and each transaction
@@ -80,6 +84,7 @@ impl Resource {
 
 fn key(what: &Resource) -> u64 {
     let mix = |kind: u64, a: u64| (a ^ (kind << 60)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(17);
+    let of_tenant = |tenant: u128, kind: u64| mix(4, ((tenant >> 64) as u64 ^ tenant as u64) << 8 | kind);
     match *what {
         Resource::Queue(hash) => mix(0, hash),
         Resource::Partitions(qid) => mix(1, qid as u64),
@@ -88,7 +93,9 @@ fn key(what: &Resource) -> u64 {
         Resource::Housekeeping => mix(4, 0),
         Resource::Tally => mix(4, 1),
         Resource::Timers => mix(4, 2),
-        Resource::Schedules(tenant) => mix(4, ((tenant >> 64) as u64 ^ tenant as u64) << 8 | 0xff),
+        Resource::Schedules(tenant) => of_tenant(tenant, 0xff),
+        Resource::SchedulesTurn(tenant) => of_tenant(tenant, 0xfe),
+        Resource::NextSchedulesTurn(tenant) => of_tenant(tenant, 0xfd),
         Resource::Restore => mix(4, 3),
         Resource::Appending(pid) => mix(11, pid as u64),
         Resource::Sharing(pid) => mix(13, pid as u64),
@@ -147,15 +154,18 @@ pub fn share(what: Resource, if_locked: IfLocked) -> bool {
 }
 
 /// Waits until no other session has the shared lock, and keeps them from taking it. Unlike [`lock`], several sessions
-/// can do this at the same time.
-pub fn exclude_sharers(what: Resource) {
-    acquire(what, pg_sys::RowExclusiveLock, IfLocked::Wait);
+/// can do this at the same time. Returns `false` if this transaction has done so before.
+pub fn exclude_sharers(what: Resource) -> bool {
+    request(what, pg_sys::RowExclusiveLock, IfLocked::Wait) == pg_sys::LockAcquireResult::LOCKACQUIRE_OK
 }
 
 fn acquire(what: Resource, mode: u32, if_locked: IfLocked) -> bool {
+    request(what, mode, if_locked) != pg_sys::LockAcquireResult::LOCKACQUIRE_NOT_AVAIL
+}
+
+fn request(what: Resource, mode: u32, if_locked: IfLocked) -> pg_sys::LockAcquireResult::Type {
     // SAFETY: the lock tag is on the stack, and PostgreSQL releases the lock at the end of the transaction.
-    let result = unsafe { pg_sys::LockAcquire(&tag(&what), mode as i32, false, if_locked == IfLocked::Skip) };
-    result != pg_sys::LockAcquireResult::LOCKACQUIRE_NOT_AVAIL
+    unsafe { pg_sys::LockAcquire(&tag(&what), mode as i32, false, if_locked == IfLocked::Skip) }
 }
 
 /// Releases an exclusive lock before the transaction ends.
@@ -180,6 +190,12 @@ impl Guard {
     /// Like [`share`].
     pub fn shared(what: Resource, if_locked: IfLocked) -> Option<Guard> {
         share(what, if_locked).then(|| Guard(what, pg_sys::ShareLock))
+    }
+
+    /// Shows in `pg_locks` that this session polls for the lock, by a mode that conflicts with no other of this module.
+    pub(super) fn mark(what: Resource) -> Guard {
+        acquire(what, pg_sys::AccessShareLock, IfLocked::Wait);
+        Guard(what, pg_sys::AccessShareLock)
     }
 
     /// Keeps the lock until the transaction ends.

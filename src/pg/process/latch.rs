@@ -22,10 +22,19 @@ pub fn set_latch(slot: usize) {
 
 /// Waits at most `milliseconds` for this backend's latch, and then resets the latch.
 pub fn wait_latch(milliseconds: i64) {
+    wait_with_event(milliseconds, pg_sys::PG_WAIT_EXTENSION);
+}
+
+/// Like [`wait_latch`], but `pg_stat_activity` shows a wait for an advisory lock.
+pub fn wait_as_for_lock(milliseconds: i64) {
+    wait_with_event(milliseconds, pg_sys::PG_WAIT_LOCK | pg_sys::LockTagType::LOCKTAG_ADVISORY);
+}
+
+fn wait_with_event(milliseconds: i64, wait_event: u32) {
     // SAFETY: a process may always wait for its own latch.
     unsafe {
         let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
-        pg_sys::WaitLatch(pg_sys::MyLatch, events as i32, milliseconds as _, pg_sys::PG_WAIT_EXTENSION);
+        pg_sys::WaitLatch(pg_sys::MyLatch, events as i32, milliseconds as _, wait_event);
         pg_sys::ResetLatch(pg_sys::MyLatch);
     }
 }

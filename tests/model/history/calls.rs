@@ -9,7 +9,7 @@ use super::work::Hold;
 use crate::connection::{Json, as_json};
 use crate::reference::outcomes::Outcome;
 use crate::time::{MILLISECOND, Moment};
-use queen_tests::session::{describe, sqlstate};
+use queen_tests::session::{POLLS_FOR_TURN, describe, sqlstate};
 use serde_json::Value;
 
 const QUERY_CANCELED: &str = "57014";
@@ -103,7 +103,10 @@ impl History {
     fn end_wait(&mut self, may_cancel: bool) -> bool {
         let pid = self.session().connection.pid();
         let blockers = self.observer.peek(&format!(
-            "SELECT to_json(pg_blocking_pids(pid)) FROM pg_stat_get_activity({pid}) WHERE wait_event_type = 'Lock'"
+            "SELECT to_json(pg_blocking_pids(pid) || ARRAY(
+                        SELECT coalesce(pid, 0) FROM pg_locks WHERE (database, classid, objid) IN (
+                            SELECT database, classid, objid FROM pg_locks WHERE pid = {pid} AND {POLLS_FOR_TURN})))
+               FROM pg_stat_get_activity({pid}) WHERE wait_event_type = 'Lock'"
         ));
         let blocks = |index: &usize| {
             let session = &self.sessions[*index];

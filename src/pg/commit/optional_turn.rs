@@ -1,0 +1,97 @@
+//! A turn that only serves to avoid deadlocks, and so must cause none: a transaction goes on without it if the holder
+//! waits for that transaction, directly or through others.
+//!
+//! A waiter polls. In PostgreSQL's queue it would close the cycle, and the deadlock check of another backend could abort
+//! that backend's statement before the waiter has left. Its [mark](Guard::mark) shows the wait in `pg_locks`.
+
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{Guard, QUEEN_LOCK_CLASS, Resource};
+use crate::pg::process::latch;
+use crate::pg::shared::bell::Wait;
+use crate::pg::values::row::IfLocked;
+use pgrx::PgSqlErrorCode;
+use std::collections::BTreeSet;
+
+/// The pause between two attempts of the waiter that is next, and of those behind it.
+const NEXT_PAUSE_MS: i64 = 1;
+const OTHERS_PAUSE_MS: i64 = 5;
+/// A search for a cycle reads the whole lock table, so the time between two doubles from the first value to the second.
+const FIRST_SEARCH_MS: i64 = 20;
+const MAX_SEARCH_INTERVAL_MS: i64 = 500;
+
+pub struct OptionalTurn {
+    pub turn: Resource,
+    /// Only the holder of this lock may try the turn. Otherwise a busy session would always take it again before a waiter wakes.
+    pub next: Resource,
+    /// Whether transactions that set this can have the turn together.
+    pub is_shared: bool,
+}
+
+impl OptionalTurn {
+    /// Takes the turn until the transaction ends, unless waiting for it is a deadlock. Obeys `lock_timeout`.
+    pub fn take(&self) {
+        let wait = Wait::begin();
+        let try_turn = if self.is_shared { Guard::shared } else { Guard::exclusive };
+        let mut next = None;
+        let mut mark = None;
+        let mut slept_ms = 0;
+        let mut search_at_ms = FIRST_SEARCH_MS;
+        loop {
+            next = next.or_else(|| Guard::exclusive(self.next, IfLocked::Skip));
+            if next.is_some()
+                && let Some(turn) = try_turn(self.turn, IfLocked::Skip)
+            {
+                return turn.keep();
+            }
+            mark.get_or_insert_with(|| Guard::mark(self.turn));
+            let is_late = wait.left_ms().is_some_and(|left| left <= 0);
+            if is_late || slept_ms >= search_at_ms {
+                if is_waiting_for_itself() {
+                    return;
+                }
+                search_at_ms = slept_ms + slept_ms.min(MAX_SEARCH_INTERVAL_MS);
+            }
+            if is_late {
+                pgrx::ereport!(
+                    ERROR,
+                    PgSqlErrorCode::ERRCODE_LOCK_NOT_AVAILABLE,
+                    "canceling statement due to lock timeout"
+                );
+            }
+            let pause_ms = if next.is_some() { NEXT_PAUSE_MS } else { OTHERS_PAUSE_MS };
+            latch::wait_as_for_lock(pause_ms);
+            pgrx::check_for_interrupts!();
+            slept_ms += pause_ms;
+        }
+    }
+}
+
+/// Follows the waits for PostgreSQL's locks and for optional turns, beginning with this backend's.
+fn is_waiting_for_itself() -> bool {
+    let own = std::process::id().cast_signed();
+    let for_turns = waits_for_turns();
+    let mut seen = BTreeSet::new();
+    let mut unvisited = vec![own];
+    while let Some(pid) = unvisited.pop() {
+        let holders = for_turns.iter().filter(|(waiter, _)| *waiter == pid).map(|&(_, holder)| holder);
+        unvisited.extend(holders.chain(blockers_of(pid)).filter(|&blocker| seen.insert(blocker)));
+    }
+    seen.contains(&own)
+}
+
+/// Returns the process ids of each waiter and of a holder of its turn. A prepared transaction has none, and waits for nobody.
+fn waits_for_turns() -> Vec<(i32, i32)> {
+    let statement = "WITH held AS MATERIALIZED ( \
+            SELECT pid, database, classid, objid, mode = 'AccessShareLock' AS is_mark FROM pg_catalog.pg_locks \
+             WHERE locktype = 'advisory' AND objsubid = $1 AND pid IS NOT NULL) \
+        SELECT waiter.pid, holder.pid FROM held waiter JOIN held holder USING (database, classid, objid) \
+         WHERE waiter.is_mark AND NOT holder.is_mark";
+    spi::select("reading the waits for turns", statement, &[i32::from(QUEEN_LOCK_CLASS).into()], |row| {
+        Ok((row[1].value()?.unwrap_or_default(), row[2].value()?.unwrap_or_default()))
+    })
+}
+
+fn blockers_of(pid: i32) -> Vec<i32> {
+    let statement = "SELECT pg_catalog.unnest(pg_catalog.pg_blocking_pids($1))";
+    spi::select("reading the waits for locks", statement, &[pid.into()], |row| Ok(row[1].value()?.unwrap_or_default()))
+}
