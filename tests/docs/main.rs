@@ -63,8 +63,7 @@ fn run(name: &str, document: &Path) -> Result<(), Failed> {
     }
     let cluster = shared_cluster();
     let database = cluster.fresh_database_blocking();
-    let assumes_defaults = name.starts_with("docs/guides/") || name == "docs/concepts.md";
-    if assumes_defaults && !blocks.iter().any(|block| block.code.contains("queen.use_defaults(")) {
+    if examples::assume_defaults(name, &blocks) {
         cluster.psql(&database, "SELECT queen.use_defaults('0.5')");
     }
     examples::failures(cluster, &database, name, &blocks)?.into_iter().next().map_or(Ok(()), |first| Err(first.into()))

@@ -12,6 +12,12 @@ fn database_for(cluster: &Cluster, release: &str) -> String {
     database
 }
 
+/// Returns the call of `use_defaults` in the release's README, if it has one.
+fn recommended_call(release: &str) -> Option<String> {
+    let readme = fs::read_to_string(frozen(release, "examples").join("README.txt")).ok()?;
+    readme.lines().find(|line| line.contains("queen.use_defaults(")).map(str::to_owned)
+}
+
 /// Compares the differences from a release with the file that lists them. There, a line that begins with `# ` gives the
 /// reason for the lines below it.
 fn assert_listed(release: &str, file: &str, found: &str) {
@@ -73,7 +79,11 @@ fn the_examples_of_the_documents_print_the_same() {
         let run = |page: &fs::DirEntry| {
             let blocks = markdown::blocks(&fs::read_to_string(page.path()).expect("a page"));
             let name = page.file_name().into_string().expect("a name");
-            examples::failures(cluster, &database_for(cluster, release), &name, &blocks).expect("psql").concat()
+            let database = database_for(cluster, release);
+            if let Some(call) = recommended_call(release).filter(|_| examples::assume_defaults(&name, &blocks)) {
+                cluster.psql(&database, &call);
+            }
+            examples::failures(cluster, &database, &name, &blocks).expect("psql").concat()
         };
         assert_listed(release, "examples.txt", &changed_lines(&pages.iter().map(run).collect::<String>()));
         assert_eq!(queen_tests::defects(&cluster.log()), [""; 0]);
