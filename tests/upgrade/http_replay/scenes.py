@@ -165,6 +165,7 @@ STEPS = [
     (r"DELETE .*/timers/", [Scene.timer]),
     (r"(DELETE|POST) .*/schedules/", [Scene.schedule]),
     (r"/jobs/", [Scene.delayed_job]),
+    (r"/flows/", [Scene.flow]),
 ]
 
 
