@@ -31,7 +31,7 @@ done < <("$cargo" metadata --no-deps --format-version 1 | tr '{' '\n' |
     sed -nE 's/^"kind":\["test"].*"name":"([^"]*)","src_path":"([^"]*)".*/\1 \2/p')
 : "${all_layers[0]:?cargo metadata names no layer}"
 # The layers of `make test`. They need no program but PostgreSQL's.
-short_layers=(sql semantics races twin security dead_letters)
+short_layers=(sql semantics twin security dead_letters)
 
 # is_among WORD WORD...
 is_among() {
@@ -43,21 +43,26 @@ is_among() {
 # build_layers TEST_PROGRAM...: also builds the sidecar.
 build_layers() { "$cargo" build "${packages[@]}" --bin queen "${@/#/--test=}"; }
 
+# The one unit test that needs a further program.
+debian_package=a_debian_package_has_its_licences
+
+# run_unit_tests [FILTER...]
+run_unit_tests() { "$cargo" test --no-fail-fast "${packages[@]}" --lib --bins -- --skip $debian_package "$@"; }
+
+# listed_tests FILE LAYER: prints the parts of names that a file such as tests/long.txt has for this layer.
+listed_tests() { sed -nE "s/^$2 +//p" "$1"; }
+
 # run_layer SERVER_PG_CONFIG LAYER [ARGUMENT_OF_THE_TEST_PROGRAM...]
 # QUEEN_TEST_FILTER selects tests by a part of their name.
 run_layer() {
-    local options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1")
+    local name options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1")
     case $2 in
     performance) options+=(--test-threads=1) environment+=(QUEEN_CLUSTER_GB=16) ;;
     # Most of these tests wait for a process or a timeout.
     durability | failover | http | libraries) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
     esac
     if [ "${QUEEN_LONG:-}" != 1 ]; then
-        case $2 in
-        durability) options+=(--skip no_message_is_lost_or_settled_twice_while_the_database_is_administered) ;;
-        http) options+=(--skip through_oauth2_proxy) ;;
-        failover) options+=(--skip patroni::) ;;
-        esac
+        while read -r name; do options+=(--skip "$name"); done < <(listed_tests tests/long.txt "$2")
     elif [ "$2" = model ]; then
         environment+=("QUEEN_MODEL_SECONDS=${QUEEN_MODEL_SECONDS:-600}")
     elif [ "$2" = workers ]; then

@@ -21,8 +21,6 @@ if ! is_among "$assertions" no instead also; then
 fi
 
 main_routes=(push:: pop:: ack:: dead_letters::)
-# The one unit test that needs a further program.
-debian_package=a_debian_package_has_its_licences
 # Each of these uses one core at most, and measures no time, so they run beside the others.
 side_layers=(console performance)
 other_layers=()
@@ -44,7 +42,7 @@ run_layers() {
 
 run_short() {
     required_step "build the sidecar and the main tests" build_layers "${short_layers[@]}" http
-    step "unit tests" "$cargo" test --no-fail-fast "${packages[@]}" --lib --bins -- --skip $debian_package
+    step "unit tests" run_unit_tests
     run_layers "${short_layers[@]}"
     # Rust's harness would unite two filters.
     if [ -n "${QUEEN_TEST_FILTER:-}" ] && [ "$part" = all ]; then return; fi
@@ -66,7 +64,8 @@ run_rest() {
     set +m
     trap 'kill -- -$side_job 2>/dev/null; exit 130' INT TERM
     step "unit tests of the console" npm --prefix sidecar/console test
-    step "monitoring and packages" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio tests/monitoring tests/packages
+    step "monitoring, packages and scripts" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio \
+        tests/{monitoring,packages,scripts}
     step "Debian's package" "$cargo" test "${packages[@]}" --bins $debian_package
     step "tests of the crates" "$cargo" test --no-fail-fast "${packages[@]}" "${crate_tests[@]}"
     step "examples in Rust's documentation" "$cargo" test --no-fail-fast "${packages[@]}" --doc
@@ -76,6 +75,8 @@ run_rest() {
     else
         step "layer http, other routes" run_layer "$pg_config" http "${main_routes[@]/#/--skip=}"
         step "layer dead_letters, unusual defaults" run_with_unusual_defaults "$pg_config" dead_letters
+    fi
+    if [ "${QUEEN_LONG:-}" = 1 ] && [ -z "${QUEEN_TEST_FILTER:-}" ]; then
         step "layer semantics, unusual defaults" run_with_unusual_defaults "$pg_config" semantics \
             dlq_failures:: help:: history:: sidecar_queries:: status:: timers:: --skip ::ordered
         step "layer http, unusual defaults" run_with_unusual_defaults "$pg_config" http \

@@ -34,9 +34,8 @@ impl Folder {
     /// Long runs take the disk all the same, because its slow flushes widen races.
     pub fn for_cluster() -> Self {
         let needed = std::env::var("QUEEN_CLUSTER_GB").map_or(NEEDED_GB, |gb| gb.parse().expect("a number of GB"));
-        let is_long = std::env::var("QUEEN_LONG").is_ok_and(|value| value == "1");
         let has_room = free_memory().is_some_and(|bytes| bytes >> 30 >= needed);
-        Self::below(if has_room && !is_long { IN_MEMORY } else { ON_DISK })
+        Self::below(if has_room && !crate::is_long() { IN_MEMORY } else { ON_DISK })
     }
 
     pub fn below(parent: &str) -> Self {

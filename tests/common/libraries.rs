@@ -1,9 +1,11 @@
 //! Builds programs with the libraries for jobs of any release, whose sources are in `tests/releases/`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// Stands for the libraries of this checkout, in place of a release.
 pub const CURRENT: &str = "current";
@@ -37,6 +39,18 @@ impl Program {
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr),
         );
+        program
+    }
+
+    /// As [`Self::build`], but tests that run at the same time share one build.
+    pub fn shared(source: &Path, release: &str) -> Arc<Self> {
+        type Build = Arc<Mutex<Weak<Program>>>;
+        static BUILDS: Mutex<BTreeMap<(PathBuf, String), Build>> = Mutex::new(BTreeMap::new());
+        let key = (source.to_owned(), release.to_owned());
+        let build = BUILDS.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().clone();
+        let mut build = build.lock().unwrap_or_else(PoisonError::into_inner);
+        let program = build.upgrade().unwrap_or_else(|| Arc::new(Self::build(source, release)));
+        *build = Arc::downgrade(&program);
         program
     }
 

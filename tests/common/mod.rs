@@ -109,6 +109,11 @@ pub fn alter_database(database: &str, settings: &[(&str, &str)]) -> String {
     settings.iter().map(|(name, value)| format!("ALTER DATABASE {database} SET {name} = '{value}';")).collect()
 }
 
+/// Returns whether this run includes the long tests.
+pub fn is_long() -> bool {
+    std::env::var("QUEEN_LONG").is_ok_and(|value| value == "1")
+}
+
 fn has_unusual_defaults() -> bool {
     std::env::var_os("QUEEN_TEST_UNUSUAL").is_some_and(|value| value == "1")
 }

@@ -11,6 +11,12 @@ pub fn older() -> Vec<&'static str> {
     versions
 }
 
+/// Returns the releases whose programs and requests are run: the last one, and in a long run all.
+pub fn with_programs_to_run() -> Vec<&'static str> {
+    let mut releases = older();
+    if crate::is_long() { releases } else { Vec::from_iter(releases.pop()) }
+}
+
 pub fn frozen(release: &str, file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(release).join(file)
 }

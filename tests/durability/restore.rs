@@ -99,8 +99,7 @@ fn dumped_tables(cluster: &Cluster, database: &str) -> Vec<String> {
 }
 
 fn tables_to_stop_at(cluster: &Cluster, database: &str) -> Vec<String> {
-    let is_long = std::env::var("QUEEN_LONG").is_ok_and(|value| value == "1");
-    if is_long { dumped_tables(cluster, database) } else { vec!["segment".to_owned()] }
+    if queen_tests::is_long() { dumped_tables(cluster, database) } else { vec!["segment".to_owned()] }
 }
 
 /// Starts a sidecar, and waits until it has called its background work once.

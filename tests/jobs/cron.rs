@@ -98,7 +98,7 @@ async fn a_schedule_needs_only_the_role_of_producers_and_holds_up_no_job() {
 /// Waits for three full minutes, so it runs only with `QUEEN_LONG=1`.
 #[tokio::test]
 async fn a_worker_of_release_0_1_0_and_a_new_one_enqueue_one_job_each_minute() {
-    if std::env::var("QUEEN_LONG").as_deref() != Ok("1") {
+    if !queen_tests::is_long() {
         return;
     }
     let program = Program::build(&Path::new(env!("CARGO_MANIFEST_DIR")).join("jobs/old_worker.rs"), "0.1.0");

@@ -10,7 +10,7 @@ mod python_package;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use queen_tests::libraries::{CURRENT, Program};
-use queen_tests::releases::grant_singly;
+use queen_tests::releases::{grant_singly, with_programs_to_run};
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -22,9 +22,8 @@ const LANGUAGES: [(&str, &str); 3] = [("rust", "main.rs"), ("python", "main.py")
 
 /// Returns the releases that must have frozen programs.
 fn releases() -> Vec<&'static str> {
-    let files = include_str!("../../released.sha256").lines().filter_map(|line| line.split_once("/queen--"));
-    let versions = files.map(|(_, file)| file.trim_end_matches(".sql"));
-    let versions: Vec<_> = versions.filter(|version| !["0.0.1", "0.1.0"].contains(version)).collect();
+    let mut versions = with_programs_to_run();
+    versions.retain(|version| !["0.0.1", "0.1.0"].contains(version));
     assert!(!versions.is_empty());
     versions
 }

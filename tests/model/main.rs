@@ -91,7 +91,8 @@ fn a_seed_repeats_its_history() {
 #[test]
 fn groups_do_not_affect_each_other() {
     let cluster = start_cluster();
-    for seed in selected_seeds().unwrap_or((0..16).collect()).into_iter().chain(fresh_seeds()) {
+    let fixed_seeds = if queen_tests::is_long() { 16 } else { 6 };
+    for seed in selected_seeds().unwrap_or((0..fixed_seeds).collect()).into_iter().chain(fresh_seeds()) {
         if let Some(difference) = first_difference(&cluster, seed, Protection::Full) {
             panic!("QUEEN_MODEL_SEED={seed} repeats this history:\n{difference}");
         }

@@ -72,8 +72,17 @@ impl DeadLetters {
 
 #[tokio::test]
 async fn queries_cost_the_same_with_20_000_and_1_000_000_dead_letters() {
+    compare_queries_with(1_000_000).await;
+}
+
+#[tokio::test]
+async fn queries_cost_the_same_with_20_000_and_100_000_dead_letters() {
+    compare_queries_with(100_000).await;
+}
+
+async fn compare_queries_with(dead_letters: usize) {
     let few = DeadLetters::open(20_000).await;
-    let many = DeadLetters::open(1_000_000).await;
+    let many = DeadLetters::open(dead_letters).await;
     let mut report = Report::default();
     for sql in [
         "SELECT * FROM queen.dlq()",

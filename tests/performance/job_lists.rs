@@ -18,7 +18,7 @@ async fn with_timers(count: usize) -> Backend {
 
 #[tokio::test]
 async fn scheduled_jobs_are_listed_and_found_without_reading_the_others() {
-    let is_long = std::env::var_os("QUEEN_LONG").is_some();
+    let is_long = queen_tests::is_long();
     let [few, many] = [
         with_timers(if is_long { 10_000 } else { 2000 }).await,
         with_timers(if is_long { 1_000_000 } else { 20_000 }).await,

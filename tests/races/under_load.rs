@@ -5,7 +5,7 @@ use queen_tests::shared_cluster;
 use std::cell::Cell;
 
 fn tries(long: i64) -> i64 {
-    if std::env::var("QUEEN_LONG").is_ok_and(|value| value == "1") { long } else { long / 10 }
+    if queen_tests::is_long() { long } else { long / 10 }
 }
 
 async fn open(parallel: &str) -> (String, Session) {

@@ -95,7 +95,7 @@ async fn converted(db: &Db) -> Vec<(String, Option<Vec<u8>>, Option<Vec<u8>>)> {
 #[tokio::test]
 async fn ordinary_documents_are_converted_as_postgresql_converts_them() {
     let db = database().await;
-    insert(&db, &ordinary(if std::env::var_os("QUEEN_LONG").is_some() { 100_000 } else { 3000 })).await;
+    insert(&db, &ordinary(if queen_tests::is_long() { 100_000 } else { 3000 })).await;
     for (source, stored, text) in converted(&db).await {
         let stored = stored.unwrap_or_else(|| panic!("invalid: {source}"));
         assert_eq!(to_text(&stored), text, "{source}");

@@ -174,7 +174,7 @@ async fn bad_limit_is_named() {
 /// Each pop happens between two readings of the database's clock, so load cannot make a window seem too full.
 #[tokio::test]
 async fn four_consumers_share_fourteen_deliveries_a_second() {
-    let jobs = if std::env::var_os("QUEEN_LONG").is_some() { 140 } else { 42 };
+    let jobs = if queen_tests::is_long() { 140 } else { 42 };
     let db = Db::with_real_clock().await;
     db.configure("q", r#"{"rateLimit": 14}"#).await;
     db.pop(POP).await;

@@ -1,8 +1,8 @@
 //! The sidecar still accepts each request that a release has accepted, and its answer has the same keys. The replay is in
 //! `http_replay/`, and `record-http.sh` makes the recordings.
 
-use crate::{UPDATE, database_of, frozen, releases, stderr};
-use queen_tests::releases::grant_singly;
+use crate::{UPDATE, database_of, frozen, stderr};
+use queen_tests::releases::{grant_singly, with_programs_to_run};
 use queen_tests::{SUPERUSER, shared_cluster, sidecar};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -37,7 +37,8 @@ fn start_replay(release: &str) -> Child {
 
 #[test]
 fn the_requests_that_a_release_accepted_get_the_same_status_and_keys() {
-    let replays: Vec<Child> = releases().into_iter().filter(|r| *r != WITHOUT_RECORDING).map(start_replay).collect();
+    let replays: Vec<Child> =
+        with_programs_to_run().into_iter().filter(|r| *r != WITHOUT_RECORDING).map(start_replay).collect();
     let mut failures = Vec::new();
     for replay in replays {
         let output = replay.wait_with_output().expect("the replay ends");

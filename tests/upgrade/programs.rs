@@ -67,7 +67,7 @@ fn public_types_and_result_columns_are_frozen() {
 
 #[test]
 fn the_examples_of_the_documents_print_the_same() {
-    for release in releases() {
+    for release in queen_tests::releases::with_programs_to_run() {
         // The examples create roles, which belong to the cluster.
         let cluster: &'static Cluster = Box::leak(Box::new(Cluster::start_with(&[NO_BACKGROUND_WORKER])));
         let mut pages: Vec<_> = fs::read_dir(frozen(release, "examples")).expect("examples").flatten().collect();

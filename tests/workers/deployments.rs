@@ -7,6 +7,7 @@ use queen_tests::libraries::{CURRENT, Program};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Both versions run each minute, so any run that is skipped or doubled shows.
@@ -23,7 +24,7 @@ enum Settings {
 struct Deployment {
     scene: Scene<'static>,
     /// The programs for code 1 and 2.
-    programs: [Program; 2],
+    programs: [Arc<Program>; 2],
     /// The seconds of `grace`, and those from SIGTERM to SIGKILL.
     limits: (u64, u64),
     settings: Settings,
@@ -33,7 +34,7 @@ struct Deployment {
 impl Deployment {
     async fn new(language: Language, old_library: &str, settings: Settings) -> Self {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("workers/programs/deploy").join(language.main_file);
-        let programs = [old_library, CURRENT].map(|release| Program::build(&source, release));
+        let programs = [old_library, CURRENT].map(|release| Program::shared(&source, release));
         let scene = Scene::new(language).await;
         if settings == Settings::Database {
             scene.use_defaults().await;

@@ -30,6 +30,7 @@ mod typescript;
 mod watching;
 
 use libtest_mimic::{Arguments, Trial};
+use queen_tests::is_long;
 use router::Route;
 use std::process::ExitCode;
 
@@ -90,10 +91,6 @@ const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/node/bin/node
 const RUST_WORKER: &str = "--rust-worker";
 const RUST_SUBSCRIBER: &str = "--rust-subscriber";
 const RUST_FLOW_WORKER: &str = "--rust-flow-worker";
-
-fn is_long() -> bool {
-    std::env::var("QUEEN_LONG").is_ok_and(|value| value == "1")
-}
 
 fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send + 'static) -> Trial {
     Trial::test(name, move || {
