@@ -20,7 +20,7 @@ WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$P
 .DEFAULT_GOAL := help
 .PHONY: help console console-packages python-packages typescript-packages pictures demo test test-all test-rest t python-lock test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
 .PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
-.PHONY: test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
+.PHONY: check expected test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -28,6 +28,14 @@ help: ## list the targets
 
 demo: prerequisites ## show a tour in SQL and over HTTP, and then the web console, in a temporary cluster
 	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) demo/run.sh
+
+check: prerequisites lint-prerequisites ## run the linters and the quickest tests; do this before each commit
+	@$(WRITABLE) scripts/check.sh
+
+expected: prerequisites ## rewrite all generated files, and the expected output of tests
+	@$(MAKE) --silent fmt
+	@$(MAKE) --silent console
+	@$(WRITABLE) scripts/write-expected.sh
 
 test: prerequisites ## run the unit tests and the main layers, see tests/README.md
 	@$(WRITABLE) scripts/test.sh short
@@ -97,8 +105,10 @@ lint-schema:
 	$(CARGO) xtask schema --check
 lint-layers:
 	$(CARGO) xtask layers
+# Each command has the profile with which the tests build its crates, so that macros and bindings are compiled only once.
 lint-clippy: prerequisites
-	$(CARGO) clippy --workspace --all-targets $(PG_FEATURES) --locked --keep-going -- -D warnings
+	$(CARGO) clippy -p queen $(PG_FEATURES) --profile quick --locked -- -D warnings
+	$(CARGO) clippy --workspace --exclude queen --all-targets --locked --keep-going -- -D warnings
 
 fmt: ## format the code in Rust and Python, and write the install script and the reference
 	$(CARGO) fmt --all

@@ -43,7 +43,7 @@ pub fn expect_file(expected: &Path, actual: &str) -> Result<(), String> {
         return fs::write(expected, actual).map_err(|e| format!("{}: {e}", expected.display()));
     }
     let text = fs::read_to_string(expected).unwrap_or_default();
-    Err(format!("{} differs (UPDATE_EXPECT=1 accepts the new output)\n{}", expected.display(), diff(&text, actual)))
+    Err(format!("{} differs (`make expected` accepts the new output)\n{}", expected.display(), diff(&text, actual)))
 }
 
 /// Returns a unified diff.
