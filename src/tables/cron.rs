@@ -1,9 +1,9 @@
 //! Stores schedules: the rows of the table `timer` that have a cron expression. The key of such a row is a line feed
 //! and the schedule's name, which no client can pass as a timer key.
 
+use crate::pg::calls::optional_turn::OptionalTurn;
 use crate::pg::calls::spi::{self, uuid};
 use crate::pg::commit::advisory_lock::{self, Resource};
-use crate::pg::commit::optional_turn::OptionalTurn;
 use crate::pg::values::row::IfLocked;
 use crate::settings;
 use crate::tables::timer::Timer;
@@ -86,11 +86,13 @@ pub fn find(key: Key<'_>) -> Option<Schedule> {
 /// `queen.lock_each_schedule` share a turn. One that has gone on without its turn does not ask again.
 pub fn take_turn(tenant: u128) {
     let is_first_change = advisory_lock::exclude_sharers(Resource::Schedules(tenant));
-    if is_first_change {
+    let is_shared = settings::lock_each_schedule();
+    let is_first_alone = !is_shared && advisory_lock::exclude_sharers(Resource::SchedulesAlone(tenant));
+    if is_first_change || is_first_alone {
         let turn = OptionalTurn {
             turn: Resource::SchedulesTurn(tenant),
-            next: Resource::NextSchedulesTurn(tenant),
-            is_shared: settings::lock_each_schedule(),
+            line: &|place| Resource::SchedulesLine(tenant, place),
+            is_shared,
         };
         turn.take();
     }

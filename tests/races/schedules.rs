@@ -207,3 +207,28 @@ async fn a_lock_timeout_or_a_cancel_ends_the_wait_for_a_change_and_the_next_call
     a.run("COMMIT").await;
     assert_eq!(a.one(&declare("two")).await, "created");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_changes_run_in_the_order_of_their_arrival() {
+    let [holder, observer, waiters @ ..] = sessions::<10>().await;
+    holder.run(&format!("BEGIN; {}", declare("one"))).await;
+    let mut calls = Vec::new();
+    for (n, waiter) in waiters.iter().enumerate() {
+        let change = format!("{}; {UPDATE_ACCOUNT} RETURNING changes - 1", declare(&n.to_string()));
+        calls.push(start_waiting(waiter, &observer, &change).await);
+    }
+    holder.run("COMMIT").await;
+    for (n, call) in calls.into_iter().enumerate() {
+        assert_eq!(call.result().await, [[Some(n.to_string())]]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_stops_locking_each_schedule_has_the_turn_alone() {
+    let [a, b, observer] = sessions().await;
+    let each = "SET queen.lock_each_schedule";
+    a.run(&format!("BEGIN; {each} = on; {}; {each} = off; {}", declare("one"), declare("two"))).await;
+    let waiting = start_waiting(&b, &observer, &format!("{each} = on; {}", declare("three"))).await;
+    a.run("COMMIT").await;
+    waiting.result().await;
+}

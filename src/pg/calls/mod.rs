@@ -3,6 +3,7 @@
 pub mod function_arguments;
 pub mod function_call;
 pub mod json_path;
+pub mod optional_turn;
 pub mod privilege;
 pub mod procedure;
 pub mod spi;

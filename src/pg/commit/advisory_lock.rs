@@ -9,7 +9,7 @@ use pgrx::pg_sys;
 
 /// The value of the field `locktag_field4` in all advisory locks of this extension. PostgreSQL's functions such as
 /// `pg_advisory_lock` set `locktag_field4` to 1 or 2, so their locks never conflict with those of this extension.
-pub(super) const QUEEN_LOCK_CLASS: u16 = 0x5145;
+pub(in crate::pg) const QUEEN_LOCK_CLASS: u16 = 0x5145;
 
 /// The object or task that a lock protects.
 #[derive(Clone, Copy)]
@@ -54,10 +54,12 @@ pub enum Resource {
     Timers,
     /// Shows that a transaction changes schedules of a tenant: each calls [`exclude_sharers`].
     Schedules(u128),
-    /// The [optional turn](super::optional_turn) to change the schedules of a tenant.
+    /// The [optional turn](crate::pg::calls::optional_turn) to change the schedules of a tenant.
     SchedulesTurn(u128),
-    /// The right to take that turn next.
-    NextSchedulesTurn(u128),
+    /// A place in the line for that turn.
+    SchedulesLine(u128, u8),
+    /// Like `Schedules`, for a transaction that has asked to have that turn alone.
+    SchedulesAlone(u128),
     /// The exclusive right to compact the dead letter statistics, by summing up many rows of counts into one.
     Tally,
     /// Keeps background work and a restore apart. Background work takes this lock in shared mode, and each transaction
@@ -95,7 +97,8 @@ fn key(what: &Resource) -> u64 {
         Resource::Timers => mix(4, 2),
         Resource::Schedules(tenant) => of_tenant(tenant, 0xff),
         Resource::SchedulesTurn(tenant) => of_tenant(tenant, 0xfe),
-        Resource::NextSchedulesTurn(tenant) => of_tenant(tenant, 0xfd),
+        Resource::SchedulesLine(tenant, place) => of_tenant(tenant, 0xfd).wrapping_add(place.into()),
+        Resource::SchedulesAlone(tenant) => of_tenant(tenant, 0xfc),
         Resource::Restore => mix(4, 3),
         Resource::Appending(pid) => mix(11, pid as u64),
         Resource::Sharing(pid) => mix(13, pid as u64),
@@ -193,7 +196,7 @@ impl Guard {
     }
 
     /// Shows in `pg_locks` that this session polls for the lock, by a mode that conflicts with no other of this module.
-    pub(super) fn mark(what: Resource) -> Guard {
+    pub(in crate::pg) fn mark(what: Resource) -> Guard {
         acquire(what, pg_sys::AccessShareLock, IfLocked::Wait);
         Guard(what, pg_sys::AccessShareLock)
     }

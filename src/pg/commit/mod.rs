@@ -5,7 +5,6 @@ pub mod append_offers;
 pub mod commit_durability;
 pub mod early_release;
 pub mod offered_messages;
-pub mod optional_turn;
 pub mod statement_snapshot;
 pub mod transaction;
 pub mod turn;

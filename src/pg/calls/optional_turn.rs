@@ -12,33 +12,43 @@ use crate::pg::values::row::IfLocked;
 use pgrx::PgSqlErrorCode;
 use std::collections::BTreeSet;
 
-/// The pause between two attempts of the waiter that is next, and of those behind it.
-const NEXT_PAUSE_MS: i64 = 1;
+/// So many waiters keep the order in which they have arrived.
+const PLACES: u8 = 128;
+/// The pause between two attempts of the waiters in the front places, and of those behind them.
+const FRONT_PLACES: u8 = 16;
+const FRONT_PAUSE_MS: i64 = 1;
 const OTHERS_PAUSE_MS: i64 = 5;
 /// A search for a cycle reads the whole lock table, so the time between two doubles from the first value to the second.
 const FIRST_SEARCH_MS: i64 = 20;
 const MAX_SEARCH_INTERVAL_MS: i64 = 500;
 
-pub struct OptionalTurn {
+pub struct OptionalTurn<'a> {
     pub turn: Resource,
-    /// Only the holder of this lock may try the turn. Otherwise a busy session would always take it again before a waiter wakes.
-    pub next: Resource,
+    /// The lock of each place in the line. Everybody enters at its end, and only the holder of place 0 may try the turn.
+    pub line: &'a dyn Fn(u8) -> Resource,
     /// Whether transactions that set this can have the turn together.
     pub is_shared: bool,
 }
 
-impl OptionalTurn {
+impl OptionalTurn<'_> {
     /// Takes the turn until the transaction ends, unless waiting for it is a deadlock. Obeys `lock_timeout`.
     pub fn take(&self) {
         let wait = Wait::begin();
         let try_turn = if self.is_shared { Guard::shared } else { Guard::exclusive };
-        let mut next = None;
+        let mut place = PLACES;
+        let mut lock_of_place = None;
         let mut mark = None;
         let mut slept_ms = 0;
         let mut search_at_ms = FIRST_SEARCH_MS;
         loop {
-            next = next.or_else(|| Guard::exclusive(self.next, IfLocked::Skip));
-            if next.is_some()
+            // A waiter leaves its place only when it has the next one, so nobody overtakes it.
+            while place > 0
+                && let Some(ahead) = Guard::exclusive((self.line)(place - 1), IfLocked::Skip)
+            {
+                drop(lock_of_place.replace(ahead));
+                place -= 1;
+            }
+            if place == 0
                 && let Some(turn) = try_turn(self.turn, IfLocked::Skip)
             {
                 return turn.keep();
@@ -58,7 +68,7 @@ impl OptionalTurn {
                     "canceling statement due to lock timeout"
                 );
             }
-            let pause_ms = if next.is_some() { NEXT_PAUSE_MS } else { OTHERS_PAUSE_MS };
+            let pause_ms = if place < FRONT_PLACES { FRONT_PAUSE_MS } else { OTHERS_PAUSE_MS };
             latch::wait_as_for_lock(pause_ms);
             pgrx::check_for_interrupts!();
             slept_ms += pause_ms;
