@@ -39,7 +39,7 @@ const RULES: [Rules; 5] = [
             &["sql_functions"],
             &["commit", "background_worker"],
             &["api"],
-            &["broker::housekeeping", "broker::transaction", "broker::workers"],
+            &["broker::housekeeping", "broker::transaction", "broker::workers", "broker::process_once"],
             &["broker::queues"],
             &["broker::consume"],
             &["broker::due_work"],
