@@ -32,7 +32,7 @@ async fn the_order_of_configure_and_the_first_worker_does_not_matter() {
     let choices = [
         json!({"maxDeliveries": 50}),
         json!({"maxDeliveries": 0}),
-        json!({"retryLimit": 25, "rateLimit": 3}),
+        json!({"retryLimit": 25, "rateLimit": 3, "ratePeriodSeconds": 10}),
         json!({"parallel": "none"}),
         json!({"parallel": "all"}),
         json!({"deadlines": false, "deadLetterTo": ""}),
@@ -132,4 +132,39 @@ async fn a_database_with_the_defaults_0_4_gets_no_advice_to_leave_them() {
     let db = with_defaults("'0.4'").await;
     assert_eq!(notes(&db, "{}").await, "");
     assert_eq!(db.rows("SELECT kind FROM queen.checkup() WHERE statement LIKE '%use_defaults%'").await, "");
+}
+
+#[tokio::test]
+async fn a_chosen_rate_limit_keeps_its_period_until_it_is_reset() {
+    let db = with_defaults("'0.5'").await;
+    db.run(r#"SELECT queen.configure('q', '{"rateLimit": 100}')"#).await;
+    db.run("SELECT queen.keep_rate('w', true, 'q', 5000, 3600)").await;
+    for (changes, expected) in [("{}", "100|1"), (r#"{"rateLimit": null}"#, "5000|3600")] {
+        let rate =
+            format!("SELECT o -> 'rateLimit', o -> 'ratePeriodSeconds' FROM queen.configure('q', '{changes}') o");
+        assert_eq!(db.rows(&rate).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_subscriber_has_its_attempts_again_when_the_limit_of_the_queue_is_reset() {
+    let subscriber = r#"SELECT queen.declare_events('q', 'g', '{"handlers": [{"types": ["a"]}], "attempts": 50}')"#;
+    let db = with_defaults("'0.5'").await;
+    db.run(subscriber).await;
+    for (limit, expected) in [("100", "100"), ("null", "57")] {
+        db.run(&format!(r#"SELECT queen.configure('q', '{{"maxDeliveries": {limit}}}')"#)).await;
+        assert_eq!(db.rows("SELECT queen.configure_group('q', 'g', '{}') -> 'maxDeliveries'").await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_reset_brings_the_short_retention_of_a_worker_back_only_if_no_other_group_reads() {
+    for (group, expected) in [("mail", "1"), ("billing", "604800")] {
+        let db = with_defaults("'0.5'").await;
+        db.run(r#"SELECT queen.declare_jobs('q', 'mail', '{"setKeepSeconds": 1}')"#).await;
+        db.run(r#"SELECT queen.configure('q', '{"completedRetentionSeconds": 31536000}')"#).await;
+        db.pop(&format!("'q', '{group}'")).await;
+        let reset = "SELECT queen.configure('q', '{}', 'replace') -> 'completedRetentionSeconds'";
+        assert_eq!(db.rows(reset).await, expected);
+    }
 }

@@ -36,7 +36,7 @@ pub fn configure(
     // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
     queue::lock_name(tables, tenant, name);
     let found = queue::find(tables, tenant, name)?;
-    let setup =
+    let mut setup =
         found.as_ref().map_or_else(|| Setup::new(compatible_release::defaults()), |queue| Setup::clone(&queue.setup));
     let (compatibility, defaults) =
         (compatible_release::read(), queue::default_options(tables, tenant, name, interface, setup.defaults)?);
@@ -50,6 +50,9 @@ pub fn configure(
         create(tables, tenant, name, &defaults, &options, setup)?;
         return Ok(options);
     };
+    if setup.follows(Rule::WorkersKeepSharedHistory) && subscription::of_queue(tables, queue.qid).len() > 1 {
+        setup.forget_short_retention(&defaults);
+    }
     let mut options = compatibility.change_options(&queue.options, changes, mode, &setup.without_choices(&defaults))?;
     if governance == Governance::Refused
         && let Some(serde_json::Value::Object(changed)) = queue.options.governance_changes(&options)
@@ -79,6 +82,7 @@ pub fn configure(
     }
     let setup = setup.after_configure(changes, mode, &queue.options, &options);
     setup.leave_room_for_retries(&mut options);
+    setup.restore_rate_period(&mut options);
     if options != *queue.options {
         reserve::release_if_full();
     }

@@ -114,6 +114,6 @@ pub(super) const V0_5: &[Setting] = &[
         .with(Rule::ChosenOptionsWin),
     setting(Behaviour, "a worker shortens retention", "only if the queue has no other group",
         "also beside [some other groups](jobs.md#a-queue-that-other-groups-read)",
-        "one service cannot delete the history of another")
+        "a worker that joins a queue cannot delete the history of its readers")
         .with(Rule::WorkersKeepSharedHistory),
 ];

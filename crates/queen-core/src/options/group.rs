@@ -16,6 +16,9 @@ pub struct GroupOptions {
     /// Whether the group gets an order of its own when an administrator makes the queue parallel.
     #[serde(rename = "hasOrderedWorker", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_ordered_worker: bool,
+    /// The limit of deliveries that its workers need. It applies again when an administrator resets the queue's limit.
+    #[serde(rename = "neededDeliveries", skip_serializing_if = "Option::is_none")]
+    pub(crate) needed_deliveries: Option<i64>,
 }
 
 const PERIOD: &str = "ratePeriodSeconds";

@@ -1,12 +1,11 @@
 //! Applies the settings that a worker's program has named. They hold for all queues of that worker, so they must not harm the
 //! other readers of one. Each function returns a note if it leaves its setting out.
 
+use super::setup::KEEP_SECONDS;
 use super::{JobQueue, Neighbour};
 use crate::defaults::Rule;
 use crate::options::Parallel;
 use serde_json::{Value, json};
-
-const KEEP_SECONDS: &str = "completedRetentionSeconds";
 
 impl JobQueue<'_> {
     /// Sets how long finished jobs stay. 0 means for ever.

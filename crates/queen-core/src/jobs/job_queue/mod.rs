@@ -88,7 +88,7 @@ impl JobQueue<'_> {
         let (mut notes, known_conflicts) = (Vec::new(), self.options.conflicts("{}"));
         let is_guest = self.host().is_some();
         self.group.has_ordered_worker = settings.ordered && self.setup.follows(Rule::ChosenOptionsWin);
-        if is_guest || self.group.declared("maxDeliveries").is_some() {
+        if is_guest || self.group.declared("maxDeliveries").is_some() || self.group.needed_deliveries.is_some() {
             self.setup.protect(&mut self.group, &self.options, settings.attempts);
         }
         if !is_guest {

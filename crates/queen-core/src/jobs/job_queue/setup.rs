@@ -17,6 +17,9 @@ const DELIVERIES_PER_ATTEMPT: i32 = 3;
 /// The same with [`Rule::DeliveriesFollowRetries`]. The 13 recommended attempts then need the queue's default limit.
 const SPARE_DELIVERIES: i32 = 7;
 
+pub(super) const KEEP_SECONDS: &str = "completedRetentionSeconds";
+const RATE_PERIOD: &str = "ratePeriodSeconds";
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum SetUpAs {
@@ -57,7 +60,8 @@ impl Setup {
     }
 
     pub(super) fn is_chosen(&self, name: &str) -> bool {
-        self.chosen.contains(name)
+        // A worker's period would change what a chosen limit means.
+        self.chosen.contains(name) || (name == RATE_PERIOD && self.is_final("rateLimit"))
     }
 
     /// Returns whether a choice holds even against a worker's explicit setting.
@@ -124,6 +128,26 @@ impl Setup {
         }
     }
 
+    /// Gives a worker's rate limit its own period again, once no choice overrules it.
+    pub fn restore_rate_period(&self, options: &mut QueueOptions) {
+        if self.follows(Rule::ChosenOptionsWin)
+            && !self.is_chosen(RATE_PERIOD)
+            && let Some(period) = self.declared.get(RATE_PERIOD)
+        {
+            options.set_checked(RATE_PERIOD, period);
+        }
+    }
+
+    /// For a queue with several groups: keeps a worker's overruled retention from returning in place of a longer default.
+    pub fn forget_short_retention(&mut self, defaults: &QueueOptions) {
+        let default = i64::from(defaults.completed_retention_seconds);
+        let is_short = |seconds: i64| seconds > 0 && (default == 0 || seconds < default);
+        if self.is_final(KEEP_SECONDS) && self.declared.get(KEEP_SECONDS).and_then(Value::as_i64).is_some_and(is_short)
+        {
+            self.declared.remove(KEEP_SECONDS);
+        }
+    }
+
     /// Returns the values that options get when an administrator resets them.
     pub fn without_choices(&self, defaults: &QueueOptions) -> QueueOptions {
         let mut options = defaults.clone();
@@ -138,12 +162,15 @@ impl Setup {
 
     /// Gives a group the limit of deliveries and the deadlines that a worker needs, unless an administrator has decided them.
     pub(crate) fn protect(&self, group: &mut GroupOptions, queue: &QueueOptions, attempts: i32) {
-        group.declare("maxDeliveries", self.raised_limit(group.declared("maxDeliveries"), attempts));
-        group.declare("deadlines", true);
-        self.withdraw_protection_against_choices(group, queue);
+        let limit =
+            self.raised_limit(group.declared("maxDeliveries"), attempts).max(group.needed_deliveries.unwrap_or(0));
+        group.needed_deliveries = self.follows(Rule::ChosenOptionsWin).then_some(limit);
+        self.protect_with_limit(group, queue, limit);
     }
 
-    fn withdraw_protection_against_choices(&self, group: &mut GroupOptions, queue: &QueueOptions) {
+    fn protect_with_limit(&self, group: &mut GroupOptions, queue: &QueueOptions, limit: i64) {
+        group.declare("maxDeliveries", limit);
+        group.declare("deadlines", true);
         if self.is_chosen("maxDeliveries") {
             group.declare("maxDeliveries", Value::Null);
         }
@@ -159,7 +186,9 @@ impl Setup {
         before: &QueueOptions,
         after: &QueueOptions,
     ) -> GroupOptions {
-        self.withdraw_protection_against_choices(&mut group, after);
+        if let Some(limit) = group.needed_deliveries {
+            self.protect_with_limit(&mut group, after, limit);
+        }
         let ends_order = before.parallel != Parallel::All && after.parallel == Parallel::All;
         if ends_order && group.has_ordered_worker && !group.has("parallel") {
             group.declare("parallel", Parallel::Default);
