@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/test-layers.sh
 source scripts/steps.sh
+hint_after_failure="If only generated or expected files are out of date, 'make expected' rewrites them."
 
 # shellcheck disable=SC2317 # `step` calls it
 run_list_tests() {
@@ -22,13 +23,14 @@ run_list_tests() {
 
 mapfile -t list_layers < <(awk '/^[a-z]/ && !seen[$1]++ { print $1 }' tests/check.txt)
 
-step "lint: formatting, scripts, dependencies, console" make --silent --keep-going --jobs=2 --output-sync lint-quick
+step "lint: formatting, scripts, dependencies, console" make --silent --keep-going lint-quick
 step "lint: generated files, layers" make --silent --keep-going lint-schema lint-layers
+# The builds can take minutes.
+if [ $failed_steps != 0 ]; then finish_steps; fi
 required_step "build and install the extension ($profile)" "$cargo" xtask install "$pg_config" "$profile"
 required_step "build the sidecar and the tests to check" build_layers sql security "${list_layers[@]}"
 step "lint: clippy" make --silent lint-clippy PG_CONFIG="$pg_config"
 step "unit tests" run_unit_tests
 for layer in sql security; do step "layer $layer" run_layer "$pg_config" "$layer"; done
 for layer in "${list_layers[@]}"; do step "lists of the layer $layer" run_list_tests "$layer"; done
-hint_after_failure="If only generated or expected files are out of date, 'make expected' rewrites them."
 finish_steps
