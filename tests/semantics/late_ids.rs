@@ -35,7 +35,12 @@ async fn expire(db: &Db) {
 async fn a_late_batch_needs_a_row_for_each_block_of_ids_until_retention() {
     let db = Db::new().await;
     let undone = push_late(&db, 520).await;
-    assert_eq!(db.rows(&format!("SELECT ({ROWS}) BETWEEN 2 AND 3")).await, "t");
+    // The ids begin at a random number, so they lie in two blocks or in three. One that spans both segments has two rows.
+    assert_eq!(db.rows("SELECT count(*) FROM queen.segment").await, "2");
+    let block = "(left(message_id::text, -3), ('x' || right(message_id::text, 3))::bit(2))";
+    let of_messages = r#"FROM stored JOIN queen.segment ON "offset" - base BETWEEN 0 AND frames - 1"#;
+    assert_eq!(db.rows(&format!("SELECT count(DISTINCT {block}) BETWEEN 2 AND 3 FROM stored")).await, "t");
+    assert_eq!(db.rows(ROWS).await, db.rows(&format!("SELECT count(DISTINCT (base, {block})) {of_messages}")).await);
     assert_eq!(found(&db).await, "1040");
     assert_eq!(db.rows(&format!("SELECT queen.cancel('q', '{undone}')")).await, "unknown");
     expire(&db).await;
