@@ -16,6 +16,7 @@ pub mod delivery;
 pub mod error;
 pub mod events;
 pub mod failure;
+pub mod failure_text;
 pub mod headers;
 pub mod id;
 pub mod input;

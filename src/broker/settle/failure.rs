@@ -12,9 +12,9 @@ use crate::tables::outcome;
 use queen_core::delivery::ack::{AckResult, FailurePolicy, Status};
 use queen_core::delivery::retry::{self, RetryTiming};
 use queen_core::failure::classify::{classify, read_report};
+use queen_core::failure_text;
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
-use queen_core::secrets::mask;
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -82,8 +82,9 @@ pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack
         return;
     }
     let (gid, pid) = consumer.ids();
-    let (job, error) = (ack.job.and_then(names::clean_job_name), ack.error.map(mask::error_text));
-    let traceback = ack.traceback.and_then(mask::traceback);
+    let job = ack.job.and_then(names::clean_job_name);
+    let error = ack.error.map(|text| failure_text::error(&consumer.queue.options, text));
+    let traceback = ack.traceback.and_then(|text| failure_text::traceback(&consumer.queue.options, text));
     let attempt = FailedAttempt { gid, pid, offset, failed_at: now, failures: failures.into(), job, error, traceback };
     failed_attempt::replace(consumer.tables, &attempt);
 }

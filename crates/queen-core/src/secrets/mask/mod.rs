@@ -6,10 +6,12 @@
 mod paths;
 mod pattern;
 mod prose;
+mod quoted_data;
 mod traceback;
 
 use crate::names::{MAX_ERROR_TEXT_BYTES, clean_error_text};
 use pattern::Pattern;
+pub use quoted_data::refused_values;
 use regex::Captures;
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -103,7 +105,7 @@ pub fn mask(text: &str) -> Cow<'_, str> {
 /// Compiles all patterns now, so that the processes which are forked later need not.
 pub fn prepare() {
     for text in ["a", "\u{e4}"] {
-        traceback(text);
+        traceback(&refused_values(text));
     }
 }
 
@@ -197,7 +199,7 @@ pub fn error_text(text: &str) -> String {
         let boundary = start.rfind(char::is_whitespace).unwrap_or(0);
         start = &start[..boundary];
     }
-    let mut masked = mask(start).into_owned();
+    let mut masked = mask(&quoted_data::parameters(start)).into_owned();
     if let Some((at, _)) = masked.match_indices('\n').nth(MAX_LINES - 1) {
         masked.truncate(at);
     }

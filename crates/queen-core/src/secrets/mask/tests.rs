@@ -80,7 +80,13 @@ const TEXTS_WITH_SECRETS: &[(&str, &str)] = &[
 ];
 
 fn all_patterns() -> impl Iterator<Item = &'static Pattern> {
-    PATTERNS.iter().chain([&*ESCAPED, &*LONG_WORDS, &*DIGITS, &*prose::PROSE, &*traceback::PLACES])
+    PATTERNS.iter().chain(&*quoted_data::PARAMETERS).chain(&*quoted_data::VALUES).chain([
+        &*ESCAPED,
+        &*LONG_WORDS,
+        &*DIGITS,
+        &*prose::PROSE,
+        &*traceback::PLACES,
+    ])
 }
 
 #[test]

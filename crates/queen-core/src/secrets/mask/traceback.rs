@@ -1,7 +1,7 @@
 //! Masks the traceback of a failure, and keeps its end, where Python names the place of the error.
 
-use super::mask;
 use super::pattern::Pattern;
+use super::{mask, quoted_data};
 use crate::names::clean_text;
 use std::sync::LazyLock;
 
@@ -22,7 +22,7 @@ pub(super) static PLACES: LazyLock<Pattern> = LazyLock::new(|| {
 
 /// Masks a traceback like an error text, and returns its last 16 KiB. A blank traceback is none.
 pub fn traceback(text: &str) -> Option<String> {
-    let text = end_of(text, MAX_MASKED_BYTES).replace("\r\n", "\n");
+    let text = end_of(&quoted_data::parameters(text), MAX_MASKED_BYTES).replace("\r\n", "\n");
     let (mut masked, mut done) = (String::with_capacity(text.len()), 0);
     for place in PLACES.for_text(&text).into_iter().flat_map(|places| places.find_iter(&text)) {
         masked += &mask(&text[done..place.start()]);

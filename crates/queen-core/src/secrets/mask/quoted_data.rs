@@ -1,0 +1,102 @@
+//! Masks the data that drivers, ORMs and decoders quote in their errors, which is often a part of the payload.
+//!
+//! In each pattern, the two groups stay, and the text between them is masked. A text may have been cut anywhere, so the
+//! second group also matches its end.
+
+use super::pattern::Pattern;
+use super::{REDACTED, replace};
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+pub(super) static PARAMETERS: LazyLock<[Pattern; 3]> = LazyLock::new(|| {
+    [
+        // SQLAlchemy
+        r"(?m)(\[parameters: ).*?(\]?\r?$)",
+        // Drizzle
+        r"(?s)(Failed query: .*?\sparams: ).*?(\n +at |\z)",
+        // asyncpg
+        r"(invalid input for query argument \$[0-9]+[^:\n]*: ).*()",
+    ]
+    .map(Pattern::new)
+});
+
+pub(super) static VALUES: LazyLock<[Pattern; 6]> = LazyLock::new(|| {
+    [
+        // PostgreSQL, which does not escape the line breaks in a value.
+        r"(?s)(\b[Kk]ey \([^\n]*?\)=\().*?(\) (?:already exists|is not present|is still referenced|is duplicated|conflicts with)|\)\.\n|\z)",
+        r"(?s)(Failing row contains \().*?(\)\.\n|\z)",
+        r#"(?s)((?:invalid input (?:syntax|value) for|malformed \w+ literal|field value out of range)[^:\n]*: \\?").*?("\n|"?\z)"#,
+        r#"(\bvalue \\?").*(" is out of range)"#,
+        // serde
+        r#"(?m)((?:invalid (?:type|value): (?:string|integer|floating point|character|boolean)|unknown variant) )(?:"(?:[^"\\\n]|\\.)*"?|`[^`\n]*`?)()"#,
+        // pydantic
+        r"(?m)(\binput_value=).*?(, input_type=|$)",
+    ]
+    .map(Pattern::new)
+});
+
+/// Masks the parameters of SQL statements.
+pub(super) fn parameters(text: &str) -> Cow<'_, str> {
+    between(text, &*PARAMETERS)
+}
+
+/// Masks the values that a database or a decoder has refused. They are the evidence, so this is only for queues that
+/// protect their payloads.
+pub fn refused_values(text: &str) -> Cow<'_, str> {
+    between(text, &*VALUES)
+}
+
+fn between<'t>(text: &'t str, patterns: &[Pattern]) -> Cow<'t, str> {
+    let mut masked = Cow::Borrowed(text);
+    for pattern in patterns {
+        if replace(&mut masked, pattern, |found| format!("{}{REDACTED}{}", &found[1], &found[2])).is_none() {
+            return Cow::Borrowed(REDACTED);
+        }
+    }
+    masked
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{error_text, traceback};
+    use super::*;
+
+    #[test]
+    fn parameters_are_masked_in_errors_and_tracebacks() {
+        for (before, data, after) in [
+            ("[SQL: INSERT INTO t VALUES (%(a)s)]\n[parameters: ", "{'a': ['Ada]']}", "]\n(Background on this error)"),
+            ("[parameters: ", "('Ada', 'cut he", ""),
+            ("Error: Failed query: select $1\nparams: ", "Ada\nLovelace,7", "\n    at run (/srv/a.js:3:14)"),
+            ("Failed query: select $1 params: ", "Ada", ""),
+            ("invalid input for query argument $1: ", "'Ada' (expected int)", "\nnext"),
+        ] {
+            let (text, masked) = (format!("{before}{data}{after}"), format!("{before}{REDACTED}{after}"));
+            assert_eq!(error_text(&text), masked);
+            assert_eq!(traceback(&text), Some(masked));
+        }
+    }
+
+    #[test]
+    fn refused_values_are_masked_only_on_request() {
+        for (before, data, after) in [
+            ("DETAIL:  Key (lower(name), n)=(", "ada (x)\nb, 7", ") already exists."),
+            ("DETAIL:  Failing row contains (", "1, Ada (x)., null", ").\n[SQL: INSERT]"),
+            ("invalid input syntax for type integer: \"", "Ada \"L\" x", "\""),
+            ("value \"", "123456789012", "\" is out of range for type integer"),
+            ("invalid type: string ", r#""Ada \"L\"""#, ", expected i64"),
+            ("unknown variant ", "`Ada`", ", expected `A` or `B`"),
+            ("[type=int_parsing, input_value=", "'Ada'", ", input_type=str]"),
+        ] {
+            let text = format!("{before}{data}{after}");
+            assert_eq!(refused_values(&text), format!("{before}{REDACTED}{after}"));
+            assert_eq!(error_text(&text), text);
+        }
+    }
+
+    #[test]
+    fn similar_words_stay() {
+        for text in ["missing parameters: to, subject", "bad params: limit", "invalid type: map, expected a string"] {
+            assert_eq!(refused_values(&error_text(text)), text);
+        }
+    }
+}
