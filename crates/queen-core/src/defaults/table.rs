@@ -116,4 +116,10 @@ pub(super) const V0_5: &[Setting] = &[
         "also beside [some other groups](jobs.md#a-queue-that-other-groups-read)",
         "a worker that joins a queue cannot delete the history of its readers")
         .with(Rule::WorkersKeepSharedHistory),
+    setting(Worker, "undoneCompletionFails", "true", "false",
+        "a handler that calls `complete` but does not commit uses an attempt, so it ends as a dead letter"),
+    setting(Worker, "bigIntegersAsStrings", "true", "false",
+        "in TypeScript, an integer that is too large for a number arrives as a string, with all its digits"),
+    setting(Worker, "convertAllAnnotations", "true", "false",
+        "in Python, the fields of SQLModel tables, generic dataclasses and partly resolved dataclasses get their annotated types"),
 ];
