@@ -723,7 +723,8 @@ CREATE TABLE queen.job_value (
     is_result    boolean NOT NULL,
     is_encrypted boolean NOT NULL,
     value        text,                     -- JSON, encrypted if is_encrypted
-    problem      text                      -- why a result has no value
+    problem      text,                     -- why a result has no value
+    outlasts_seek boolean                  -- true or NULL; the job has run under finish_once, and will not run again
 ) USING heap;
 CREATE INDEX job_value_offset_idx ON queen.job_value (gid, pid, at_offset, is_result, at);
 ALTER TABLE queen.job_value SET (vacuum_truncate = off, toast.vacuum_truncate = off,

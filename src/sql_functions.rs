@@ -102,6 +102,10 @@ sql_functions! {
     queen_ack_many_json => Confirms api::ack::ack_many_json;
     queen_ack_lease => Confirms api::lease::ack_lease;
     queen_nack => Confirms api::ack::nack;
+    queen_begin_once => Writes api::once::begin_once;
+    queen_finish_once => Confirms api::once::finish_once;
+    queen_fail_once => Confirms api::once::fail_once;
+    queen_original_message => Reads api::once::original_message;
     queen_process_once => Confirms api::process_once::process_once;
     queen_release => Writes api::lease::release;
     queen_renew_lease => Writes api::lease::renew_lease;

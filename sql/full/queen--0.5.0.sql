@@ -1332,7 +1332,8 @@ CREATE TABLE queen.job_value (
     is_result    boolean NOT NULL,
     is_encrypted boolean NOT NULL,
     value        text,                     -- JSON, encrypted if is_encrypted
-    problem      text                      -- why a result has no value
+    problem      text,                     -- why a result has no value
+    outlasts_seek boolean                  -- true or NULL; the job has run under finish_once, and will not run again
 ) USING heap;
 CREATE INDEX job_value_offset_idx ON queen.job_value (gid, pid, at_offset, is_result, at);
 ALTER TABLE queen.job_value SET (vacuum_truncate = off, toast.vacuum_truncate = off,
@@ -2493,6 +2494,36 @@ COMMENT ON FUNCTION queen.ack_lease(uuid) IS
 Example: SELECT queen.ack_lease(lease_id) FROM (SELECT DISTINCT lease_id FROM queen.pop(''orders'', ''billing'', batch => 10)) p;';
 REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
 
+-- functions/consume/begin_once.sql
+
+-- Tells an exactly-once handler which of its messages are new. Call it first in the handler's transaction.
+--
+-- Do the work for the new messages, call queen.finish_once, and commit. The libraries' `once` does all that.
+--
+-- Arguments:
+--   consumer        The same as in queen.process_once, whose entries the call reads. The libraries pass the name of a
+--                   job, or `event`.
+--   message_ids     Ids that stay the same through replays, from queen.pop_events or queen.original_message.
+--   consumer_group  The group that has got the messages.
+-- Result: {"transaction", "isNew"}. transaction is the text of pg_current_xact_id(). isNew has a boolean for each id,
+--         which is false if the message was processed before, or stands earlier in the array.
+-- Errors: QN001 (invalid name); 22023 (an id is NULL).
+-- Example: SELECT queen.begin_once('billing', ARRAY[message_id], 'billing') FROM queen.pop('orders', 'billing');
+-- Tables: queen.processed_message, queen.processed_in_group (read).
+-- Locks: None.
+-- Read-only: no
+-- Router: refused; the completion must commit with the caller's work
+-- Test: SELECT queen.begin_once('c', '{}', 'billing');
+CREATE FUNCTION queen.begin_once(consumer text, message_ids uuid[], consumer_group text)
+    RETURNS json
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_begin_once';
+
+COMMENT ON FUNCTION queen.begin_once(text, uuid[], text) IS
+'Tells an exactly-once handler which of its messages are new. Call it first in the handler''s transaction.
+Example: SELECT queen.begin_once(''billing'', ARRAY[message_id], ''billing'') FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
+
 -- functions/consume/declare_events.sql
 
 -- Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
@@ -2509,7 +2540,9 @@ REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
 --                     10000, is the most events of one call. Without it, the handler takes single events.
 --                   - ignore: types that the group passes, although it has handled them before, or has *.
 --                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
---                     ce-type or ce_type, else the payload's type, else its job_type.
+--                     ce-type or ce_type, else the payload's type, else its job_type. As in the HTTP binding of CloudEvents,
+--                     ce-type may have any case, and a quoted or percent-encoded value. A group that has a handler for the
+--                     type that results without this rule gets the event with that type.
 --                   - ordered (true): the events of a partition come one after the other.
 --                   - keyConcurrency: without order, the group's partitionConcurrency.
 --                   - rate: [events, seconds].
@@ -2534,6 +2567,78 @@ COMMENT ON FUNCTION queen.declare_events(text, text, jsonb) IS
 'Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
 Example: SELECT queen.declare_events(''shop'', ''payment'', ''{"handlers": [{"types": ["InventoryReserved"]}]}'');';
 REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
+
+-- functions/consume/fail_once.sql
+
+-- Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
+--
+-- Nobody knows which messages of such a batch were handled, so none of them may be delivered again by itself.
+--
+-- Arguments:
+--   lease_id     The lease of the batch.
+--   message_ids  The ids that queen.begin_once has called new.
+--   failure      An object with error, and optionally reason, class, code, job and traceback, as in queen.ack_batch.
+-- Result: The number of dead letters; 0 if the lease has ended.
+-- Errors: QN008 (failure has no error); 22023 (an id is NULL).
+-- Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], '{"error": "committed early"}') FROM queen.pop('orders', 'billing');
+-- Tables: Those of ack.
+-- Locks: Those of ack_lease.
+-- Read-only: no
+-- Router: refused; it refuses begin_once, too
+-- Test: SELECT queen.fail_once(:id, '{}', '{"error": "e"}');
+CREATE FUNCTION queen.fail_once(lease_id uuid, message_ids uuid[], failure json)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_fail_once';
+
+COMMENT ON FUNCTION queen.fail_once(uuid, uuid[], json) IS
+'Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
+Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], ''{"error": "committed early"}'') FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.fail_once(uuid, uuid[], json) FROM PUBLIC;
+
+-- functions/consume/finish_once.sql
+
+-- Completes the messages of an exactly-once handler, and remembers them as processed. Raises an error if its work must not commit.
+--
+-- So you can send COMMIT without waiting for the answer. A result that this call stores outlasts a seek back, after
+-- which the handler is skipped.
+--
+-- Arguments:
+--   transaction     From the result of queen.begin_once.
+--   consumer        The same as in queen.begin_once.
+--   message_ids     Only the ids that were new. The array may be empty.
+--   consumer_group  The same as in queen.begin_once.
+--   lease_id        The lease of the messages.
+--   messages        How many messages the lease has, new or not. The call completes them all.
+--   acks            To complete only some messages of the lease, or to store results: their completions, as for
+--                   queen.ack_batch. messages is then ignored.
+-- Result: true.
+-- Errors: QN032 (this is another transaction, so a part of the work may be stored; see queen.fail_once); QN033 (the
+--         lease has ended); QN034 (a message was processed meanwhile, so begin again); QN008 (acks has no completions);
+--         40001 as in process_once; those of begin_once.
+-- Example: SELECT queen.finish_once(queen.begin_once('billing', '{}', 'billing') ->> 'transaction', 'billing', '{}', 'billing', lease_id) FROM queen.pop('orders', 'billing');
+-- Tables: Those of ack and process_once.
+-- Locks: Those of ack_lease, and then those of process_once.
+-- Read-only: no
+-- Router: refused; the completion must commit with the caller's work
+-- Test: SELECT queen.finish_once(pg_catalog.pg_current_xact_id()::pg_catalog.text, 'c', '{}', 'billing', :id);
+CREATE FUNCTION queen.finish_once(
+    transaction text,
+    consumer text,
+    message_ids uuid[],
+    consumer_group text,
+    lease_id uuid,
+    messages int DEFAULT 1,
+    acks json DEFAULT NULL
+)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_finish_once';
+
+COMMENT ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) IS
+'Completes the messages of an exactly-once handler, and remembers them as processed. Raises an error if its work must not commit.
+Example: SELECT queen.finish_once(queen.begin_once(''billing'', ''{}'', ''billing'') ->> ''transaction'', ''billing'', ''{}'', ''billing'', lease_id) FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) FROM PUBLIC;
 
 -- functions/consume/has_handler.sql
 
@@ -2740,6 +2845,35 @@ Not allowed inside a transaction block.
 Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
 REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;
 
+-- functions/consume/original_message.sql
+
+-- Returns the ids that a message keeps through replays and repairs. Use the message id as an idempotency key.
+--
+-- A message that queen has not stored as a replay or repair is its own original, whatever its transaction id and its
+-- headers say.
+--
+-- Arguments:
+--   partition_id  From the result of queen.pop.
+--   offset        From the result of queen.pop.
+-- Result: {"messageId", "transactionId"}, or NULL if no such message is stored.
+-- Errors: None.
+-- Example: SELECT queen.original_message(partition_id, "offset") ->> 'messageId' FROM queen.pop('orders', 'billing');
+-- Tables: queen.partition, queen.segment (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Inherits: pop, pop_each, pop_jobs since 0.5.0
+-- Test: SELECT queen.original_message(:partition_id, 0);
+CREATE FUNCTION queen.original_message(partition_id uuid, "offset" bigint)
+    RETURNS json
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_original_message';
+
+COMMENT ON FUNCTION queen.original_message(uuid, bigint) IS
+'Returns the ids that a message keeps through replays and repairs. Use the message id as an idempotency key.
+Example: SELECT queen.original_message(partition_id, "offset") ->> ''messageId'' FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
+
 -- functions/consume/pop.sql
 
 -- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
@@ -2905,6 +3039,7 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 --         "problem", "ids", "others"}. problem says why the event cannot be read, or is null. ids has an id for each event
 --         that stays the same through replays, for queen.process_once. others has {"partitionId", "transactionId"} of each
 --         event of the lease but the first, also of the foreign ones between those of a batch.
+--         If the handler takes batches, event also has "events", with {"messageId", "key", "type", "headers"} for each id.
 --         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
@@ -3035,9 +3170,8 @@ REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boole
 --
 -- Arguments:
 --   consumer        Name of the consumer. Each consumer can process each message once. The rules for queue names apply.
---   message_id      An id that stays the same when the message is delivered again. For a replayed message, whose
---                   transaction id begins with `dlq:` or `repair:`, pass its header x-causation-id. Ignore that header
---                   in other messages, where producers may use it for their own ends.
+--   message_id      An id that stays the same when the message is delivered again or replayed, as
+--                   queen.original_message returns it.
 --   consumer_group  With a group, the result is true once in each group. NULL stands for all groups: such a call is
 --                   false after a call of any group, and makes the calls of all groups false.
 -- Result: true for the first call, false for later calls. Maintenance deletes each entry
@@ -6320,7 +6454,7 @@ REVOKE ALL ON FUNCTION queen.dlq_reject_discard(uuid) FROM PUBLIC;
 -- Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
 --
 -- The new message has its own id, the transaction id `repair:<uuid>`, and headers with the ids of the original. A
--- consumer that passes `x-causation-id` to queen.process_once skips it if it has processed the original. The dead
+-- consumer that passes the original's id to queen.process_once skips it if it has processed the original. The dead
 -- letter gets the status replayed, and the audit log the hashes of both payloads.
 --
 -- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. After the approval, call
@@ -7850,7 +7984,7 @@ BEGIN
     WITH task(n, title, names) AS (VALUES
         (0, 'Start with these', 'push push_items pop wait ack_lease nack renew_lease configure schedule cancel dlq problems'),
         (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule keep_schedule run_timers'),
-        (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases declare_events has_handler has_work job_setup pop_each pop_events pop_jobs process_once refuse_job report_worker'),
+        (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases begin_once finish_once fail_once process_once original_message declare_events has_handler has_work job_setup pop_each pop_events pop_jobs refuse_job report_worker'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at count_jobs list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group declare_jobs drop_consumer_group drop_queue erase keep_rate run_jobs_now run_now'),
@@ -12040,12 +12174,16 @@ GRANT EXECUTE ON FUNCTION queen.unschedule(text, text) TO queen_producer, queen_
 GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer;
 GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.original_message(uuid, bigint) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer;

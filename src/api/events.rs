@@ -8,6 +8,7 @@ use crate::broker::consume::payloads::Payloads;
 use crate::broker::consume::read::POP_BYTES;
 use crate::broker::consume::read::events::{Interest, Selection};
 use crate::broker::groups::subscribers;
+use crate::broker::storage::original;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::{Call, Rows};
@@ -18,11 +19,11 @@ use crate::settings;
 use crate::tables::missed_count;
 use pgrx::pg_sys::Datum;
 use queen_core::events::{Route, Subscriber};
-use queen_core::headers::Headers;
-use queen_core::replay::replay_headers::{CAUSATION_ID, has_replay_prefix};
 use queen_core::segment::Frame;
 use queen_core::{id, names};
+use serde::Serialize;
 use serde_json::json;
+use serde_json::value::RawValue;
 use std::rc::Rc;
 
 arguments! {
@@ -63,15 +64,14 @@ pub fn pop_events(call: &Call, args: PopArguments<'_>) -> Result<Datum> {
     let Some((gid, stored_types)) = subscribers::before_pop(&tables, tenant, queue, group, &subscriber)? else {
         return rows.done();
     };
-    let (interest, mut bytes) =
-        (Rc::new(Interest { subscriber, stored_types, passed: 0.into(), has_spanned: false.into() }), 0);
+    let (interest, mut bytes) = (Rc::new(Interest { subscriber, stored_types, passed: 0.into() }), 0);
     for n in 0..leases {
         let mut request = ClaimRequest::new(interest.subscriber.largest_batch(), lease_seconds, false, None);
         (request.budget.caller, request.budget.events) = (caller, Some(Box::new(Selection::new(interest.clone()))));
         request.budget.follows_other_lease = n > 0;
         let mut search = Search::new(&tables, group, request, super::pop::wish(Some("all"), None), 0, None)?;
         search.of_known_group(tenant, queue, gid)?;
-        bytes += put_lease(&mut rows, &search.found, &interest)?;
+        bytes += put_lease(&mut rows, tenant, &search.found, &interest)?;
         if search.found.is_empty() || bytes >= POP_BYTES || search.has_lone_message() {
             break;
         }
@@ -83,24 +83,34 @@ pub fn pop_events(call: &Call, args: PopArguments<'_>) -> Result<Datum> {
 }
 
 /// Writes one row for the events of a lease, if it has any. Returns the size of their payloads.
-fn put_lease(rows: &mut Rows, batches: &[Batch], interest: &Interest) -> Result<usize> {
+fn put_lease(rows: &mut Rows, tenant: u128, batches: &[Batch], interest: &Interest) -> Result<usize> {
     let (mut payloads, mut first) = (Payloads::new(), None);
     let (mut texts, mut ids, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    let mut events = Vec::new();
     each_message(batches, |batch, _, created_at, frame| {
         let (text, is_encrypted) = payloads.open(batch, frame)?;
+        let (event_type, route) = interest.route(frame, &text, is_encrypted);
         if first.is_none() {
             let head = Frame { payload: &[], ..*frame }.to_owned_frame();
-            first = Some((head, created_at, interest.route(frame, &text, is_encrypted), is_encrypted));
+            first = Some((head, created_at, (event_type.clone(), route), is_encrypted));
         } else {
             others.push(
                 json!({"partitionId": id::format(batch.partition.id), "transactionId": frame.transaction_id_text()}),
             );
         }
-        if interest.has_spanned.get() && interest.route(frame, &text, is_encrypted).1 == Route::Pass {
+        if route == Route::Pass {
             interest.passed.set(interest.passed.get() + 1);
             return Ok(());
         }
-        ids.push(original_id(frame));
+        if matches!(route, Route::Batch { .. }) {
+            events.push(BatchMember {
+                message_id: id::format(frame.id),
+                key: batch.partition.name.to_string(),
+                r#type: event_type,
+                headers: frame.headers.and_then(|raw| serde_json::from_slice(raw).ok()),
+            });
+        }
+        ids.push(id::format(original::of(tenant, frame, created_at).message_id));
         texts.push(text.into_owned());
         Ok(())
     })?;
@@ -118,12 +128,11 @@ fn put_lease(rows: &mut Rows, batches: &[Batch], interest: &Interest) -> Result<
         _ => None,
     };
     let text = if matches!(route, Route::Batch { .. }) { format!("[{}]", texts.join(",")) } else { texts.concat() };
-    let event =
-        json!({"type": event_type, "key": batch.partition.name, "problem": problem, "ids": ids, "others": others});
+    let event = LeaseDescription { r#type: event_type, key: &batch.partition.name, problem, ids, others, events };
     rows.put(&[
         Value::opt_uuid(batch.lease),
         Value::Text(&text),
-        Value::Text(&event.to_string()),
+        Value::Text(&serde_json::to_string(&event).unwrap_or_default()),
         Value::Uuid(batch.partition.id),
         Value::Int8(batch.first),
         Value::Uuid(frame.id),
@@ -137,9 +146,24 @@ fn put_lease(rows: &mut Rows, batches: &[Batch], interest: &Interest) -> Result<
     Ok(text.len())
 }
 
-/// Returns the id that an event keeps through replays.
-fn original_id(frame: &Frame<'_>) -> String {
-    let headers = frame.headers.filter(|_| frame.by_broker && has_replay_prefix(&frame.transaction_id_text()));
-    let original = headers.and_then(|raw| Headers::parse(str::from_utf8(raw).ok()?)?.get(CAUSATION_ID));
-    original.unwrap_or_else(|| id::format(frame.id))
+/// The column `event`, which the header of `pop_events` describes.
+#[derive(Serialize)]
+struct LeaseDescription<'a> {
+    r#type: Option<String>,
+    key: &'a str,
+    problem: Option<String>,
+    ids: Vec<String>,
+    others: Vec<serde_json::Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    events: Vec<BatchMember>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BatchMember {
+    message_id: String,
+    key: String,
+    r#type: Option<String>,
+    /// As they are stored, so that numbers keep their digits.
+    headers: Option<Box<RawValue>>,
 }

@@ -27,6 +27,7 @@ pub mod maintain;
 pub mod messages;
 pub mod next;
 pub mod next_delivery;
+pub mod once;
 pub mod outcomes;
 pub mod partition_list;
 pub mod payloads;

@@ -9,6 +9,7 @@ pub mod flows;
 pub mod groups;
 pub mod housekeeping;
 pub mod inspect;
+pub mod once;
 pub mod outcomes;
 pub mod position;
 pub mod process_once;

@@ -12,6 +12,11 @@ use crate::pg::values::row::IfLocked;
 use crate::tables::processed_mark::{self, Mark};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+/// Returns whether a committed transaction, or this one, has stored a rival. Waits for nobody.
+pub fn is_marked(tables: &Tables, mark: Mark<'_>) -> bool {
+    processed_mark::rivals(tables, mark).iter().any(|rival| rival.open_writer.is_none())
+}
+
 /// Stores the mark and returns true, unless it has a rival. Waits for a rival that is not committed.
 pub fn mark_if_new(tables: &Tables, mark: Mark<'_>) -> bool {
     let snapshot = StatementSnapshot::of_transaction();

@@ -5,6 +5,7 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength};
+use crate::tables::job_value;
 use std::ops::RangeInclusive;
 
 pub(super) fn delete(table: &Table, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {
@@ -25,19 +26,25 @@ pub(super) fn delete_matching(table: &Table, keys: &[Key<'_>]) {
 /// Deletes the rows with `keys`, because the group gets their messages again. Waits for an open transaction of
 /// retention that has deleted some of them, since its rollback would bring them back with the messages. It does not
 /// wait for a progress: the consumer that replaces one would then wait for the caller, to acknowledge.
+///
+/// The result of an exactly-once handler stays, because that handler will be skipped.
 fn forget(tables: &Tables, keys: &[Key<'_>]) {
     let results = [keys, &[eq(4, Value::Bool(true))]].concat();
     for (table, keys) in [(tables.outcome(), keys), (tables.job_value(), &results)] {
         let table = table.borrow();
         let mut scan = table.scan(0, keys, Visibility::CommittedNow);
-        while let Some(tid) = scan.forward().map(|row| row.tid) {
-            if !table.delete_unless_locked(tid) && table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held {
+        while let Some((tid, stays)) = scan.forward().map(|row| (row.tid, job_value::outlasts_seek(&table, &row))) {
+            if !stays
+                && !table.delete_unless_locked(tid)
+                && table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held
+            {
                 table.delete(tid);
             }
             pgrx::check_for_interrupts!();
         }
     }
-    delete_matching(&tables.job_value().borrow(), keys);
+    let progress = [keys, &[eq(4, Value::Bool(false))]].concat();
+    delete_matching(&tables.job_value().borrow(), &progress);
     delete_matching(&tables.refused_job().borrow(), keys);
 }
 

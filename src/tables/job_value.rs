@@ -4,8 +4,9 @@
 
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
-use crate::pg::rows::table::Tables;
+use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
+use crate::pg::values::row::Row;
 use std::ops::RangeInclusive;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,15 @@ pub struct JobValue {
     pub is_encrypted: bool,
     pub json: Option<String>,
     pub problem: Option<String>,
+    pub outlasts_seek: bool,
+}
+
+fn position_of_outlasts_seek(table: &Table) -> Option<usize> {
+    table.position_of("outlasts_seek", pgrx::pg_sys::BOOLOID)
+}
+
+pub(super) fn outlasts_seek(table: &Table, row: &Row<'_>) -> bool {
+    position_of_outlasts_seek(table).is_some_and(|column| row.opt_bool(column) == Some(true))
 }
 
 fn keys(gid: i64, pid: i64, offset: i64, kind: Kind) -> [Key<'static>; 4] {
@@ -32,14 +42,14 @@ fn keys(gid: i64, pid: i64, offset: i64, kind: Kind) -> [Key<'static>; 4] {
 pub fn put(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind, value: &JobValue) {
     let table = tables.job_value().borrow();
     let mut at = value.at;
-    // A job is completed only once, unless a seek has deleted its result.
+    // A second result is too rare to search for the first, which has outlasted a seek and is older.
     if kind == Kind::Progress
         && let Some(newest) = table.scan(0, &keys(gid, pid, offset, kind), Visibility::CommittedNow).backward()
     {
         at = at.max(newest.int8(3) + 1);
         table.delete_unless_locked(newest.tid);
     }
-    table.insert_next_state(&[
+    let mut row = vec![
         Value::Int8(gid),
         Value::Int8(pid),
         Value::Int8(offset),
@@ -50,7 +60,14 @@ pub fn put(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind, val
         Value::Bool(value.is_encrypted),
         Value::opt_text(value.json.as_deref()),
         Value::opt_text(value.problem.as_deref()),
-    ]);
+    ];
+    if value.outlasts_seek
+        && let Some(column) = position_of_outlasts_seek(&table)
+    {
+        row.resize(column, Value::Null);
+        row.push(Value::Bool(true));
+    }
+    table.insert_next_state(&row);
 }
 
 pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) -> Option<JobValue> {
@@ -63,13 +80,14 @@ pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) ->
         is_encrypted: row.bool(7),
         json: row.opt_text(8).map(str::to_owned),
         problem: row.opt_text(9).map(str::to_owned),
+        outlasts_seek: outlasts_seek(&table, &row),
     })
 }
 
 /// Returns when the job has stored a result, without reading that.
 pub fn completed_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
     let table = tables.job_value().borrow();
-    table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).forward().map(|row| row.int8(3))
+    table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).backward().map(|row| row.int8(3))
 }
 
 pub fn last_progress_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {

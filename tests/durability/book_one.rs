@@ -23,13 +23,11 @@ async fn book(
     transaction: &tokio_postgres::Transaction<'_>,
     message: &tokio_postgres::Row,
 ) -> Result<(), tokio_postgres::Error> {
-    let (id, lease_id): (uuid::Uuid, uuid::Uuid) = (message.get("message_id"), message.get("lease_id"));
-    let (headers, payload): (Option<serde_json::Value>, Option<serde_json::Value>) =
-        (message.get("headers"), message.get("payload"));
-    let transaction_id: &str = message.get("transaction_id");
-    let replay_headers = headers.filter(|_| transaction_id.starts_with("dlq:") || transaction_id.starts_with("repair:"));
-    let once = "SELECT queen.process_once('bookkeeping', coalesce(($1::jsonb ->> 'x-causation-id')::uuid, $2))";
-    if transaction.query_one(once, &[&replay_headers, &id]).await?.get(0) {
+    let lease_id: uuid::Uuid = message.get("lease_id");
+    let (partition_id, offset): (uuid::Uuid, i64) = (message.get("partition_id"), message.get("offset"));
+    let payload: Option<serde_json::Value> = message.get("payload");
+    let once = "SELECT queen.process_once('bookkeeping', (queen.original_message($1, $2) ->> 'messageId')::uuid)";
+    if transaction.query_one(once, &[&partition_id, &offset]).await?.get(0) {
         let change = "UPDATE account SET balance = balance + ($1::jsonb ->> 'amount')::numeric
                        WHERE owner = $1::jsonb ->> 'owner'";
         transaction.execute(change, &[&payload]).await?;

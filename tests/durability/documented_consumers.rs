@@ -42,7 +42,7 @@ async fn pay(session: &Session, n: i32) {
     session.run(&format!("SELECT count({push}) FROM generate_series(1, {n})")).await;
 }
 
-/// Pushes a payment whose amount is not a number and a replay whose header is not a UUID, each before a valid payment of 1.
+/// Pushes a payment whose amount is not a number and one of 1 that only looks like a replay, each before a valid payment of 1.
 async fn pay_with_errors(session: &Session) {
     session.run("SELECT queen.push('payments', '{\"owner\": \"ada\", \"amount\": \"twenty\"}')").await;
     pay(session, 1).await;
@@ -70,12 +70,11 @@ async fn dead_letter_errors(session: &Session, queue: &str) -> Vec<String> {
 
 /// Checks the balance and the dead letters after ten valid payments and those of `pay_with_errors`.
 async fn assert_errors_are_dead_letters(session: &Session) {
-    assert_eq!(balance(session).await, 112);
+    assert_eq!(balance(session).await, 113);
     let amount = "invalid input syntax for type numeric: \"twenty\"";
-    let header = "invalid input syntax for type uuid: \"none\"";
     let errors = dead_letter_errors(session, "payments").await;
-    assert_eq!(errors.len(), 2);
-    assert!(errors[0].starts_with(amount) && errors[1].starts_with(header), "{errors:?}");
+    assert_eq!(errors.len(), 1);
+    assert!(errors[0].starts_with(amount), "{errors:?}");
     assert_eq!(session.number("SELECT pending FROM queen.queues").await, 0);
 }
 
@@ -83,15 +82,18 @@ async fn balance(session: &Session) -> i64 {
     session.number("SELECT balance FROM account").await
 }
 
-/// Pushes all payments again, marked as replays of the first ones.
+/// Lets all payments fail in another group, and replays them to all groups.
 async fn replay_all(session: &Session) {
     session
         .run(
-            "SELECT queen.push('payments', payload, transaction_id => 'dlq:' || message_id,
-                               headers => jsonb_build_object('x-causation-id', message_id))
-               FROM queen.messages('payments', max_rows => 1000)",
+            r#"SELECT queen.configure('payments', '{"replayTo": "all"}'), queen.configure_group('payments', 'other', '{"parallel": "all"}');
+               SELECT queen.nack(lease_id, transaction_id, 'e', 'dlq') FROM queen.pop('payments', 'other', batch => 1000)"#,
         )
         .await;
+    let replay = "SELECT count(queen.dlq_move_v1(id)) FROM queen.dlq('payments', 'other', max_rows => 1000)";
+    assert!(session.number(replay).await >= 10);
+    session.run("SELECT queen.drop_consumer_group('other', 'payments')").await;
+    assert!(session.number("SELECT pending FROM queen.queues").await >= 10);
 }
 
 #[tokio::test(flavor = "multi_thread")]

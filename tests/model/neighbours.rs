@@ -242,6 +242,9 @@ impl Play {
             (3, _) => format!("{}_group('q', '{group}')", random.pick(&["pause", "resume", "resume"])),
             (4, _) if random.once_in(2) => format!("drop_consumer_group('{group}', 'q', true)"),
             (4 | 5, _) => format!("ack_lease(lease_id) FROM queen.{pop}"),
+            (6, "subscriber") => format!(
+                r#"fail_once(lease_id, ARRAY(SELECT json_array_elements_text(event -> 'ids')::uuid), '{{"error": "early"}}') FROM queen.{pop}"#
+            ),
             (6..=10, _) => {
                 format!("ack(partition_id, transaction_id, status => 'dlq', lease_id => lease_id) FROM queen.{pop}")
             }

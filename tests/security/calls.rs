@@ -31,8 +31,9 @@ impl Call {
     pub fn assert_ran(&self, response: &Result<String, String>, circumstance: &str) {
         let Call { sql, file, .. } = self;
         if let Err(state) = response {
+            // `:id` is no plan, dead letter or lease.
             assert!(
-                state == "QN020" || state == "QN027",
+                ["QN020", "QN027", "QN033"].contains(&state.as_str()),
                 "{sql} fails {circumstance} with {state}. If the call itself is at fault, write another one into the \
                  header of {file}: -- Test: …"
             );

@@ -122,3 +122,23 @@ async fn each_event_of_a_failed_batch_comes_alone_for_its_last_delivery() {
     handled.sort();
     assert_eq!(handled, ["a1", "a2", "a3"]);
 }
+
+#[tokio::test]
+async fn a_cloud_event_is_found_by_its_header_in_any_case_and_still_by_its_member() {
+    for handled in ["paid", "card"] {
+        let db = Db::new().await;
+        db.run(r#"SELECT queen.push('q', '{"type": "card", "id": "e"}', headers => '{"Ce-Type": "paid"}')"#).await;
+        assert_eq!(handle(&db, &json!({"handlers": [{"types": [handled]}]})).await, ["e"]);
+    }
+}
+
+#[tokio::test]
+async fn each_event_of_a_batch_has_its_own_key_type_and_headers() {
+    let db = Db::new().await;
+    publish(&db, "one", "a1 x1 b2").await;
+    db.run(r#"SELECT queen.push('q', '{"type": "a"}', 'two', headers => '{"n": 123456789012345678901}')"#).await;
+    let members = r#"SELECT e ->> 'key', e ->> 'type', coalesce(e #>> '{headers,n}', '-'), e ->> 'messageId' = event -> 'ids' ->> n::int - 1
+                       FROM queen.pop_events('q', 'g', '{"handlers": [{"types": ["a", "b"], "batch": 9}]}'),
+                            json_array_elements(event -> 'events') WITH ORDINALITY x (e, n) ORDER BY 1, n"#;
+    assert_eq!(db.rows(members).await, "one|a|-|t\none|b|-|t\ntwo|a|123456789012345678901|t");
+}

@@ -143,6 +143,15 @@ async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
         .await;
     }
     check_treated_as_unknown(&theirs, |l| format!("SELECT queen.ack_lease('{l}')"), lease).await;
+    check_treated_as_unknown(&theirs, |p| format!("SELECT queen.original_message('{p}', 0)"), partition).await;
+    check_treated_as_unknown(
+        &theirs,
+        |l| format!(r#"SELECT queen.fail_once('{l}', '{{}}', '{{"error": "e"}}')"#),
+        lease,
+    )
+    .await;
+    let finish = format!("SELECT queen.finish_once(pg_current_xact_id()::text, 'c', '{{}}', 'g', '{lease}', 2)");
+    assert_eq!(theirs.sqlstate(&finish).await, "QN033");
     check_treated_as_unknown(&theirs, |l| format!("SELECT queen.release('{l}')"), lease).await;
     check_treated_as_unknown(&theirs, |l| format!("SELECT queen.renew_lease('{l}', 1000)"), lease).await;
     check_treated_as_unknown(&theirs, |l| format!("SELECT * FROM queen.renew_leases('{{{l}}}')"), lease).await;

@@ -68,6 +68,12 @@ SELECT queen.push('q', '1', delay => '100 years');
 SELECT f AS flow FROM queen.open_flow('last', '1') f WHERE queen.seal_flow(f) \gset
 CALL queen.run_timers(0) \gset
 SELECT queen.push_to_flow(:'flow', 'q', '1');
+-- QN032 to QN034 exactly once
+SELECT message_id AS once_id FROM queen.push('once', '1') \gset
+SELECT lease_id AS once_lease FROM queen.pop('once') WHERE queen.process_once('c', message_id) \gset
+SELECT queen.finish_once('1', 'c', '{}', 'g', :'once_lease');
+SELECT queen.finish_once(pg_current_xact_id()::text, 'c', '{}', 'g', gen_random_uuid());
+SELECT queen.finish_once(pg_current_xact_id()::text, 'c', ARRAY[:'once_id'::uuid], 'g', :'once_lease');
 -- QN020 to QN027 replay plans
 SELECT queen.dlq_plan_status('0190aaaa-0000-7000-8000-00000000000f');
 SELECT status FROM queen.push('dead', '1');

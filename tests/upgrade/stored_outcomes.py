@@ -24,6 +24,12 @@ def fill_outcomes(db, facts):
         db.rows("""SELECT queen.cancel_jobs('{"queue": "members", "state": "scheduled"}')""")
         db.run_timers_until("SELECT sum(completed + cancelled) = 4 AND count(ended_at) = 1 FROM queen.flows")
 
+        db.rows("SELECT queen.push('once', '1')")
+        db.rows("""SELECT queen.finish_once(pg_current_xact_id()::text, 'c', ARRAY[message_id], 'g', lease_id,
+                       acks => json_build_array(json_build_object('partitionId', partition_id,
+                           'transactionId', transaction_id, 'status', 'completed', 'jobResult', 7)))
+                     FROM queen.pop('once', 'g', subscription_mode => 'all')""")
+
         db.rows("SELECT queen.schedule('nightly', 's', '0 0 29 2 *', '1')")
         db.rows("SELECT queen.run_schedule('nightly', 's')")
         db.complete(db.pop("nightly", "g"))

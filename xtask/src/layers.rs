@@ -39,6 +39,7 @@ const RULES: [Rules; 5] = [
             &["sql_functions"],
             &["commit", "background_worker"],
             &["api"],
+            &["broker::once"],
             &["broker::housekeeping", "broker::transaction", "broker::workers", "broker::process_once"],
             &["broker::queues"],
             &["broker::consume"],

@@ -76,6 +76,12 @@ pub enum ErrorKind {
     TimerHorizonExceeded,
     /// The flow has finished, and takes no more members.
     FlowFinished,
+    /// An exactly-once handler has ended its transaction itself.
+    TransactionEnded,
+    /// The lease of an exactly-once handler has ended.
+    LeaseEnded,
+    /// Another transaction has processed a message of an exactly-once handler.
+    ProcessedMeanwhile,
     /// The database has another version of the extension than the library.
     VersionMismatch,
     /// queen has a bug.
@@ -118,6 +124,9 @@ impl ErrorKind {
         Self::TimersBadRequest,
         Self::TimerHorizonExceeded,
         Self::FlowFinished,
+        Self::TransactionEnded,
+        Self::LeaseEnded,
+        Self::ProcessedMeanwhile,
         Self::VersionMismatch,
         Self::Internal,
     ];
@@ -159,6 +168,9 @@ impl ErrorKind {
             Self::TimersBadRequest => ("QN029", 400, "timers_bad_request"),
             Self::TimerHorizonExceeded => ("QN030", 403, "timer_horizon_exceeded"),
             Self::FlowFinished => ("QN031", 409, "flow_finished"),
+            Self::TransactionEnded => ("QN032", 409, "transaction_ended"),
+            Self::LeaseEnded => ("QN033", 409, "lease_ended"),
+            Self::ProcessedMeanwhile => ("QN034", 409, "processed_meanwhile"),
             Self::VersionMismatch => ("55000", 503, "version_mismatch"),
             Self::Internal => ("XX000", 500, "internal"),
         }

@@ -49,7 +49,16 @@ impl<'a> Headers<'a> {
     /// Returns the value of a header, or its JSON text if the value is not a string. If the name occurs several times,
     /// returns the last value.
     pub fn get(&self, name: &str) -> Option<String> {
-        let (_, raw) = self.0.iter().rev().find(|(n, _)| n == name)?;
+        self.last_value(|other| other == name)
+    }
+
+    /// Like [`Self::get`], for a name in any case, as in HTTP.
+    pub fn get_in_any_case(&self, name: &str) -> Option<String> {
+        self.last_value(|other| other.eq_ignore_ascii_case(name))
+    }
+
+    fn last_value(&self, has_name: impl Fn(&str) -> bool) -> Option<String> {
+        let (_, raw) = self.0.iter().rev().find(|(name, _)| has_name(name))?;
         Some(serde_json::from_str(raw.get()).unwrap_or_else(|_| raw.get().to_owned()))
     }
 

@@ -8,9 +8,8 @@
 --
 -- Arguments:
 --   consumer        Name of the consumer. Each consumer can process each message once. The rules for queue names apply.
---   message_id      An id that stays the same when the message is delivered again. For a replayed message, whose
---                   transaction id begins with `dlq:` or `repair:`, pass its header x-causation-id. Ignore that header
---                   in other messages, where producers may use it for their own ends.
+--   message_id      An id that stays the same when the message is delivered again or replayed, as
+--                   queen.original_message returns it.
 --   consumer_group  With a group, the result is true once in each group. NULL stands for all groups: such a call is
 --                   false after a call of any group, and makes the calls of all groups false.
 -- Result: true for the first call, false for later calls. Maintenance deletes each entry

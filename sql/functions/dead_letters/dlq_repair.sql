@@ -1,7 +1,7 @@
 -- Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
 --
 -- The new message has its own id, the transaction id `repair:<uuid>`, and headers with the ids of the original. A
--- consumer that passes `x-causation-id` to queen.process_once skips it if it has processed the original. The dead
+-- consumer that passes the original's id to queen.process_once skips it if it has processed the original. The dead
 -- letter gets the status replayed, and the audit log the hashes of both payloads.
 --
 -- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. After the approval, call

@@ -8,7 +8,7 @@ use crate::broker::groups::pause;
 use crate::broker::produce::message::{Push, new_message_ids};
 use crate::broker::produce::pending;
 use crate::broker::storage::encryption::{Opener, required_keys};
-use crate::broker::storage::segment_cache;
+use crate::broker::storage::{original, segment_cache};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::rows::table::Tables;
@@ -16,15 +16,14 @@ use crate::settings;
 use crate::tables::compatible_release;
 use crate::tables::dead_letter;
 use crate::tables::dead_letter_record::{ENCRYPTED, NOT_REDACTED, PENDING, REDACTED, Record};
-use crate::tables::dlq_event;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
 use crate::tables::subscription::Subscription;
-use crate::tables::version_history;
 use queen_core::defaults::Rule;
 use queen_core::failure::classify::{Class, FailureReport, Rules, classify};
 use queen_core::failure::fingerprint::fingerprint;
+use queen_core::failure_text;
 use queen_core::headers::{self, Headers};
 use queen_core::jobs::job_queue;
 use queen_core::jobs::job_queue::Setup;
@@ -137,7 +136,7 @@ pub fn file(
     let (class, code) = classify(&report, &failure.reason, &failure.text, compiled.as_ref().map(|c| &c.0));
     // Mask secrets in error texts even if the payload is stored unchanged, because exceptions often contain connection
     // strings.
-    let (error, reason) = (mask::error_text(&failure.text), mask::error_text(&failure.reason));
+    let [error, reason] = [&failure.text, &failure.reason].map(|text| failure_text::error(&queue.options, text));
     let code = queen_core::failure::classify::clean_code(&mask::mask(&code));
     // No worker names the job of a dead letter that the broker makes. Take it from the payload, unless that is protected.
     let is_by_broker_itself = matches!(&*failure.reason, "expired" | "max_deliveries") && !evidence.sealed;
@@ -174,7 +173,7 @@ pub fn file(
         class: class.as_str().to_owned(),
         fingerprint: fingerprint(&error, &code, job.as_deref()),
         job,
-        traceback: failure.traceback.and_then(mask::traceback),
+        traceback: failure.traceback.and_then(|text| failure_text::traceback(&queue.options, text)),
         code,
         payload_hash: evidence.keyed_hash(),
         attempts: failure.attempts,
@@ -200,18 +199,10 @@ pub fn file(
 }
 
 /// Returns whether the broker itself has pushed a message, as a replay or as a copy of a dead letter.
-///
-/// Release 0.0.1 stored no flag for this. Its messages are recognised by their transaction id, and its replays also by
-/// the audit log. This holds only for messages from before the update, so producers cannot use it.
 fn is_by_broker(tenant: u128, frame: &Frame<'_>, transaction_id: &str, stored_at: i64) -> bool {
-    if frame.by_broker {
-        return true;
-    }
-    let lacks_flag = || version_history::updated_from("0.0.1").is_some_and(|updated_at| stored_at < updated_at);
-    if replay_headers::has_replay_prefix(transaction_id) {
-        return lacks_flag() && dlq_event::has_replay(tenant, frame.id);
-    }
-    transaction_id.starts_with(COPY_PREFIX) && lacks_flag()
+    frame.by_broker
+        || original::is_replay(tenant, frame, stored_at)
+        || (transaction_id.starts_with(COPY_PREFIX) && original::lacks_flag(stored_at))
 }
 
 struct Kept<'a> {

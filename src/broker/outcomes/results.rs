@@ -18,14 +18,16 @@ fn sealed(consumer: &Consumer<'_>, json: &str) -> Result<JobValue> {
 #[cold]
 pub fn keep(consumer: &Consumer<'_>, offset: i64, result: &JobResult, attempts: i32, lease: Option<u128>) {
     let value = match result {
-        JobResult::Value(json) => {
+        JobResult::Value(json) | JobResult::ValueOfOnlyRun(json) => {
             sealed(consumer, json).map_err(|e| format!("the result was not stored: {}", e.message))
         }
         JobResult::Problem(problem) => Err(problem.clone()),
     };
     let value = value.unwrap_or_else(|why| JobValue { at: clock::now(), problem: Some(why), ..JobValue::default() });
     let started_at = lease.and_then(id::unix_micros).map(clock::from_unix);
-    job_value::put(consumer.tables, consumer.ids(), offset, Kind::Result, &JobValue { attempts, started_at, ..value });
+    let outlasts_seek = matches!(result, JobResult::ValueOfOnlyRun(_));
+    let value = JobValue { attempts, started_at, outlasts_seek, ..value };
+    job_value::put(consumer.tables, consumer.ids(), offset, Kind::Result, &value);
 }
 
 pub fn check_progress(json: &str) -> Result<()> {

@@ -102,7 +102,7 @@ pub fn settle_all(
     Ok(results)
 }
 
-fn ack_of(item: &AckItem) -> Ack<'_> {
+pub(super) fn ack_of(item: &AckItem) -> Ack<'_> {
     Ack {
         transaction_id: item.transaction_id.as_deref().unwrap_or_default(),
         status: item.status,

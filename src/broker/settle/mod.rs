@@ -4,6 +4,7 @@ pub mod ack_batch;
 pub mod acks;
 pub mod bulk;
 pub mod cancel;
+pub mod fail_batch;
 mod failure;
 pub mod last_lease;
 pub mod lease;

@@ -4,5 +4,6 @@ pub mod delivery_hints;
 pub mod encryption;
 pub mod find_message;
 pub mod late_ids;
+pub mod original;
 pub mod partitions;
 pub mod segment_cache;

@@ -259,8 +259,17 @@ impl ArgumentType<'_> for Vec<u128> {
     const SQL_NAME: &'static str = "uuid[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of uuid.
+        let ids = unsafe { <Vec<Option<u128>> as ArgumentType<'_>>::from_datum(datum) }?;
+        Ok(ids.into_iter().flatten().collect())
+    }
+}
+
+impl ArgumentType<'_> for Vec<Option<u128>> {
+    const SQL_NAME: &'static str = "uuid[]";
+    unsafe fn from_datum(datum: Datum) -> Result<Self> {
+        // SAFETY: the caller guarantees that `datum` is an array of uuid.
         let ids = unsafe { <Vec<Option<pgrx::Uuid>> as pgrx::FromDatum>::from_datum(datum, false) };
-        Ok(ids.into_iter().flatten().flatten().map(|id| u128::from_be_bytes(*id.as_bytes())).collect())
+        Ok(ids.into_iter().flatten().map(|id| id.map(|id| u128::from_be_bytes(*id.as_bytes()))).collect())
     }
 }
 

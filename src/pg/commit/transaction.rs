@@ -198,6 +198,12 @@ pub fn may_still_fail() -> bool {
     }
 }
 
+/// Returns what `pg_current_xact_id()` does.
+pub fn full_id() -> u64 {
+    // SAFETY: callers run in a transaction. PostgreSQL raises an error if it cannot assign an id.
+    unsafe { pg_sys::GetTopFullTransactionId().value }
+}
+
 pub fn nothing_written() -> bool {
     // SAFETY: `GetTopTransactionIdIfAny` only reads the state of this backend.
     let no_xid = unsafe { pg_sys::GetTopTransactionIdIfAny() } == pg_sys::TransactionId::INVALID;

@@ -77,6 +77,9 @@ impl<'s> Row<'s> {
     pub fn bool(&self, column: usize) -> bool {
         self.values[column].value() as u8 != 0
     }
+    pub fn opt_bool(&self, column: usize) -> Option<bool> {
+        (!self.nulls[column]).then(|| self.bool(column))
+    }
     pub fn int4(&self, column: usize) -> i32 {
         self.values[column].value() as i32
     }

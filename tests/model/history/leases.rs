@@ -87,6 +87,26 @@ impl History {
         }
     }
 
+    /// Takes only a lease whose end is far, because a refusal would roll back the state by which to judge it.
+    pub(super) fn finish_once(&mut self) {
+        let Some(ticket) = self.random_ticket() else { return };
+        let (state, id) = (self.state(), &*ticket.lease);
+        let leased = self.leased(&state, id);
+        let lasts = |(place, offset, _): &(Place, i64, Answer)| {
+            let lease = state.position(place).progress(*offset).lease;
+            lease.is_some_and(|lease| lease.end.earliest > self.now.latest + 10 * SECOND)
+        };
+        if leased.is_empty() || !leased.iter().all(lasts) {
+            return;
+        }
+        let (mark, messages) = (format!("'c', '{{{id}}}', '{}'", ticket.place.group), leased.len() as i64);
+        let sql =
+            format!("SELECT queen.finish_once(queen.begin_once({mark}) ->> 'transaction', {mark}, '{id}', {messages})");
+        if self.call(&sql).is_some() {
+            self.judge_ack_lease(id, messages);
+        }
+    }
+
     pub(super) fn ack_this_lease(&mut self, id: &str) {
         if let Some(completed) = self.call(&format!("SELECT queen.ack_lease('{id}')")) {
             self.judge_ack_lease(id, completed.number());

@@ -116,6 +116,11 @@ impl Subscriber {
         Some(self.handlers[handler].batch.map_or(Route::Alone, |size| Route::Batch { handler, size }))
     }
 
+    /// Returns whether this subscriber has a handler for exactly this type, or its group, which has the types `stored`, has had one.
+    pub fn expects(&self, name: &str, stored: &BTreeSet<String>) -> bool {
+        self.handler_of(name).is_some() || (stored.contains(name) && !self.ignore.iter().any(|ignored| ignored == name))
+    }
+
     /// `stored` are the types of the group.
     pub fn route(&self, event_type: Option<&str>, stored: &BTreeSet<String>) -> Route {
         let for_all = || self.handler_of(ALL_TYPES);

@@ -70,6 +70,8 @@ impl Outcome {
 pub enum JobResult {
     /// Valid JSON within the limits.
     Value(String),
+    /// The same, from a handler that is skipped if the message comes again. So a seek back must keep it.
+    ValueOfOnlyRun(String),
     /// Why there is no value, for the reader. It quotes nothing of the value.
     Problem(String),
 }
@@ -87,6 +89,11 @@ impl JobResult {
         } else {
             Self::Value(text.to_owned())
         }
+    }
+
+    /// Makes a value outlast a seek back.
+    pub fn of_only_run(self) -> Self {
+        if let Self::Value(json) = self { Self::ValueOfOnlyRun(json) } else { self }
     }
 
     /// Takes the consumer's own explanation.

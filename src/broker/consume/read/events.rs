@@ -20,8 +20,6 @@ pub struct Interest {
     pub subscriber: Subscriber,
     pub stored_types: BTreeSet<String>,
     pub passed: Cell<i64>,
-    /// Whether a lease may have foreign events.
-    pub has_spanned: Cell<bool>,
 }
 
 impl Interest {
@@ -30,7 +28,9 @@ impl Interest {
         if is_encrypted {
             return (None, Route::Alone);
         }
-        let name = type_of(payload, frame.headers.and_then(|raw| str::from_utf8(raw).ok()), &self.subscriber.type_at);
+        let headers = frame.headers.and_then(|raw| str::from_utf8(raw).ok());
+        let has_handler = |name: &str| self.subscriber.expects(name, &self.stored_types);
+        let name = type_of(payload, headers, &self.subscriber.type_at, has_handler);
         let route = self.subscriber.route(name.as_deref(), &self.stored_types);
         (name, route)
     }
@@ -95,7 +95,6 @@ impl Reader<'_> {
                     let (payload, is_encrypted) = selection.opener.open(frame.payload, frame.encrypted)?;
                     let (_, route) = selection.interest.route(frame, &payload, is_encrypted);
                     if may_span && route == Route::Pass && matches!(run, Some((Route::Batch { .. }, _))) {
-                        selection.interest.has_spanned.set(true);
                         return Ok(());
                     }
                     has_ended = run.is_some_and(|(earlier, _)| earlier != route);

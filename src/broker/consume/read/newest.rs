@@ -1,12 +1,12 @@
 //! Selects the one message that a conflating group gets from a partition.
 
 use super::{Budget, Deliverable, Messages, Offsets, Reader};
+use crate::broker::storage::original;
 use crate::broker::storage::segment_cache::{self, ClaimedSegment};
 use crate::error::Result;
 use crate::tables::overlap::{self, Gap};
 use crate::tables::segment::{self, Head};
 use crate::tables::stored_time;
-use queen_core::replay::replay_headers::has_replay_prefix;
 
 impl Reader<'_> {
     /// Reads only up to the first open append, so no message can appear later below the one that this returns.
@@ -40,7 +40,7 @@ impl Reader<'_> {
         let mut last = stored.end();
         let mut segment = segment_cache::single(&stored, last)?;
         // A replay is older than its offset says, so it replaces nothing. The message before it comes first.
-        while last > oldest.base.max(from) && is_replay(&segment)? {
+        while last > oldest.base.max(from) && is_replay(self.consumer.queue.tenant, &segment)? {
             if last == stored.base {
                 let earlier = segment::stored_at_or_before(tables, pid, last - 1).filter(|one| one.end() >= from);
                 let Some(earlier) = earlier else { break };
@@ -67,10 +67,10 @@ impl Reader<'_> {
 }
 
 /// `message` has a single offset.
-fn is_replay(message: &ClaimedSegment) -> Result<bool> {
+fn is_replay(tenant: u128, message: &ClaimedSegment) -> Result<bool> {
     let mut is_replay = false;
     segment_cache::each_frame(message, message.base, message.end, |_, frame| {
-        is_replay = frame.by_broker && has_replay_prefix(&frame.transaction_id_text());
+        is_replay = original::is_replay(tenant, frame, message.created_at);
         Ok(())
     })?;
     Ok(is_replay)

@@ -1,0 +1,1 @@
+ALTER TABLE queen.job_value ADD outlasts_seek boolean;

@@ -1,0 +1,55 @@
+//! Makes dead letters of several messages of one lease. Acknowledgments cannot do that in an ordered partition, where
+//! the first failure ends the lease, and the messages behind it come again.
+
+use super::failure::{self, Ack};
+use super::span::{Span, span_segments};
+use super::{ack_batch, lease};
+use crate::broker::position::progress::State;
+use crate::broker::position::{self, Consumer, ConsumerRows};
+use crate::broker::storage::original;
+use crate::error::Result;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::tables::delivery::Delivery;
+use queen_core::delivery::ack::Status;
+use queen_core::request::AckItem;
+use std::collections::HashSet;
+
+/// The lease must not end between the first dead letter and its completion.
+const EXTENSION_SECONDS: i32 = 86_400;
+
+/// Files the messages whose originals have these ids, and completes the others. Returns the number of dead letters.
+pub fn file_all(tables: &Tables, tenant: u128, lease: u128, original_ids: &[u128], report: &AckItem) -> Result<i64> {
+    let ack = Ack { status: Status::DeadLetter, ..ack_batch::ack_of(report) };
+    let mut unfiled: HashSet<u128> = original_ids.iter().copied().collect();
+    let wanted = unfiled.len();
+    // The renewal also locks all messages of the lease, in the usual order.
+    for range in lease::renew(tables, tenant, &[lease], EXTENSION_SECONDS)?.into_iter().flatten() {
+        let Some(gid) = position::holder_of(tables, range.pid, lease) else { continue };
+        if let Some(rows) = ConsumerRows::find(tables, tenant, gid, range.pid)? {
+            file_range(&rows.consumer(tables), &range, &mut unfiled, &ack)?;
+        }
+    }
+    lease::complete(tables, tenant, lease)?;
+    Ok((wanted - unfiled.len()) as i64)
+}
+
+fn file_range(
+    consumer: &Consumer<'_>,
+    range: &lease::Renewed,
+    unfiled: &mut HashSet<u128>,
+    ack: &Ack<'_>,
+) -> Result<()> {
+    let stored = span_segments(consumer.tables, range.pid, range.first - 1, range.last)?;
+    let span = Span::new(&stored, range.first - 1, range.last)?;
+    for offset in range.first..=range.last {
+        pgrx::check_for_interrupts!();
+        if let Some(found) = span.message(offset)?
+            && let State::Unsettled(delivery) = consumer.delivery_state_of(offset)
+            && unfiled.remove(&original::of(consumer.queue.tenant, &found.frame.as_frame(), found.stored_at).message_id)
+        {
+            failure::file(consumer, &Delivery { first: offset, last: offset, ..delivery }, ack, &span, clock::now())?;
+        }
+    }
+    Ok(())
+}
