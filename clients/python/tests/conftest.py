@@ -11,7 +11,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from queen_jobs import Worker
+from queen_jobs import Worker, hooks
 
 URL = os.environ["DATABASE_URL"]
 
@@ -76,3 +76,36 @@ async def wait_until_settled(database: psycopg.Connection, queue: str) -> None:
     """Wait until all messages of a queue are done or dead letters."""
     unsettled = "SELECT pending + processing FROM queen.queues WHERE queue = %s"
     await wait_for(lambda: value(database, unsettled, queue) == 0)
+
+
+@pytest.fixture
+def warnings(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> pytest.LogCaptureFixture:
+    """Return the log, with the warnings that an earlier test has used up."""
+    monkeypatch.setattr("queen_jobs.log._warned", set())
+    return caplog
+
+
+@pytest.fixture
+def recommended(database: psycopg.Connection) -> Iterator[psycopg.Connection]:
+    """Return a connection to a database of its own, with the defaults 0.5."""
+    name = f"recommended_{uuid4().hex}"
+    database.execute(f"CREATE DATABASE {name}")
+    with psycopg.connect(make_conninfo(URL, dbname=name), autocommit=True) as connection:
+        connection.execute("CREATE EXTENSION IF NOT EXISTS queen; SELECT queen.use_defaults('0.5')")
+        yield connection
+    database.execute(f"DROP DATABASE {name} WITH (FORCE)")
+
+
+@pytest.fixture
+def attempts() -> Iterator[list[hooks.Attempt]]:
+    """Return the attempts that have ended."""
+    ended: list[hooks.Attempt] = []
+    hooks.after_attempt(ended.append)
+    yield ended
+    hooks.remove(ended.append)
+
+
+async def drain(database: psycopg.Connection, worker: Worker) -> None:
+    """Run a worker until all messages of its first queue are settled."""
+    async with running(worker, make_conninfo(URL, dbname=database.info.dbname)):
+        await wait_until_settled(database, worker.queues[0])

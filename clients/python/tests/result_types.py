@@ -4,8 +4,9 @@ from typing import assert_type
 from uuid import UUID
 
 from psycopg import AsyncConnection, Connection
+from psycopg_pool import ConnectionPool
 
-from queen_jobs import job
+from queen_jobs import job, once
 
 
 @job("types", keep_result=True)
@@ -18,6 +19,18 @@ async def _split(text: str) -> list[str]:
     return text.split()
 
 
+@job("types", keep_result=True)
+@once(ConnectionPool())
+def _book(tx: Connection, cents: int) -> int:
+    return cents
+
+
+@job("types", keep_result=True)
+@once(ConnectionPool())
+def _refund(cents: int, tx: Connection) -> int:
+    return cents
+
+
 async def _read(plain: Connection, awaited: AsyncConnection, job_id: UUID) -> None:
     assert_type(_count.result(plain, job_id).value, int)
     assert_type((await _count.wait(awaited, job_id)).value, int)
@@ -25,3 +38,6 @@ async def _read(plain: Connection, awaited: AsyncConnection, job_id: UUID) -> No
     assert_type((await _split.result(awaited, job_id)).value, list[str])
     assert_type(await _count.open_flow(awaited, "a"), UUID)
     _count.open_flow(plain, 1)  # type: ignore[call-overload]
+    assert_type(_book.wait(plain, _book.enqueue(plain, 7)).value, int)
+    _book.enqueue(plain, "7")  # type: ignore[call-overload]
+    assert_type(_refund.wait(plain, _refund.enqueue(plain, 7)).value, int)

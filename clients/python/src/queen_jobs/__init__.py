@@ -3,7 +3,9 @@
 from . import hooks
 from .context import Context, LeaseLostError, current_job
 from .enqueue import cancel, job_state
+from .event_lease import BatchEvent
 from .events import publish
+from .exactly_once import once
 from .flow import cancel_flow, flow_members, flow_state, seal_flow
 from .flow_counts import CancelledFlow, FlowCounts, FlowState
 from .job import Job, job
@@ -14,6 +16,7 @@ from .subscriber import Subscriber
 from .worker import Worker
 
 __all__ = [
+    "BatchEvent",
     "CancelledFlow",
     "Context",
     "Deferred",
@@ -38,6 +41,7 @@ __all__ = [
     "job",
     "job_result",
     "job_state",
+    "once",
     "publish",
     "seal_flow",
     "wait_job",

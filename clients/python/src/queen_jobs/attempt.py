@@ -8,7 +8,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Coroutine
 from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
@@ -16,12 +16,26 @@ from typing import Any, Protocol
 from . import hooks
 from .call import TimeLimitError, unwrap
 from .context import Context, current
+from .convert import converting
 from .job import Job
 from .kept_value import KeptResult, call_into
-from .leases import Held
+from .leases import Held, IfUndone, Leases
 from .log import printable, warn_once
-from .policy import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Fatal, Settlement, is_expected, settle
+from .once_outcome import outcome_of
+from .once_run import OnceRun, current_run
+from .policy import (
+    COMPLETED_BY_FUNCTION,
+    DONE,
+    GIVEN_BACK,
+    CommittedEarlyError,
+    Fatal,
+    Settlement,
+    is_expected,
+    settle,
+    undone,
+)
 from .stacks import of_task
+from .time_limit import TimeLimit
 from .unknown import UnknownJobs
 from .worker_settings import WorkerSettings
 
@@ -37,6 +51,7 @@ class Host(Protocol):
     """The places in which the attempts run."""
 
     ordered: Collection[str]
+    leases: Leases
 
     def is_ending(self) -> bool:
         """Return whether the program cancels all tasks."""
@@ -54,6 +69,7 @@ class Attempts:
     def __init__(self, worker: WorkerSettings, unknown: UnknownJobs, host: Host) -> None:
         self._worker, self._unknown, self._host = worker, unknown, host
         self._announcements: set[asyncio.Task[None]] = set()
+        self._open_transactions: dict[str, OnceRun] = {}
 
     async def run(self, held: Held) -> Settlement | None:
         """Run one attempt, and return its result, or `None` if it was interrupted."""
@@ -82,7 +98,8 @@ class Attempts:
         except BaseException as raised:
             if held.verdict:
                 return held.verdict
-            if self._is_interruption(held, raised):
+            must_not_repeat = isinstance(raised, CommittedEarlyError) and self._host.leases.has(held)
+            if not must_not_repeat and self._is_interruption(held, raised):
                 _tell_hooks(context, GIVEN_BACK, None, began)
                 return None
             error = unwrap(raised)
@@ -91,6 +108,8 @@ class Attempts:
             else:
                 retry = replace(self._worker.defaults.retry, attempts=self._worker.attempts)
                 settlement = settle(error, context.attempt, retry)
+        if job and settlement is COMPLETED_BY_FUNCTION:
+            held.if_undone = self._if_undone(context, job, began)
         if context.is_batch:
             settlement = settlement.for_batch()
         try:
@@ -113,27 +132,55 @@ class Attempts:
         context.retry = worker.defaults.retry_for(job.retry)
         context.max_attempts, context.keeps_result = context.retry.attempts, job.keep_result
         try:
-            arguments = (
-                job.arguments(context.payload, convert=True) if worker.convert else job.arguments(context.payload)
-            )
+            arguments = self._arguments(context, job, context.payload)
         except ValueError as error:
             return await self._unknown.with_other_arguments(context, str(error))
         for name in job.dropped_arguments(context.payload):
             warn_once("the job `%s` runs without its argument `%s`, which its function does not have", job.name, name)
+        if context.number_texts.has_lost_digits:
+            warn_once("`%s` gets a number with more digits than a float keeps; annotate its field as Decimal", job.name)
         current.set(context)
-        limit = worker.time_limit(job)
-        timer = None
-        if limit is not None:
-            held.overdue_at = time.monotonic() + limit
-            if job.is_async:
-                timer = asyncio.get_running_loop().call_later(limit + ABANDON_TIME, self._abandon, held, job, limit)
+        abandon = partial(self._abandon, held, job) if job.is_async else None
+        limit = TimeLimit(held, worker.time_limit(job), abandon, ABANDON_TIME)
+        if job.once is None:
+            return await self._call_function(held, job, arguments, limit)
+        return await self._call_once(held, job, arguments, limit)
+
+    def _arguments(self, context: Context, job: Job[..., Any], payload: Any) -> dict[str, Any]:
+        with converting(context.number_texts, all_annotations=self._worker.defaults.converts_all_annotations):
+            return job.arguments(payload, convert=True) if self._worker.convert else job.arguments(payload)
+
+    async def _call_once(
+        self, held: Held, job: Job[..., Any], arguments: dict[str, Any], limit: TimeLimit
+    ) -> Settlement:
+        """Call a function that has the decorator `once`, whose transaction decides the result."""
+        run = OnceRun(job.once, held, limit, partial(self._arguments, held.context, job), self._open_transactions)
+        connection = self._host.leases.connection
+        current_run.set(run)
+        held.context.is_under_once = True
+        try:
+            settlement = await self._call_function(held, job, arguments, limit)
+        except BaseException as error:
+            is_decided = held.verdict or self._host.is_ending() or (held.has_thread and held.context.is_completed)
+            if not is_decided and (outcome := await outcome_of(run, unwrap(error), connection)):
+                return outcome
+            raise
+        finally:
+            current_run.set(None)
+        # A thread that is still committing at its time limit is left to its transaction.
+        return settlement if held.has_thread else await outcome_of(run, None, connection) or settlement
+
+    async def _call_function(
+        self, held: Held, job: Job[..., Any], arguments: dict[str, Any], limit: TimeLimit
+    ) -> Settlement:
+        context, worker = held.context, self._worker
         returned: list[object] = []
         function = partial(job.function, **arguments)
         try:
             await held.call(
                 partial(call_into, returned, function) if job.keep_result else function,
                 is_async=job.is_async,
-                limit=limit,
+                limit=limit.seconds,
                 around=worker.around,
                 hooks=[partial(hooks.Entered, hook, context) for hook in hooks.around],
             )
@@ -146,10 +193,9 @@ class Attempts:
             context.has_timed_out = context.should_stop = True
             raise
         finally:
-            if timer:
-                timer.cancel()
+            limit.close()
         if held.verdict:
-            raise TimeLimitError(limit or 0)
+            raise TimeLimitError(limit.seconds or 0)
         result = final_result(context, returned)
         if context.is_completed:
             return COMPLETED_BY_FUNCTION
@@ -170,9 +216,23 @@ class Attempts:
             if is_announced and context.queue not in self._host.ordered:
                 self._host.settle(held, verdict)
 
-        task = asyncio.create_task(announce())
+        self._start_announcement(announce())
+
+    def _if_undone(self, context: Context, job: Job[..., Any], began: float) -> IfUndone:
+        # The events of a batch come again one by one, and use their attempts then.
+        uses_attempt = self._worker.defaults.undone_completion_fails and not context.is_batch
+        settlement = undone(context.attempt, context.retry or job.retry, uses_attempt=uses_attempt)
+
+        async def announce(held: Held) -> None:
+            await self._announce(held, job, settlement, None, began)
+
+        return IfUndone(settlement, lambda held: self._start_announcement(announce(held)))
+
+    def _start_announcement(self, announce: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(announce)
         self._announcements.add(task)
         task.add_done_callback(self._announcements.discard)
+        return task
 
     async def _announce(
         self, held: Held, job: Job[..., Any] | None, settlement: Settlement, error: BaseException | None, began: float
@@ -215,7 +275,7 @@ def final_result(context: Context, returned: list[object]) -> KeptResult | None:
     """Return the result of a function that has returned. The list has its value if the job keeps it."""
     result, name = context.kept_result, context.job_type or ""
     if returned and not context.is_completed:
-        result = KeptResult.of(returned[0])
+        result = result or KeptResult.of(returned[0])
     elif returned and returned[0] is not None and result == KeptResult("null"):
         warn_once("the job `%s` returns a value after `complete`, too late; pass it as complete(…, result=…)", name)
     if result and result.problem:

@@ -30,12 +30,18 @@ class Caller:
 
     _threads = 0
     _thread_id: int | None = None
+    _timeout: asyncio.Timeout | None = None
     on_thread_end: Callable[[], None] | None = None
 
     @property
     def has_thread(self) -> bool:
         """Whether a function runs in a thread, where it goes on after an interruption."""
         return self._threads > 0
+
+    def move_time_limit(self, when: float | None) -> None:
+        """Let the limit of the running call end at this time of the event loop, or never."""
+        if self._timeout and not self._timeout.expired():
+            self._timeout.reschedule(when)
 
     async def call(
         self,
@@ -48,7 +54,7 @@ class Caller:
     ) -> None:
         """Call a function, in a thread unless it is async. Raise `TimeLimitError` if it takes longer than the limit."""
         if limit is not None:
-            timeout = asyncio.timeout(limit)
+            timeout = self._timeout = asyncio.timeout(limit)
             try:
                 async with timeout:
                     return await self.call(function, is_async=is_async, around=around, hooks=hooks)
@@ -60,6 +66,8 @@ class Caller:
                     raise TimeLimitError(limit) from error
                 place = of_thread(self._thread_id) if self.has_thread else cancellation.__traceback__
                 raise TimeLimitError(limit).with_traceback(place) from None
+            finally:
+                self._timeout = None
         if is_async and (around or hooks):
             async with AsyncExitStack() as stack:
                 for make in [*hooks, around] if around else hooks:

@@ -2,15 +2,17 @@
 
 import inspect
 import json
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import unquote
 from uuid import UUID, uuid4
 
 from .context import Context, current
 from .encode import encode_event
-from .event_lease import ALL_TYPES
+from .event_lease import ALL_TYPES, BatchEvent
 from .subscriber import Subscriber
 
 
@@ -31,6 +33,8 @@ def calling_handler(subscriber: Subscriber, given: object) -> Iterator[tuple[boo
     event = given if isinstance(given, CapturedEvent) else CapturedEvent(given, subscriber.queue)
     payload = json.loads(encode_event(event.payload))
     name = _type_of(payload, event.headers, subscriber.type_at)
+    if not subscriber.type_at and name not in subscriber.handlers:
+        name = _type_in_http_header(event.headers) or name
     handler = subscriber.handlers.get(name or ALL_TYPES) or subscriber.handlers.get(ALL_TYPES)
     if event.queue != subscriber.queue or name in subscriber.ignored or (name and not handler):
         yield False, None
@@ -40,6 +44,9 @@ def calling_handler(subscriber: Subscriber, given: object) -> Iterator[tuple[boo
     payload = [payload] if handler.batch else payload
     context = Context(name or ALL_TYPES, payload, event.id, event.queue, max_attempts=handler.retry.attempts)
     context.headers, context.group, context.key = event.headers, subscriber.group, event.key or "Default"
+    context.is_under_once = handler.once is not None
+    if handler.batch:
+        context.batch = [BatchEvent(event.id, str(event.id), context.key, name, event.headers)]
     token = current.set(context)
     try:
         yield True, handler.function(**handler.arguments(payload, convert=subscriber.options.get("convert", True)))
@@ -65,3 +72,16 @@ def _type_of(payload: Any, headers: dict[str, Any], path: list[str]) -> str | No
         if isinstance(value, str) and value:
             return value
     return None
+
+
+def _type_in_http_header(headers: dict[str, Any]) -> str | None:
+    """Read `ce-type` by the HTTP binding of CloudEvents: in any case, maybe quoted, and percent-encoded."""
+    value = next((value for name, value in headers.items() if name.lower() == "ce-type"), None)
+    if not isinstance(value, str):
+        return None
+    if quoted := re.fullmatch(r'"(.*)"', value):
+        value = re.sub(r"\\(.)", r"\1", quoted[1])
+    try:
+        return unquote(value, errors="strict")
+    except UnicodeDecodeError:
+        return value

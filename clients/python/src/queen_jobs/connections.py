@@ -23,7 +23,7 @@ class Connection(Protocol):
     """A connection of psycopg 2 or 3 or of Django, or SQLAlchemy's `Session`, `scoped_session` or `Connection`."""
 
     def commit(self) -> None:
-        """Commit. The library never calls this."""
+        """Commit. Only `once` calls this."""
 
 
 class _CommitsAsync(Protocol):
@@ -87,17 +87,17 @@ def _find_driver(connection: Any) -> Driver:
         return Driver(partial(_psycopg, connection), is_async=False)
     if isinstance(connection, psycopg.AsyncConnection):
         return Driver(partial(_async_psycopg, connection), is_async=True)
-    if _is_instance(connection, "sqlalchemy.orm", "Session", "scoped_session") or _is_instance(
+    if is_instance(connection, "sqlalchemy.orm", "Session", "scoped_session") or is_instance(
         connection, "sqlalchemy.engine", "Connection"
     ):
         return Driver(partial(_sqlalchemy, connection), is_async=False)
-    if _is_instance(connection, "sqlalchemy.ext.asyncio", "AsyncSession", "async_scoped_session", "AsyncConnection"):
+    if is_instance(connection, "sqlalchemy.ext.asyncio", "AsyncSession", "async_scoped_session", "AsyncConnection"):
         return Driver(partial(_async_sqlalchemy, connection), is_async=True)
-    if _is_instance(connection, "asyncpg", "Connection"):
+    if is_instance(connection, "asyncpg", "Connection"):
         return Driver(connection.fetchval, is_async=True)
-    if _is_instance(connection, "psycopg2.extensions", "connection") and not connection.async_:
+    if is_instance(connection, "psycopg2.extensions", "connection") and not connection.async_:
         return Driver(partial(_psycopg2, connection), is_async=False)
-    if _is_django(connection):
+    if is_django(connection):
         return Driver(partial(_django, connection), is_async=False)
     if _wraps_async_psycopg(connection):
         return Driver(partial(_async_psycopg, connection), is_async=True)
@@ -110,15 +110,47 @@ def _find_driver(connection: Any) -> Driver:
     )
 
 
-def _is_instance(candidate: object, module: str, *classes: str) -> bool:
+def is_instance(candidate: object, module: str, *classes: str) -> bool:
     """Like `isinstance`, but imports nothing: a module that is not loaded has no instances."""
     return any(isinstance(candidate, getattr(sys.modules.get(module), name, ())) for name in classes)
 
 
-def _is_django(candidate: Any) -> bool:
+def is_scoped_session(candidate: object) -> bool:
+    """Return whether this is one of SQLAlchemy's registries, whose call returns the current session."""
+    return is_instance(candidate, "sqlalchemy.orm", "scoped_session") or is_instance(
+        candidate, "sqlalchemy.ext.asyncio", "async_scoped_session"
+    )
+
+
+def is_sqlalchemy(candidate: object) -> bool:
+    """Return whether this is a session or a connection of SQLAlchemy."""
     return (
-        _is_instance(candidate, "django.utils.connection", "ConnectionProxy")
-        or _is_instance(candidate, "django.db.backends.base.base", "BaseDatabaseWrapper")
+        is_instance(candidate, "sqlalchemy.orm", "Session")
+        or is_instance(candidate, "sqlalchemy.engine", "Connection")
+        or is_instance(candidate, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection")
+        or is_scoped_session(candidate)
+    )
+
+
+def is_idle(connection: Any) -> bool:
+    """Return whether a connection that has just run a statement is known to be outside a transaction."""
+    if is_sqlalchemy(connection):
+        owner = connection() if is_scoped_session(connection) else connection
+        owner = getattr(owner, "sync_session", None) or getattr(owner, "sync_connection", owner)
+        connection = (owner.connection() if hasattr(owner, "flush") else owner).connection.driver_connection
+    elif is_django(connection):
+        connection = connection.connection
+    if is_instance(connection, "asyncpg", "Connection"):
+        return not connection.is_in_transaction()
+    status = getattr(getattr(connection, "info", None), "transaction_status", None)
+    return status == psycopg.pq.TransactionStatus.IDLE
+
+
+def is_django(candidate: Any) -> bool:
+    """Return whether this is a database connection of Django."""
+    return (
+        is_instance(candidate, "django.utils.connection", "ConnectionProxy")
+        or is_instance(candidate, "django.db.backends.base.base", "BaseDatabaseWrapper")
     ) and hasattr(candidate, "vendor")
 
 
@@ -134,23 +166,24 @@ def _wraps_async_psycopg(candidate: Any) -> bool:
         return False
 
 
-def _for_cursor(cursor: object, sql: str) -> str:
+def for_cursor(cursor: object, sql: str) -> str:
+    """Return a statement with the placeholder that a cursor of psycopg 2 or 3 expects."""
     return sql if isinstance(cursor, psycopg.RawCursor | psycopg.AsyncRawCursor) else sql.replace("$1", "%s")
 
 
 def _psycopg(connection: Any, sql: str, argument: str) -> Any:
     cursor = connection.cursor(row_factory=scalar_row)
-    return cursor.execute(_for_cursor(cursor, sql), [argument]).fetchone()
+    return cursor.execute(for_cursor(cursor, sql), [argument]).fetchone()
 
 
 async def _async_psycopg(connection: Any, sql: str, argument: str) -> Any:
     cursor = connection.cursor(row_factory=scalar_row)
-    return await (await cursor.execute(_for_cursor(cursor, sql), [argument])).fetchone()
+    return await (await cursor.execute(for_cursor(cursor, sql), [argument])).fetchone()
 
 
 def _psycopg2(connection: Any, sql: str, argument: str) -> Any:
     with connection.cursor() as cursor:
-        cursor.execute(_for_cursor(cursor, sql), [argument])
+        cursor.execute(for_cursor(cursor, sql), [argument])
         row = cursor.fetchone()
         return next(iter(row.values())) if isinstance(row, dict) else row[0]
 

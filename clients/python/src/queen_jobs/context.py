@@ -1,21 +1,23 @@
 """What a function can learn and do about its job."""
 
-import json
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from functools import partial
+from datetime import datetime
 from types import NoneType
 from typing import Any, overload
 from uuid import UUID, uuid4
 
-from .connections import AsyncConnection, Connection, driver_of
+from .connections import AsyncConnection, Connection, driver_of, is_idle
 from .database import Message
 from .encode import encode
-from .event_lease import COMPLETE_BATCH, COUNT_NEW, EventLease
+from .event_lease import COMPLETE_BATCH, COUNT_NEW, BatchEvent, EventLease
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowCounts, read_counts
 from .kept_value import MAX_BYTES, KeptResult, to_json, with_result
+from .log import warn_once
+from .number_texts import NumberTexts
+from .originals import Original, guess_original
 from .policy import DONE, JobError, Retry
 
 COMPLETE = """
@@ -46,6 +48,8 @@ SELECT to_json(queen.record_trace(o.partition_id, o.transaction_id, o.note::json
   FROM json_to_record(CAST(
 $1
        AS text)::json) o (partition_id uuid, transaction_id text, note text, consumer_group text)"""
+
+LEASE_LOST_TEXT = "the lease of the job has ended, so another worker may run it; roll back"
 
 progress_listeners: list[Callable[[], None]] = []
 """Wake the running workers of the process. A `Context` knows no worker, so that programs can copy and pickle it."""
@@ -87,7 +91,7 @@ class Context:
     payload: Any = None
     """The arguments of the job. If the message is not a job, the text of the message."""
     job_id: UUID = field(default_factory=uuid4)
-    """The id of the job, which is the same in all attempts."""
+    """The id of the job, which is the same in all attempts. A replay has another one: see `idempotency_key`."""
     queue: str = ""
     attempt: int = 1
     """The number of this attempt, from 1."""
@@ -115,10 +119,29 @@ class Context:
     progress_json: str | None = field(default=None, repr=False)
     """The last `progress` of this attempt."""
     key: str | None = None
-    """In a subscriber, the key of the event. For a batch, the context describes the first event."""
+    """In a subscriber, the key of the event. For a batch, the context describes the first event; see `batch`."""
     events: EventLease | None = field(default=None, repr=False)
     retry: Retry | None = field(default=None, repr=False)
     """The retries that the worker applies."""
+    batch: list[BatchEvent] = field(default_factory=list, repr=False)
+    """In a handler with `batch`, an entry for each event that it has got, in the same order."""
+    is_under_once: bool = field(default=False, repr=False)
+    """Whether `once` does the work of `first_time` and `complete`."""
+    original: Original | None = field(default=None, repr=False)
+    """The job's first message, if the broker was asked for it."""
+    number_texts: NumberTexts = field(default_factory=NumberTexts, repr=False, compare=False)
+
+    @property
+    def idempotency_key(self) -> str:
+        """A key for other systems, which stays the same through retries, replays and repairs."""
+        if self.events:
+            return self.events.ids[0]
+        return str((self.original or guess_original(self.message)).message_id if self.message else self.job_id)
+
+    @property
+    def scheduled_for(self) -> datetime | None:
+        """The time in UTC for which a cron schedule has enqueued the job, also in a replay. `None` for other jobs."""
+        return (self.original or guess_original(self.message)).scheduled_for if self.message else None
 
     @property
     def is_batch(self) -> bool:
@@ -166,21 +189,27 @@ class Context:
         job, or if it was cancelled. Outside of a worker, for example in a test, this does nothing.
 
         `result` is stored with the completion, instead of the function's return value, which would come too late.
+        Under `once`, this call only notes the result.
         """
         kept = KeptResult.of(result) if self.keeps_result or result is not None else None
 
         def check(is_completed: bool) -> None:
             if not is_completed:
-                raise LeaseLostError("the lease of the job has ended, so another worker may run it; roll back")
+                raise LeaseLostError(LEASE_LOST_TEXT)
             self.is_completed, self.kept_result = True, kept
 
+        def note_result() -> None:
+            self.kept_result = None if result is None else kept
+
         driver = driver_of(connection, "Context.complete")
+        if kept and self.is_batch:
+            raise ValueError("a batch of events cannot have a result")
+        if self.is_under_once:
+            return driver.answer(note_result)
         if not self.message:
             return driver.answer(lambda: check(True))
         message = self.message
         if self.events and self.is_batch:
-            if kept:
-                raise ValueError("a batch of events cannot have a result")
             batch = {"lease_id": message.lease_id, "events": 1 + len(self.events.others)}
             return driver.fetch(COMPLETE_BATCH, encode(batch), check)
         argument = {**_address(message), "lease_id": message.lease_id}
@@ -198,18 +227,40 @@ class Context:
         """Return whether no committed transaction has called this for the job in this consumer group before.
 
         Returns false also if a person replays a job that was done. Outside of a worker, returns true. If only some
-        events of a batch are new, it raises a `JobError`, so that they come again one by one.
+        events of a batch are new, it raises a `JobError`, so that they come again one by one. Under `once`, it is true.
         """
         driver = driver_of(connection, "Context.first_time")
-        if not self.message:
+
+        def read(new: int) -> bool:
+            self._warn_of_early_mark(connection, is_new=bool(new))
+            return _are_all_new(len(self.events.ids) if self.events else 1, int(new or 0))
+
+        if not self.message or self.is_under_once:
             answer = driver.answer(lambda: True)
         elif self.events:
             events = {"ids": self.events.ids, "consumer_group": self.group}
-            answer = driver.fetch(COUNT_NEW, encode(events), partial(_are_all_new, len(self.events.ids)))
+            answer = driver.fetch(COUNT_NEW, encode(events), read)
         else:
-            argument = {"consumer": self.job_type, "message_id": _first_id(self.message), "consumer_group": self.group}
-            answer = driver.fetch(FIRST_TIME, encode(argument), bool)
+            argument = {"consumer": self.job_type, "message_id": self.idempotency_key, "consumer_group": self.group}
+            answer = driver.fetch(FIRST_TIME, encode(argument), read)
         return _MustBeAwaited(answer) if isinstance(answer, Coroutine) else answer
+
+    def _warn_of_early_mark(self, connection: object, *, is_new: bool) -> None:
+        is_outside = False
+        # A session with several engines cannot say which connection it has used.
+        with suppress(Exception):
+            is_outside = is_idle(connection)
+        if is_outside:
+            warn_once(
+                "`%s` calls `first_time` outside a transaction, so after a failure its work is skipped; use `once`",
+                self.job_type or "",
+            )
+        if not is_new and self.attempt > 1:
+            warn_once(
+                "`first_time` is false in a retry of `%s`. If a failed attempt has committed it, the rest of that "
+                "attempt's work is skipped; use `once`",
+                self.job_type or "",
+            )
 
     @overload
     def note(self, connection: Connection, note: object) -> None: ...
@@ -237,12 +288,12 @@ def _address(message: Message) -> dict[str, object]:
     return {"partition_id": message.partition_id, "transaction_id": message.transaction_id}
 
 
-def _first_id(message: Message) -> UUID:
-    """Return the id of the job's first message. A replay names it in a header, which producers also use otherwise."""
-    if message.transaction_id.startswith(("dlq:", "repair:")):
-        with suppress(ValueError):
-            return UUID(str((message.headers or {}).get("x-causation-id")))
-    return message.message_id
+def set_original(context: Context, original: Original) -> None:
+    """Replace the guess of a job's first message with the broker's answer."""
+    # The last job of a flow has the id of its first message.
+    if not context.events and COUNTS_HEADER in context.headers and str(context.job_id) == context.idempotency_key:
+        context.job_id = original.message_id
+    context.original = original
 
 
 current: ContextVar[Context] = ContextVar("queen_jobs.current")
@@ -258,11 +309,13 @@ _OPTIONAL_MEMBERS = {"job_id": str, "attempt": int, "enqueued_at_ms": int, "defe
 
 def read_job(message: Message) -> Context:
     """Read a message as a job. If the message is not a job, the result has no `job_type`."""
+    number_texts = NumberTexts()
     try:
-        body = json.loads(message.body)
+        body = number_texts.read(message.body)
         job_type, payload = body["job_type"], body["payload"]
         # The last job of a flow keeps the flow's id through replays.
-        own_id = _first_id(message) if message.headers and COUNTS_HEADER in message.headers else message.message_id
+        ends_flow = message.headers and COUNTS_HEADER in message.headers
+        own_id = guess_original(message).message_id if ends_flow else message.message_id
         job_id = UUID(body["job_id"]) if body.get("job_id") else own_id
         if type(job_type) is not str or any(
             type(body.get(name)) not in (kind, NoneType) for name, kind in _OPTIONAL_MEMBERS.items()
@@ -282,4 +335,5 @@ def read_job(message: Message) -> Context:
         correlation_id=body.get("correlation_id"),
         headers=message.headers or {},
         message=message,
+        number_texts=number_texts,
     )

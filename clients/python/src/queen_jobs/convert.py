@@ -7,21 +7,70 @@ import dataclasses
 import inspect
 import json
 import logging
+import re
 import sys
 from collections import abc
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from functools import cache, cached_property
+from functools import cached_property
 from types import NoneType, SimpleNamespace, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
 from .encode import encode
 from .log import warn_once
+from .number_texts import NumberTexts
+from .pydantic_decimals import with_decimal_texts
+from .records import fields_of, has_readable_annotations, is_typed_dict, with_type_arguments
 
 logger = logging.getLogger("queen_jobs")
+
+_NUMBER = r"(\d+(?:\.\d+)?)"
+_ISO_DURATION = re.compile(
+    rf"([-+]?)P(?=.)(?:{_NUMBER}Y)?(?:{_NUMBER}W)?(?:{_NUMBER}D)?"
+    rf"(?:T(?=.)(?:{_NUMBER}H)?(?:{_NUMBER}M)?(?:{_NUMBER}S)?)?"
+)
+_DURATION_UNITS = (365 * 86_400, 7 * 86_400, 86_400, 3600, 60, 1)
+"""In seconds. pydantic writes 365 days as a year. A month has no fixed length."""
+
+_NO_TEXTS = NumberTexts()
+_number_texts: ContextVar[NumberTexts] = ContextVar("queen_jobs.number_texts", default=_NO_TEXTS)
+_all_annotations: ContextVar[bool] = ContextVar("queen_jobs.all_annotations", default=False)
+
+
+@contextmanager
+def converting(number_texts: NumberTexts, *, all_annotations: bool) -> abc.Iterator[None]:
+    """Give the conversions in this block the digits of their payload, and the default `convertAllAnnotations`."""
+    texts_token = _number_texts.set(number_texts)
+    annotations_token = _all_annotations.set(all_annotations)
+    try:
+        yield
+    finally:
+        _number_texts.reset(texts_token)
+        _all_annotations.reset(annotations_token)
+
+
+def _may_convert(fields: str, kind: type) -> bool:
+    """Return whether the defaults allow a conversion, and warn if not. A program may rely on the plain JSON."""
+    if not _all_annotations.get():
+        warn_once(
+            "the %s of %s are not converted; in arguments, a worker converts them after SELECT queen.use_defaults('0.5')",
+            fields,
+            kind.__qualname__,
+        )
+    return _all_annotations.get()
+
+
+def _duration(value: str | float) -> timedelta:
+    if not isinstance(value, str):
+        return timedelta(seconds=value)
+    sign, *amounts = _expect(_ISO_DURATION.fullmatch(value), re.Match).groups("0")
+    parts = (timedelta(seconds=unit) * float(amount) for unit, amount in zip(_DURATION_UNITS, amounts, strict=True))
+    return sum(parts, timedelta()) * (-1 if sign == "-" else 1)
+
 
 _SCALARS: dict[type, tuple[tuple[type, ...], abc.Callable[[Any], object]]] = {
     NoneType: ((NoneType,), lambda _: None),
@@ -31,11 +80,11 @@ _SCALARS: dict[type, tuple[tuple[type, ...], abc.Callable[[Any], object]]] = {
     str: ((str,), str),
     bytes: ((str,), str.encode),
     UUID: ((str,), UUID),
-    Decimal: ((str, int, float), lambda value: Decimal(str(value))),
+    Decimal: ((str, int, float), lambda value: Decimal(_number_texts.get().take(value))),
     datetime: ((str,), datetime.fromisoformat),
     date: ((str,), date.fromisoformat),
     time: ((str,), time.fromisoformat),
-    timedelta: ((int, float), lambda value: timedelta(seconds=value)),
+    timedelta: ((int, float, str), _duration),
 }
 """For each type, the types of JSON from which it is made, and how."""
 
@@ -145,10 +194,10 @@ def _convert_or_raise(value: Any, annotation: Any, path: str) -> Any:
         return make(_expect(value, *sources))
     if issubclass(kind, Enum):
         return _convert_enum(value, kind)
-    if dataclasses.is_dataclass(kind) or _is_typed_dict(kind):
-        return _convert_record(_expect(value, dict), kind, path)
+    if dataclasses.is_dataclass(kind) or is_typed_dict(kind):
+        return _convert_record(_expect(value, dict), annotation, path)
     if issubclass(kind, tuple) and hasattr(kind, "_fields"):
-        return _convert_record(dict(zip(kind._fields, _expect(value, list), strict=False)), kind, path)
+        return _convert_record(dict(zip(kind._fields, _expect(value, list), strict=False)), annotation, path)
     if kind in _COLLECTIONS:
         elements = _expect(value, list)
         is_fixed = kind is tuple and arguments and arguments[-1] is not Ellipsis
@@ -208,11 +257,6 @@ def _convert_enum(value: Any, kind: type[Enum]) -> Enum:
     return next(member for member in kind if json.loads(encode({"value": member}))["value"] == value)
 
 
-def _is_typed_dict(kind: Any) -> bool:
-    """Unlike `typing.is_typeddict`, also know those of `typing_extensions`, which pydantic demands before 3.12."""
-    return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
-
-
 def _convert_key(key: str, annotation: Any, path: str) -> Any:
     with suppress(_MisfitError):
         return _convert(key, annotation, f"{path}[…]")
@@ -221,31 +265,18 @@ def _convert_key(key: str, annotation: Any, path: str) -> Any:
 
 
 def _field_names(kind: Any) -> abc.Iterable[str]:
-    return getattr(kind, "model_fields", None) or (_fields(kind) if isinstance(kind, type) else ())
+    return getattr(kind, "model_fields", None) or (fields_of(kind) if isinstance(kind, type) else ())
 
 
-@cache
-def _fields(kind: Any) -> dict[str, tuple[Any, bool]]:
-    """Return the annotation of each field of a dataclass, `TypedDict` or `NamedTuple`, and whether it is required."""
-    if dataclasses.is_dataclass(kind):
-        fields = [field for field in dataclasses.fields(kind) if field.init]
-        required = {field.name: field.default is field.default_factory is dataclasses.MISSING for field in fields}
-    elif _is_typed_dict(kind):
-        # `__required_keys__` is wrong if the annotations are texts.
-        required = dict.fromkeys(kind.__required_keys__ | kind.__optional_keys__, False)
-    else:
-        required = {name: name not in kind._field_defaults for name in getattr(kind, "_fields", ())}
-    try:
-        annotations = get_type_hints(kind) if required else {}
-    except Exception as error:
-        logger.warning("the fields of %s are not converted, because an annotation cannot be read: %s", kind, error)
-        annotations = {}
-    return {name: (annotations.get(name, Any), is_required) for name, is_required in required.items()}
-
-
-def _convert_record(value: dict[str, Any], kind: type, path: str) -> Any:
-    members = dict(value) if _is_typed_dict(kind) else {}
-    for name, (annotation, is_required) in _fields(kind).items():
+def _convert_record(value: dict[str, Any], record: Any, path: str) -> Any:
+    kind = get_origin(record) or record
+    members = dict(value) if is_typed_dict(kind) else {}
+    is_converted = has_readable_annotations(kind) or _may_convert("fields", kind)
+    for name, (declared, is_required) in fields_of(kind).items():
+        annotation = declared if is_converted else Any
+        specific = with_type_arguments(annotation, record, name)
+        if specific != annotation and _may_convert("generic fields", kind):
+            annotation = specific
         if name in value:
             is_default = value[name] is None and getattr(kind, name, ...) is None
             members[name] = None if is_default else _convert(value[name], annotation, f"{path}.{name}")
@@ -267,7 +298,12 @@ def _belongs_to_pydantic(annotation: Any) -> bool:
 def _validate(value: Any, annotation: Any, path: str) -> Any:
     from pydantic import TypeAdapter, ValidationError
 
+    if number_texts := _number_texts.get():
+        value = with_decimal_texts(value, [annotation], number_texts)
     try:
+        # A table of SQLModel skips validation everywhere else.
+        if getattr(annotation, "model_config", {}).get("table") and _may_convert("fields", annotation):
+            return annotation.model_validate(value)
         # From JSON, because a strict model accepts a text for a UUID or a time only there.
         return TypeAdapter(annotation).validate_json(json.dumps(value), by_alias=True, by_name=True)
     except ValidationError as error:

@@ -31,6 +31,8 @@ TAKE_EVENTS = f"""{_MESSAGE}, event::text
 
 SETTLE = f"SELECT index FROM queen.ack_batch(%(items)s::json, %(group)s) WHERE NOT success AND {_LOCK_TIMEOUT}"
 
+FAIL_ONCE = f"SELECT queen.fail_once(%(lease_id)s, %(ids)s::uuid[], %(failure)s::json) WHERE {_LOCK_TIMEOUT}"
+
 SET_PROGRESS = f"""
 SELECT queen.set_progress(p.lease_id, p.transaction_id, p.value::jsonb)
   FROM unnest(%(leases)s::uuid[], %(transaction_ids)s::text[], %(values)s::text[]) p (lease_id, transaction_id, value)
@@ -39,6 +41,13 @@ SELECT queen.set_progress(p.lease_id, p.transaction_id, p.value::jsonb)
 RENEW = f"""
 SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases(%(leases)s::uuid[], %(lease)s)
  WHERE {_LOCK_TIMEOUT}"""
+
+TRANSACTION_STATUS = "SELECT pg_xact_status(%(id)s::text::xid8)"
+
+ORIGINALS = f"""
+SELECT queen.original_message(m.partition_id, m."offset")::text
+  FROM unnest(%(partitions)s::uuid[], %(offsets)s::bigint[]) WITH ORDINALITY m (partition_id, "offset", n)
+ WHERE {_LOCK_TIMEOUT} ORDER BY m.n"""
 
 WAIT = "CALL queen.wait_any(%(queues)s::text[], %(group)s, %(milliseconds)s)"
 

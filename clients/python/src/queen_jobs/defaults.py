@@ -25,6 +25,8 @@ class Defaults:
     description: str = (
         "the original defaults, because this database has chosen none. queen.use_defaults chooses the recommended ones"
     )
+    undone_completion_fails: bool = False
+    converts_all_annotations: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -42,4 +44,12 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
     chosen = json.loads(answer)
     found, description = chosen["worker"], f"the defaults {chosen['version']}"
     retry = Retry(attempts=found["attempts"], max_pause=found["maxPause"])
-    return Defaults(retry, found["timeout"], found["grace"], found["linkDelayedJobs"], description)
+    return Defaults(
+        retry,
+        found["timeout"],
+        found["grace"],
+        found["linkDelayedJobs"],
+        description,
+        undone_completion_fails=found.get("undoneCompletionFails", False),
+        converts_all_annotations=found.get("convertAllAnnotations", False),
+    )

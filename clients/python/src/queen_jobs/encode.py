@@ -17,6 +17,8 @@ from psycopg.abc import Dumper
 from psycopg.adapt import PyFormat
 from psycopg.types.json import Jsonb
 
+from .log import warn_once
+
 _STRING = r'"[^"\\]*(?:\\.[^"\\]*)*"'
 _STRING_OR_SPECIAL_NUMBER = re.compile(rf"{_STRING}|(NaN|Infinity|\d+(?:\.\d+)?e\+\d+)")
 _ESCAPE = re.compile(r"\\ud[89ab]..\\ud[c-f]..|(\\u0000|\\ud[89a-f]..)|\\.")
@@ -45,7 +47,27 @@ def encode(value: object, dumper: Dumper | None = None) -> str:
 
 def encode_event(event: object) -> str:
     """Like `encode`, but other programs read an event, so it has all its fields, under the names that it chooses."""
-    return encode(_plain(event, is_event=True))
+    plain = _plain(event, is_event=True)
+    class_type = getattr(type(event), "type", None)
+    if isinstance(plain, dict) and isinstance(class_type, str | Enum):
+        plain.setdefault("type", class_type)
+    return encode(plain)
+
+
+def _warn_of_aliases(value: Any) -> None:
+    """Warn of the pydantic models in a value whose aliases other services may expect."""
+    if fields := getattr(type(value), "model_fields", None):
+        has_aliases = any(field.serialization_alias not in (None, name) for name, field in fields.items())
+        if has_aliases and "serialize_by_alias" not in value.model_config:
+            warn_once(
+                "the model %s is published with the names of its fields, not with their aliases; choose with "
+                "`serialize_by_alias` in its model_config",
+                type(value).__qualname__,
+            )
+        value = vars(value)
+    if isinstance(value, dict | list | tuple):
+        for member in value.values() if isinstance(value, dict) else value:
+            _warn_of_aliases(member)
 
 
 def _keep_float(match: re.Match[str]) -> str:
@@ -83,6 +105,8 @@ def _plain(value: Any, *, is_event: bool = False) -> Any:
         return {name: _plain(getattr(value, name), is_event=is_event) for name in fields}
     if hasattr(type(value), "model_dump"):
         json.dumps(value.model_dump(), default=_refuse_secret, skipkeys=True)
+        if is_event:
+            _warn_of_aliases(value)
         return value.model_dump(mode="json", by_alias=None if is_event else False, round_trip=not is_event)
     _refuse_secret(value)
     if hasattr(type(value), "__get_pydantic_core_schema__"):

@@ -14,6 +14,7 @@ from .connections import AsyncConnection, Connection, Driver, driver_of
 from .cron import Schedule
 from .encode import encode, encoder
 from .flow_counts import FlowState
+from .keys import Key, key_text
 from .log import warn_once
 from .policy import seconds
 from .sending import tell_outcome
@@ -57,7 +58,7 @@ class Options(TypedDict, total=False):
 
     after: timedelta | float | None
     at: datetime | None
-    key: str | None
+    key: Key | None
     priority: Priority | None
     unique: str | None
     unique_per_job: str | None
@@ -196,8 +197,9 @@ def _text(value: object) -> str | None:
     return None if value is None else value if isinstance(value, str) else str(value)
 
 
-def _partition(job: Enqueueable) -> str | None:
-    key, reserved = _text(job.options.get("key")), PARTITIONS[job.options.get("priority") or job.priority]
+def _partition(job: Enqueueable, own_key: Key | None = None) -> str | None:
+    key = key_text(job.options.get("key") if own_key is None else own_key)
+    reserved = PARTITIONS[job.options.get("priority") or job.priority]
     if key is not None and reserved is not None:
         raise ValueError('a job with a `key` cannot be urgent or low; leave out the key, or pass priority="normal"')
     return reserved or key
@@ -225,8 +227,8 @@ def schedule(job: Enqueueable, name: str, cron: str, payload: Mapping[str, Any])
     return Schedule(job.queue, name, cron, "Default" if partition is None else partition, encode(content))
 
 
-def _push_arguments(job: Enqueueable) -> dict[str, Any]:
-    queue, key, options = job.queue, _partition(job), job.options
+def _push_arguments(job: Enqueueable, own_key: Key | None = None) -> dict[str, Any]:
+    queue, key, options = job.queue, _partition(job, own_key), job.options
     after, at = options.get("after"), options.get("at")
     unique, transaction_id = _text(options.get("unique")), _text(options.get("transaction_id"))
     arguments: dict[str, Any] = {"queue": queue, "partition": key, "transactionId": transaction_id, "deliverAt": at}
@@ -253,7 +255,11 @@ def _push_arguments(job: Enqueueable) -> dict[str, Any]:
 
 
 def items(
-    connection: object, job: Enqueueable, payloads: Sequence[Mapping[str, Any]], announced: list[hooks.NewJob]
+    connection: object,
+    job: Enqueueable,
+    payloads: Sequence[Mapping[str, Any]],
+    announced: list[hooks.NewJob],
+    keys: Sequence[Key | None] | None = None,
 ) -> str:
     """Return the argument of `queen.push_items`, after the hooks have seen each job."""
     options, envelope, headers = job.options, _envelope(job), _headers(job)
@@ -263,18 +269,20 @@ def items(
     encode_content = encoder(None if job.convert else connection)
     shared = encode(_push_arguments(job))[:-1]
 
-    def start_of_item() -> str:
+    def start_of_item(key: Key | None = None) -> str:
+        start = shared if key is None else encode(_push_arguments(job, key))[:-1]
         new = hooks.NewJob(
             job.name, job.queue, dict(headers), is_delayed=bool(options.get("after") or options.get("at"))
         )
         announced.append(new)
         for hook in hooks.before:
             hook(new)
-        return f'{shared},"headers":{encode_content(new.headers)}' if new.headers else shared
+        return f'{start},"headers":{encode_content(new.headers)}' if new.headers else start
 
-    same = None if hooks.before else start_of_item() if headers else shared
+    same = None if hooks.before or keys else start_of_item() if headers else shared
     bodies = (encode_content({**envelope, "payload": payload}) for payload in payloads)
-    return "[" + ",".join(f'{same or start_of_item()},"payload":{body}}}' for body in bodies) + "]"
+    keyed = zip(bodies, keys or [None] * len(payloads), strict=True)
+    return "[" + ",".join(f'{same or start_of_item(key)},"payload":{body}}}' for body, key in keyed) + "]"
 
 
 def push(
@@ -283,12 +291,13 @@ def push(
     job: Enqueueable,
     payloads: Sequence[Mapping[str, Any]],
     convert: Callable[[list[UUID]], T],
+    keys: Sequence[Key | None] | None = None,
 ) -> T | Awaitable[T]:
     """Enqueue a job once for each payload, with one statement, and return the converted ids."""
     driver = driver_of(connection, f"{job.name}.{call}")
     return tell_outcome(
         driver,
-        lambda announced: _send(driver, job, items(connection, job, payloads, announced), len(payloads), convert),
+        lambda announced: _send(driver, job, items(connection, job, payloads, announced, keys), len(payloads), convert),
     )
 
 

@@ -1,6 +1,8 @@
 """The events of one call of a subscriber's handler. They share a lease, and the worker holds them as one job."""
 
 from dataclasses import dataclass
+from typing import Any
+from uuid import UUID
 
 ALL_TYPES = "*"
 
@@ -24,3 +26,15 @@ class EventLease:
     ids: list[str]
     others: list[dict[str, str]]
     problem: str | None
+
+
+@dataclass(frozen=True)
+class BatchEvent:
+    """What a handler of batches knows about one event, besides its payload."""
+
+    id: UUID
+    idempotency_key: str
+    """Unlike the id, this stays the same in a replay or a repair."""
+    key: str | None
+    type: str | None
+    headers: dict[str, Any]

@@ -9,6 +9,7 @@ from . import hooks
 from .connections import AsyncConnection, Connection, Driver, driver_of
 from .encode import encode, encode_event
 from .enqueue import ONE_ID, push_statement, recorders
+from .keys import key_text
 from .sending import tell_outcome
 
 
@@ -56,7 +57,7 @@ def _send(
         announced.append(new)
         for hook in hooks.before:
             hook(new)
-    names = {"partition": options.get("key"), "transactionId": options.get("transaction_id")}
+    names = {"partition": key_text(options.get("key")), "transactionId": options.get("transaction_id")}
     item = {"queue": queue, "headers": headers or None}
     item |= {
         name: value if isinstance(value, str) else str(value) for name, value in names.items() if value is not None

@@ -14,6 +14,7 @@ from .convert import Parameters
 from .cron import Schedule
 from .enqueue import Options, Priority, merge, push, schedule
 from .flow import open_flow
+from .keys import Key
 from .policy import UNSET, UNSET_RETRY, Fatal, Retry, Settlement, Unset, seconds, settle
 from .rate import Rate, read_rate
 from .result import JobResult, Reader, Timeout
@@ -21,6 +22,9 @@ from .result import JobResult, Reader, Timeout
 P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
+
+ONCE_ATTRIBUTE = "_queen_once"
+"""Marks a function that `once` has made. `functools.wraps` passes it on to the decorators above."""
 
 
 def is_generator(function: Callable[..., object]) -> bool:
@@ -62,6 +66,7 @@ class Job(Generic[P, R]):
         self.timeout = None if timeout is None or timeout is UNSET else seconds(timeout)
         self.has_chosen_timeout = timeout is not UNSET
         self.is_async = inspect.iscoroutinefunction(function)
+        self.once: object = getattr(function, ONCE_ATTRIBUTE, None)
         self.options: Options = {}
         self.priority: Priority = "normal"
         self.keep_result = self.skip_if_unfinished = False
@@ -166,19 +171,37 @@ class Job(Generic[P, R]):
         return payload
 
     @overload
-    def enqueue_many(self, connection: Connection, calls: Iterable[Mapping[str, Any]]) -> list[UUID]: ...
+    def enqueue_many(
+        self, connection: Connection, calls: Iterable[Mapping[str, Any]], *, keys: Iterable[Key | None] | None = None
+    ) -> list[UUID]: ...
     @overload
     def enqueue_many(
-        self, connection: AsyncConnection, calls: Iterable[Mapping[str, Any]]
+        self,
+        connection: AsyncConnection,
+        calls: Iterable[Mapping[str, Any]],
+        *,
+        keys: Iterable[Key | None] | None = None,
     ) -> Awaitable[list[UUID]]: ...
     def enqueue_many(
-        self, connection: Connection | AsyncConnection, calls: Iterable[Mapping[str, Any]]
+        self,
+        connection: Connection | AsyncConnection,
+        calls: Iterable[Mapping[str, Any]],
+        *,
+        keys: Iterable[Key | None] | None = None,
     ) -> list[UUID] | Awaitable[list[UUID]]:
-        """Enqueue a job for each dict of arguments, with one statement. Return their ids in the same order."""
+        """Enqueue a job for each dict of arguments, with one statement. Return their ids in the same order.
+
+        `keys` has a key for each job. With `None` in it, that job has the key of `with_options`, if any.
+        """
         if any(self.options.get(name) is not None for name in ("unique", "unique_per_job", "transaction_id")):
             raise ValueError("with `unique` or `transaction_id`, only one of the jobs would be stored; use `enqueue`")
         payloads = [self._parameters.signature.bind(**call).arguments for call in calls]
-        return push("enqueue_many", connection, self, payloads, lambda ids: ids)
+        if isinstance(keys, str | bytes):
+            raise TypeError("`keys` is a list with a key for each job; for one key, use with_options(key=…)")
+        own_keys = None if keys is None else list(keys)
+        if own_keys is not None and len(own_keys) != len(payloads):
+            raise ValueError(f"`keys` needs a key for each of the {len(payloads)} jobs, but has {len(own_keys)}")
+        return push("enqueue_many", connection, self, payloads, lambda ids: ids, own_keys)
 
     def with_flow_options(
         self,

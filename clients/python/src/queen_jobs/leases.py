@@ -4,7 +4,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from uuid import UUID
@@ -22,6 +22,14 @@ logger = logging.getLogger("queen_jobs")
 
 CHECK_INTERVAL = 0.5
 """How often a worker asks whether its jobs are cancelled, once they have run so long, in seconds."""
+
+
+@dataclass(frozen=True)
+class IfUndone:
+    """What becomes of a job whose function has called `complete` in a transaction that does not commit."""
+
+    settlement: Settlement
+    announce: Callable[["Held"], asyncio.Task[None]]
 
 
 @dataclass(eq=False)
@@ -43,6 +51,11 @@ class Held(Caller):
     is_cancelled: bool = False
     """Whether the broker has ended the lease before its time."""
     sent_progress: str | None = None
+    waits_for_connection: bool = False
+    """Whether `once` waits for its pool, so that the handler has not begun."""
+    handled_ids: Sequence[str] = ()
+    """The events of a batch that the handler has got under `once`."""
+    if_undone: IfUndone | None = None
 
     @property
     def is_stuck(self) -> bool:

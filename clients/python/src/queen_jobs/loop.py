@@ -13,11 +13,12 @@ from typing import Any
 
 import psycopg
 
-from .context import Context
+from .context import Context, set_original
 from .database import HAS_WORK, RETRY_PAUSE, TAKE, TAKE_EVENTS, WAIT, Message
 from .health import Readiness
 from .keep import Kept
 from .leases import Held, Leases
+from .originals import may_be_replay, read_originals
 from .places import MAX_UNSETTLED as MAX_UNSETTLED
 from .places import SUSPECT_LOSSES as SUSPECT_LOSSES
 from .places import SUSPECT_TIME as SUSPECT_TIME
@@ -126,9 +127,25 @@ class Taker:
                 self.readiness = Readiness.READY
                 self.on_ready()
         self.turns.record(queue, asked=free, got=len(rows))
-        for row in rows:
-            self.places.start(Held(*self.read(row), self.connection.sent_at + self.worker.lease))
+        await self.start(queue, [Held(*self.read(row), self.connection.sent_at + self.worker.lease) for row in rows])
         return len(rows)
+
+    async def start(self, queue: str, taken: list[Held]) -> None:
+        """Start the jobs of a pop, when the broker has said which of them are replays."""
+        try:
+            originals = await read_originals(self.connection, [held.message for held in taken])
+        except psycopg.Error as error:
+            logger.warning("cannot look up the replays in the queue `%s`: %s", queue, explain(error))
+            self.paused[queue] = time.monotonic() + RETRY_PAUSE
+            originals = None
+        for held in taken:
+            if originals is None and may_be_replay(held.message):
+                self.places.leases.add(held)
+                self.places.give_back(held)
+                continue
+            if originals and (original := originals.get(held.message.message_id)):
+                set_original(held.context, original)
+            self.places.start(held)
 
     async def wait(self) -> None:
         """Wait until one of the queues may have a message, or the pause of one is over."""
@@ -243,6 +260,8 @@ class Loop:
         self.places.is_stopping = True
         for held in self.places.running:
             held.context.should_stop = True
+            if held.waits_for_connection:
+                held.interrupt()
         await self.taker.stop(self.taker_task)
         await self.until(self.places.has_no_tasks, grace_ends_at - time.monotonic())
         for held in self.places.running:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 from uuid import UUID
 
 from opentelemetry import trace
@@ -82,27 +83,39 @@ def _fail(span: trace.Span, error: BaseException | None) -> None:
     span.set_status(trace.StatusCode.ERROR)
 
 
+def _producer(headers: dict[str, Any]) -> TraceContext:
+    return _propagator.extract({name: text for name, text in headers.items() if isinstance(text, str)}, TraceContext())
+
+
+def _links(job: Context) -> Iterator[trace.Link]:
+    events = [(event.headers, {"messaging.message.id": str(event.id)}) for event in job.batch]
+    for headers, attributes in events or [(job.headers, {})]:
+        created = trace.get_current_span(_producer(headers)).get_span_context()
+        if created.is_valid:
+            yield trace.Link(created, attributes)
+
+
 @contextmanager
 def _process(job: Context) -> Iterator[None]:
-    headers = {name: text for name, text in job.headers.items() if isinstance(text, str)}
-    producer = _propagator.extract(headers, TraceContext())
-    created = trace.get_current_span(producer).get_span_context()
     attributes = _attributes("process", job.queue, job.job_type or "")
     attributes |= {
-        "messaging.message.id": str(job.job_id),
         "messaging.consumer.group.name": job.group,
         "queen.job.attempt": job.attempt,
     }
+    if job.batch:
+        attributes["messaging.batch.message_count"] = len(job.batch)
+    else:
+        attributes["messaging.message.id"] = str(job.job_id)
     # A job that runs tomorrow must not extend the trace of today's request.
     wish = job.headers.get(NEW_TRACE_HEADER)
     is_new = wish is True or (wish == BY_DEFAULTS and delayed_jobs_are_linked.is_set())
-    continues = job.attempt == 1 and job.deferrals == 0 and not is_new
+    continues = job.attempt == 1 and job.deferrals == 0 and not is_new and not job.batch
     span = _attempts[id(job)] = _tracer.start_span(
         f"process {job.queue}",
-        context=producer if continues else TraceContext(),
+        context=_producer(job.headers) if continues else TraceContext(),
         kind=trace.SpanKind.CONSUMER,
         attributes=attributes,
-        links=[trace.Link(created)] if created.is_valid else [],
+        links=list(_links(job)),
     )
     with trace.use_span(span, record_exception=False, set_status_on_exception=False):
         yield

@@ -9,6 +9,7 @@ from random import random
 from traceback import format_exception, format_exception_only
 from typing import Any, Final
 
+from .connections import is_instance
 from .database import Message
 from .kept_value import KeptResult
 from .log import warn_once
@@ -18,6 +19,15 @@ MAX_PAUSE = 315_360_000.0
 
 MAX_TEXT = 65_536
 """The most characters of an error or a traceback that the worker sends. The broker keeps fewer."""
+
+MIN_UNDONE_PAUSE = 1.0
+"""The shortest pause after a completion that was not committed, in seconds."""
+
+COMMITTED_EARLY = ("permanent", "committed_early")
+COMMITTED_EARLY_TEXT = (
+    "the handler committed early: it ended the transaction of once itself, so a part of its work may be stored. "
+    "A replay runs the whole handler again"
+)
 
 
 class Unset(Enum):
@@ -58,6 +68,13 @@ class Fatal(JobError):
     """Trying again cannot help, so the job becomes a dead letter at once."""
 
     def __init__(self, text: str) -> None:
+        super().__init__(text)
+
+
+class CommittedEarlyError(Fatal):
+    """A handler has ended the transaction of `once`. Another attempt could repeat what it has stored."""
+
+    def __init__(self, text: str = COMMITTED_EARLY_TEXT) -> None:
         super().__init__(text)
 
 
@@ -131,13 +148,21 @@ class Settlement:
     """Where the attempt has failed."""
     result: KeptResult | None = None
     splits_batch: bool = False
+    needs_ack: bool = True
+    """False if the lease has ended, so that there is nothing to report."""
 
     def for_batch(self) -> "Settlement":
         """Return the result for several events. A failure is none of any event: they come again one by one."""
+        if self.dead == COMMITTED_EARLY:
+            return self
         return Settlement("retry", self.error, splits_batch=True) if self.status == "failed" else self
 
     def log_entry(self) -> tuple[int, str]:
         """Return the level and the text for the log."""
+        if self is SKIPPED:
+            return logging.INFO, "skipped: it was done before"
+        if self is LEASE_LOST:
+            return logging.WARNING, f"rolled back: {self.error}"
         if self.error is None:
             return logging.DEBUG, "done"
         if self.splits_batch:
@@ -179,6 +204,15 @@ def _storable(text: str) -> str:
 
 DONE = Settlement("completed")
 
+COMMITTED = Settlement("completed", needs_ack=False)
+"""`once` has committed the handler's work with the completion."""
+
+SKIPPED = Settlement("completed", needs_ack=False)
+"""`once` has completed the job without calling the handler."""
+
+LEASE_LOST = Settlement("release", "its lease has ended, or it was cancelled", needs_ack=False)
+"""The broker has refused the completion of `once`."""
+
 GIVEN_BACK = Settlement("release")
 """The worker stops before the job has ended. The broker counts neither an attempt nor a delivery."""
 
@@ -186,8 +220,20 @@ MALFORMED = Settlement("failed", "malformed envelope", dead=("malformed", "malfo
 """The message is not a job."""
 
 COMPLETED_BY_FUNCTION = Settlement("retry")
-"""The function has completed the job in its own transaction. The broker refuses this settlement if that transaction was
-committed, and otherwise delivers the job again."""
+"""The function has completed the job in its own transaction. The worker reports `undone` for it, which the broker
+refuses if that transaction was committed."""
+
+
+def undone(attempt: int, retry: Retry, *, uses_attempt: bool) -> Settlement:
+    """Return the result for a job whose completion was rolled back."""
+    text = "the function called `complete`, but did not commit that transaction"
+    try:
+        pause = max(MIN_UNDONE_PAUSE, retry.pause(attempt))
+    except OverflowError:
+        pause = retry.max_pause
+    if uses_attempt:
+        return _settle(JobError(text, after=pause), attempt, retry)
+    return Settlement("retry", text, after=pause)
 
 
 def no_handler(job_type: str, *, is_event: bool = False) -> Settlement:
@@ -223,8 +269,21 @@ def is_expected(error: BaseException) -> bool:
     return all(isinstance(cause, JobError) for cause in causes(error))
 
 
+def hide_parameters(error: BaseException) -> None:
+    """Keep the parameters of SQLAlchemy's statements, which come from the payload, out of the text of an exception."""
+    seen: set[int] = set()
+    left: list[Any] = [error]
+    while left:
+        if (one := left.pop()) is not None and id(one) not in seen:
+            seen.add(id(one))
+            if is_instance(one, "sqlalchemy.exc", "StatementError"):
+                one.hide_parameters = True
+            left += [one.__cause__, one.__context__, *causes(one)]
+
+
 def settle(error: BaseException, attempt: int, retry: Retry) -> Settlement:
     """Return the result of an attempt that ended with this exception."""
+    hide_parameters(error)
     try:
         settlement = _settle(error, attempt, retry)
     except Exception as problem:
@@ -236,6 +295,8 @@ def settle(error: BaseException, attempt: int, retry: Retry) -> Settlement:
 
 def _settle(error: BaseException, attempt: int, retry: Retry) -> Settlement:
     """In a group of exceptions, a `Fatal` decides, then the first failure, then the longest deferral."""
+    if isinstance(error, CommittedEarlyError):
+        return Settlement("failed", str(error), dead=COMMITTED_EARLY)
     inner = causes(error)
     if fatal := [cause for cause in inner if isinstance(cause, Fatal)]:
         return Settlement("failed", f"fatal error: {fatal[0]}", dead=("permanent", "fatal"))

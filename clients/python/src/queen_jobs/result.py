@@ -1,7 +1,6 @@
 """Reads what has become of a job, and waits for it, on a connection of the library's user."""
 
 import asyncio
-import json
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -10,8 +9,10 @@ from typing import Any, Generic, Literal, TypeAlias, TypeVar, cast, overload
 from uuid import UUID
 
 from .connections import AsyncConnection, Connection, Driver, driver_of
+from .convert import converting
 from .encode import encode
 from .enqueue import read_id, recorders
+from .number_texts import NumberTexts
 from .policy import seconds
 
 T = TypeVar("T")
@@ -147,7 +148,9 @@ def read_result(
     value, text, problem = None, row.get("result_text"), row.get("result_error")
     if text is not None:
         try:
-            value = convert(json.loads(text))
+            number_texts = NumberTexts()
+            with converting(number_texts, all_annotations=False):
+                value = convert(number_texts.read(text))
         except (RecursionError, ValueError) as error:
             problem = str(error)
     return JobResult(

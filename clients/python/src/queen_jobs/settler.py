@@ -5,16 +5,17 @@ cannot reach a shard, each queue gets a statement of its own.
 """
 
 import asyncio
+import json
 import logging
 import time
 from contextlib import suppress
 
 import psycopg
 
-from .database import RETRY_PAUSE, SETTLE
+from .database import FAIL_ONCE, RETRY_PAUSE, SETTLE
 from .kept_value import with_result
 from .leases import Held, Leases, by_queue
-from .policy import COMPLETED_BY_FUNCTION, Settlement
+from .policy import COMMITTED_EARLY, COMPLETED_BY_FUNCTION, Settlement
 from .progress import ProgressSender
 from .worker_connection import LOST_SHARD, explain, is_lasting
 
@@ -37,6 +38,9 @@ class Settler:
         """Settle a job soon, unless it has a settlement already."""
         if held.settlement is None:
             held.settlement = settlement
+            if not settlement.needs_ack:
+                self._leases.remove(held)
+                return
             self._ended[held] = settlement
             self._has_ended.set()
 
@@ -81,9 +85,13 @@ class Settler:
         self.postponed.update(batch)
         self._leases.changed.set()
 
-    def _remove(self, held: Held) -> None:
+    def _remove(self, held: Held, announcement: asyncio.Task[None] | None = None) -> None:
         del self._ended[held]
-        self._leases.remove(held)
+        if announcement:
+            # A stopping worker waits for the jobs that it holds.
+            announcement.add_done_callback(lambda _: self._leases.remove(held))
+        else:
+            self._leases.remove(held)
         self._failing_since.pop(held, None)
         self.postponed.discard(held)
 
@@ -106,13 +114,26 @@ class Settler:
     async def _settle(self, batch: list[Held]) -> None:
         # A progress needs the lease, which ends with the settlement.
         await self._progress.send(batch)
-        ended = [(held, self._ended[held]) for held in batch]
+        failed_whole = [held for held in batch if held.context.is_batch and self._ended[held].dead == COMMITTED_EARLY]
+        for held in failed_whole:
+            await self._fail_whole_batch(held)
+        if ended := [(held, self._ended[held]) for held in batch if held not in failed_whole]:
+            await self._acknowledge(ended)
+        for held in failed_whole:
+            self._remove(held)
+
+    async def _fail_whole_batch(self, held: Held) -> None:
+        """Make a dead letter of each event that the handler has got. An ack ends an ordered lease at the first."""
+        failure = self._ended[held].acknowledgment(held.message, held.context.job_type)
+        arguments = {"lease_id": held.message.lease_id, "ids": held.handled_ids, "failure": json.dumps(failure)}
+        await self._leases.connection.fetch(FAIL_ONCE, arguments)
+
+    async def _acknowledge(self, ended: list[tuple[Held, Settlement]]) -> None:
         firsts, others = [], []
         for held, settlement in ended:
-            item = settlement.acknowledgment(held.message, held.context.job_type)
-            firsts.append(with_result(item, settlement.result))
-            if held.context.events:
-                others += [with_result(item | other, None) for other in held.context.events.others]
+            first, *rest = _acknowledgments(held, settlement)
+            firsts.append(first)
+            others += rest
         items = ", ".join(firsts + others)
         rows = await self._leases.connection.fetch(SETTLE, {"items": f"[{items}]", "group": self._group})
         refused = {index for (index,) in rows}
@@ -124,5 +145,18 @@ class Settler:
                 )
             elif is_completed != (index in refused) and (is_completed or not held.context.is_completed):
                 cause = "the transaction with its completion was undone" if is_completed else "its lease had ended"
-                logger.warning("message %s is delivered again, because %s", held.message.message_id, cause)
-            self._remove(held)
+                is_dead = is_completed and held.if_undone and held.if_undone.settlement.dead
+                effect = "a dead letter" if is_dead else "delivered again"
+                logger.warning("message %s is %s, because %s", held.message.message_id, effect, cause)
+            undone = held.if_undone if is_completed and index not in refused else None
+            self._remove(held, undone.announce(held) if undone else None)
+
+
+def _acknowledgments(held: Held, settlement: Settlement) -> list[str]:
+    """Return the elements for `queen.ack_batch`: that of a job, or one for each event."""
+    if settlement is COMPLETED_BY_FUNCTION and held.if_undone:
+        settlement = held.if_undone.settlement
+    context = held.context
+    item = settlement.acknowledgment(held.message, context.job_type)
+    others = context.events.others if context.events else ()
+    return [with_result(item, settlement.result), *(with_result(item | other, None) for other in others)]

@@ -17,12 +17,15 @@ from .captured_events import CapturedEvent as CapturedEvent
 from .captured_events import adeliver as adeliver
 from .captured_events import calling_handler
 from .captured_flows import CapturedFlows
-from .connections import Driver
+from .connections import AsyncConnection, Connection, Driver, driver_of
 from .context import Context, current
+from .convert import converting
 from .enqueue import PARTITIONS, Cancelled, JobState, Priority, recorders, warn_of_other_type
+from .exactly_once import test_connections
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowState
 from .job import Job
 from .kept_value import call_into
+from .number_texts import NumberTexts
 from .subscriber import Subscriber
 
 MAX_FOLLOWING_JOBS = 10_000
@@ -136,6 +139,7 @@ class Jobs(list[CapturedJob]):
             correlation_id=captured.correlation_id,
             headers=captured.headers,
             keeps_result=job.keep_result,
+            is_under_once=job.once is not None,
         )
         token = current.set(context)
         key = (captured.queue, captured.id)
@@ -367,3 +371,21 @@ def capture(*, convert: bool = False) -> Iterator[Jobs]:
         yield jobs
     finally:
         recorders[:] = [recorder for recorder in recorders if recorder is not jobs]
+
+
+@contextmanager
+def use_transaction(connection: Connection | AsyncConnection) -> Iterator[None]:
+    """Give handlers under `once` a savepoint in the test's transaction, so that its rollback undoes their work."""
+    driver_of(connection, "use_transaction")
+    test_connections.append(connection)
+    try:
+        yield
+    finally:
+        test_connections.remove(connection)
+
+
+@contextmanager
+def convert_all_annotations() -> Iterator[None]:
+    """Convert arguments in this block as a worker does whose database has `queen.use_defaults('0.5')`."""
+    with converting(NumberTexts(), all_annotations=True):
+        yield

@@ -235,7 +235,8 @@ class Worker:
             if declared.done():
                 ordered = set(self.queues) if self.ordered else self._ordered_queues
                 _, kept = declared.result()
-                loop = Loop(self, database, name, ordered=ordered)
+                has_once = any(job.once for job in self.jobs.values())
+                loop = Loop(self, database, name, ordered=ordered, has_own_leases=has_once)
                 self.can_start_jobs = lambda: not loop.places.is_stuck()
                 self.readiness = lambda: loop.taker.readiness
                 if health:

@@ -16,7 +16,7 @@ from django.utils import timezone
 
 from ..context import Context, current_job
 from ..convert import Parameters
-from ..job import Job
+from ..job import ONCE_ATTRIBUTE, Job
 from ..kept_value import KeptResult
 from ..policy import Retry, Settlement, settle
 from . import api
@@ -60,6 +60,7 @@ class TaskJob(Job[..., Any]):
         super().__init__(run, task.queue_name, task.module_path, retry, timeout, backend.convert)
         self.has_chosen_timeout = own.has_chosen_timeout or backend.has_chosen_timeout
         self.is_async = inspect.iscoroutinefunction(task.func)
+        self.once = getattr(task.func, ONCE_ATTRIBUTE, None)
         self.keep_result = self.shows_payload = backend.supports_get_result
         priority = task.priority
         self.priority = "urgent" if priority > 0 else "low" if priority < 0 else "normal"

@@ -1,0 +1,221 @@
+"""The decorator `once`. `sources` borrows its connection, and `once_run` has its part in a worker's attempt."""
+
+import asyncio
+import functools
+import inspect
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import AsyncExitStack, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any, ParamSpec, Protocol, TypeVar, overload
+
+from .context import current_job
+from .convert import Parameters
+from .job import ONCE_ATTRIBUTE, is_generator
+from .log import warn_once
+from .once_run import DoneMeanwhileError, OnceRun, current_run
+from .policy import CommittedEarlyError
+from .sources import borrow, check_source, is_pool_exhausted
+from .transactions import NO_OPERATION, Transaction, resolved, transaction_on
+
+P = ParamSpec("P")
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+
+POOL_RETRY_PAUSE = 0.05
+"""The pause before a pool without a free connection is asked again, in seconds."""
+
+test_connections: list[object] = []
+"""The open blocks of `testing.use_transaction`. Like those of `capture`, they apply to all threads."""
+
+
+@dataclass
+class _Surrounding:
+    """The transaction of a running handler, which the functions that it calls with the same source join."""
+
+    source: object
+    transaction: Transaction | None
+
+
+_surrounding: ContextVar[_Surrounding | None] = ContextVar("queen_jobs.surrounding", default=None)
+
+
+class _TakesTransactionFirst(Protocol[P, R_co]):
+    def __call__(self, tx: Any, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+
+
+class _Decorator(Protocol):
+    # Python's types can remove only a first parameter.
+    @overload
+    def __call__(self, handler: _TakesTransactionFirst[P, R], /) -> Callable[P, R]: ...
+    @overload
+    def __call__(self, handler: Callable[..., R], /) -> Callable[..., R]: ...  # type: ignore[overload-cannot-match]
+
+
+def once(source: object) -> _Decorator:
+    """Commit a handler's work together with its completion, and skip what was done before.
+
+    Put it below `@job` or `@subscriber.on`. The handler gets an open transaction in its parameter `tx`, which is no
+    argument of the job, and must not commit it. An exception rolls it back.
+
+    `source` is a pool of psycopg, psycopg2 or asyncpg, or an engine, sessionmaker or scoped session of SQLAlchemy. It
+    can also be a function that returns one of these, or a context manager for a connection, such as `Session.begin`.
+    """
+    if inspect.isfunction(source) and "tx" in Parameters(source).signature.parameters:
+        raise TypeError("`once` needs a source of connections, as in @once(pool)")
+
+    def decorate(handler: Callable[..., Any], /) -> Callable[..., Any]:
+        return wrap(handler, source, parameter="tx")
+
+    return decorate
+
+
+def wrap(handler: Callable[..., Any], source: object, *, parameter: str | None) -> Callable[..., Any]:
+    """Return the handler without the parameter that gets the transaction."""
+    if hasattr(handler, "enqueue") or hasattr(handler, ONCE_ATTRIBUTE):
+        raise TypeError("write `@once` one time, below `@job`, `@task` or `@subscriber.on`")
+    if is_generator(inspect.unwrap(handler)):
+        raise TypeError("a handler under `once` cannot contain `yield`, because a call would not run it")
+    wrapped = _Handler(handler, source, parameter)
+
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        return await wrapped.run(wrapped.signature.bind(*args, **kwargs).arguments)
+
+    def call(*args: Any, **kwargs: Any) -> Any:
+        return _run_without_loop(wrapped.run(wrapped.signature.bind(*args, **kwargs).arguments))
+
+    wrapper = functools.wraps(handler)(call_async if wrapped.is_async else call)
+    vars(wrapper).update({"__signature__": wrapped.signature, ONCE_ATTRIBUTE: wrapped})
+    return wrapper
+
+
+def _run_without_loop(coroutine: Coroutine[Any, Any, R]) -> R:
+    """Run a coroutine that never suspends. So one implementation serves handlers with and without `async`."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: R = end.value
+        return result
+    coroutine.close()
+    raise TypeError("the source of `once` is async, so the handler needs `async def`")
+
+
+class _Handler:
+    def __init__(self, function: Callable[..., Any], source: object, parameter: str | None) -> None:
+        self._function, self._source, self._parameter = function, source, parameter
+        self._name = getattr(function, "__name__", type(function).__name__)
+        self.is_async = any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function))))
+        check_source(source, is_async=self.is_async)
+        self._whole_signature = whole = Parameters(function).signature
+        if parameter and parameter not in whole.parameters:
+            raise TypeError(f"under `once`, `{self._name}` needs a parameter named `{parameter}` for the transaction")
+        self.signature = whole.replace(parameters=[one for one in whole.parameters.values() if one.name != parameter])
+
+    async def run(self, arguments: dict[str, Any]) -> Any:
+        surrounding = _surrounding.get()
+        if surrounding and surrounding.transaction and surrounding.source == self._source:
+            return await self._run_in_savepoint(surrounding.transaction, arguments)
+        run = current_run.get()
+        if run and run.handler is self:
+            while True:
+                with suppress(DoneMeanwhileError):
+                    return await self._run_in_worker(run, arguments)
+        if current_job().message:
+            warn_once(
+                "`%s` is called by another job's function, so it commits on its own, and again in each attempt. Put "
+                "`@once` on the job itself. A decorator above it must use functools.wraps",
+                self._name,
+            )
+        if self._parameter is None:
+            # Django's `atomic` is a transaction or a savepoint, whichever the caller needs.
+            async with AsyncExitStack() as stack:
+                return await self._run_in_savepoint(await borrow(stack, self._source, is_async=False), arguments)
+        if test_connections:
+            return await self._run_in_savepoint(transaction_on(test_connections[-1], is_async=self.is_async), arguments)
+        return await self._run_directly(arguments)
+
+    async def _run_in_worker(self, run: OnceRun, arguments: dict[str, Any]) -> Any:
+        async with AsyncExitStack() as stack:
+            transaction = await self._wait_for_connection(stack, run)
+            run.check_may_go_on()
+            stack.callback(run.end)
+            stack.push_async_exit(_rollback_after_error(transaction))
+            await run.begin(transaction)
+            returned = None
+            if any(run.is_new):
+                returned = await self._call(transaction, arguments | run.drop_done_events())
+                await _prepare_commit(transaction)
+            await run.commit(transaction, returned)
+            return returned
+
+    async def _run_directly(self, arguments: dict[str, Any]) -> Any:
+        async with AsyncExitStack() as stack:
+            transaction = await borrow(stack, self._source, is_async=self.is_async)
+            stack.push_async_exit(_rollback_after_error(transaction))
+            await transaction.begin(NO_OPERATION)
+            returned = await self._call(transaction, arguments)
+            await _prepare_commit(transaction)
+            await transaction.commit(NO_OPERATION)
+            return returned
+
+    async def _run_in_savepoint(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+        async with AsyncExitStack() as stack:
+            await transaction.savepoint(stack)
+            return await self._call(transaction, arguments)
+
+    async def _wait_for_connection(self, stack: AsyncExitStack, run: OnceRun) -> Transaction:
+        run.check_may_go_on()
+        run.limit.suspend()
+        try:
+            while True:
+                try:
+                    async with AsyncExitStack() as borrowed:
+                        transaction = await borrow(borrowed, self._source, is_async=self.is_async)
+                        stack.push_async_exit(borrowed.pop_all())
+                        return transaction
+                except Exception as error:
+                    if not is_pool_exhausted(error):
+                        raise
+                warn_once(
+                    "`%s` waits for a connection: its pool is too small, or cannot reach the database", self._name
+                )
+                await resolved((asyncio.sleep if self.is_async else time.sleep)(POOL_RETRY_PAUSE))
+                run.check_may_go_on()
+        finally:
+            run.limit.restart()
+
+    async def _call(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+        bound = self._whole_signature.bind_partial()
+        bound.arguments.update(arguments)
+        if self._parameter:
+            bound.arguments[self._parameter] = transaction.connection
+        surrounding = _Surrounding(self._source, transaction)
+        token = _surrounding.set(surrounding)
+        try:
+            returned = self._function(*bound.args, **bound.kwargs)
+            if self.is_async:
+                return await resolved(returned)
+            if inspect.isawaitable(returned):
+                raise TypeError(f"`{self._name}` returns an awaitable, so under `once` it needs `async def`")
+            return returned
+        finally:
+            # A task that the handler has started keeps the variable.
+            surrounding.transaction = None
+            _surrounding.reset(token)
+
+
+async def _prepare_commit(transaction: Transaction) -> None:
+    if transaction.has_ended():
+        raise CommittedEarlyError
+    await transaction.flush()
+
+
+def _rollback_after_error(transaction: Transaction) -> Callable[..., Awaitable[None]]:
+    async def end(error_type: object, *_: object) -> None:
+        if error_type:
+            # On a broken connection, this fails too. The first exception says why.
+            with suppress(Exception):
+                await transaction.rollback()
+
+    return end

@@ -1,0 +1,164 @@
+"""One attempt of a handler under `once`: the broker's statements, and what the handler and its worker share."""
+
+import time
+from collections.abc import Callable
+from contextvars import ContextVar
+from itertools import compress
+from typing import Any
+
+from .call import TimeLimitError
+from .context import LEASE_LOST_TEXT, LeaseLostError
+from .encode import encode
+from .kept_value import MAX_BYTES, KeptResult, with_result
+from .leases import Held
+from .policy import DONE, CommittedEarlyError, JobError
+from .sources import SHARED_CONNECTION
+from .time_limit import TimeLimit
+from .transactions import Statement, Transaction
+
+BEGIN = """
+SELECT queen.begin_once(o.consumer, o.ids, o.consumer_group)::text
+  FROM json_to_record(CAST(
+$1
+       AS text)::json) o (consumer text, ids uuid[], consumer_group text)"""
+
+FINISH = """
+SELECT queen.finish_once(o.transaction, o.consumer, o.ids, o.consumer_group, {lease_id}, o.messages, o.acks::json)::text
+  FROM json_to_record(CAST(
+$1
+       AS text)::json) o (transaction text, consumer text, ids uuid[], consumer_group text, lease_id uuid, messages int,
+                          acks text, transaction_id text, progress text)"""
+
+# The progress comes first, because it needs the lease. One that is too large must not abort the transaction.
+_LEASE_AFTER_PROGRESS = f"""
+CASE WHEN octet_length(o.progress::jsonb::text) > {MAX_BYTES} THEN o.lease_id
+     WHEN queen.set_progress(o.lease_id, o.transaction_id, o.progress::jsonb) IS NOT NULL THEN o.lease_id END"""
+
+OTHER_TRANSACTION = "QN032"
+LEASE_ENDED = "QN033"
+DONE_MEANWHILE = "QN034"
+UNSUPPORTED = ("42883", "3F000", "0A000")
+"""The function or the schema is missing, or a router refuses the call."""
+
+
+class DoneMeanwhileError(Exception):
+    """Another transaction has done some of the work, so this one rolls back and begins again."""
+
+
+class OnceRun:
+    """`handler` is that of `Job.once`, and `arguments_of` makes its arguments from a payload.
+
+    `open_transactions` has the worker's runs by transaction id. It shows two sessions that hide one connection.
+    """
+
+    def __init__(
+        self,
+        handler: object,
+        held: Held,
+        limit: TimeLimit,
+        arguments_of: Callable[[Any], dict[str, Any]],
+        open_transactions: dict[str, "OnceRun"],
+    ) -> None:
+        self._open_transactions = open_transactions
+        self.handler, self.limit, self._held, self._arguments_of = handler, limit, held, arguments_of
+        self.context = context = held.context
+        self._ids = context.events.ids if context.events else [context.idempotency_key]
+        self._marks = {"consumer": "event" if context.events else context.job_type, "consumer_group": context.group}
+        self._whole_payload, self._whole_batch = context.payload, context.batch
+        self._transaction: Transaction | None = None
+        self.transaction_id: str | None = None
+        self.is_new: list[bool] = []
+        self.is_committed = False
+        self.has_lost_lease = False
+
+    @property
+    def is_commit_sent(self) -> bool:
+        """Whether a commit of the transaction includes the completion."""
+        return self._transaction is not None and self._transaction.is_commit_sent
+
+    def check_may_go_on(self) -> None:
+        """Raise an exception if the worker has ended the attempt. A thread would not notice otherwise."""
+        if self._held.is_interrupted:
+            raise LeaseLostError(LEASE_LOST_TEXT)
+        if self.context.has_timed_out or time.monotonic() > self._held.overdue_at:
+            raise TimeLimitError(self.limit.seconds or 0)
+
+    async def begin(self, transaction: Transaction) -> None:
+        """Begin the transaction, and learn which messages are new."""
+        self._transaction, self.transaction_id = transaction, None
+        self.context.kept_result = None
+        try:
+            answer = await transaction.begin((BEGIN, encode({**self._marks, "ids": self._ids})))
+        except Exception as error:
+            if _sqlstate(error) in UNSUPPORTED:
+                raise JobError(
+                    "`once` needs a connection to the worker's database, with queen 0.5 or later "
+                    "(ALTER EXTENSION queen UPDATE). It does not work through a router"
+                ) from error
+            raise
+        if self._open_transactions.setdefault(answer["transaction"], self) is not self:
+            raise TypeError(SHARED_CONNECTION)
+        self.transaction_id, self.is_new = answer["transaction"], answer["isNew"]
+        self._held.handled_ids = list(compress(self._ids, self.is_new))
+
+    def end(self) -> None:
+        """Note that the transaction has ended in any way."""
+        self._open_transactions.pop(self.transaction_id or "", None)
+
+    def drop_done_events(self) -> dict[str, Any]:
+        """Leave only the new events of a batch in the context. Return the handler's arguments that this changes."""
+        if all(self.is_new):
+            return {}
+        self.context.payload = list(compress(self._whole_payload, self.is_new))
+        self.context.batch = list(compress(self._whole_batch, self.is_new))
+        return self._arguments_of(self.context.payload)
+
+    async def commit(self, transaction: Transaction, returned: object) -> None:
+        """Complete the job, and commit."""
+        context = self.context
+        if context.keeps_result and any(self.is_new):
+            context.kept_result = context.kept_result or KeptResult.of(returned)
+        statement = self._finish_statement()
+        self.check_may_go_on()
+        # From here on, a renewal would wait for this transaction, and then take the lease for lost.
+        context.is_completed = True
+        try:
+            await transaction.commit(statement)
+        except BaseException as error:
+            context.is_completed = transaction.is_commit_sent
+            code = _sqlstate(error)
+            if code == OTHER_TRANSACTION:
+                raise CommittedEarlyError from None
+            if code == DONE_MEANWHILE:
+                raise DoneMeanwhileError from None
+            if code == LEASE_ENDED:
+                self.has_lost_lease = True
+                raise LeaseLostError(LEASE_LOST_TEXT) from None
+            raise
+        self.is_committed = not transaction.is_nested
+
+    def _finish_statement(self) -> Statement:
+        context, message = self.context, self._held.message
+        argument: dict[str, object] = {
+            **self._marks,
+            "transaction": self.transaction_id,
+            "ids": self._held.handled_ids,
+            "lease_id": message.lease_id,
+            "messages": len(self._ids),
+        }
+        # A job may share its lease with others.
+        if context.kept_result or not context.events:
+            argument["acks"] = f"[{with_result(DONE.acknowledgment(message, context.job_type), context.kept_result)}]"
+        if context.progress_json is None:
+            return FINISH.format(lease_id="o.lease_id"), encode(argument)
+        argument |= {"progress": context.progress_json, "transaction_id": message.transaction_id}
+        return FINISH.format(lease_id=_LEASE_AFTER_PROGRESS), encode(argument)
+
+
+current_run: ContextVar[OnceRun | None] = ContextVar("queen_jobs.current_run", default=None)
+
+
+def _sqlstate(error: BaseException) -> str | None:
+    """SQLAlchemy and Django raise their own exceptions from that of the driver."""
+    codes = (getattr(one, name, None) for one in (error, error.__cause__) for name in ("sqlstate", "pgcode"))
+    return next(filter(None, codes), None)

@@ -1,0 +1,113 @@
+"""Mistakes with `complete` and `first_time` are seen, and a job keeps its identity through replays."""
+
+from contextlib import AsyncExitStack
+from datetime import UTC, datetime
+from uuid import uuid4
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from conftest import URL, drain, value
+from once_sources import open_source
+from queen_jobs import Fatal, Retry, Worker, current_job, hooks, job
+from queen_jobs.sources import borrow
+from queen_jobs.transactions import resolved
+
+
+@pytest.mark.parametrize("ordered", [False, True])
+async def test_an_undone_completion_has_a_pause(
+    ordered: bool, database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt]
+) -> None:
+    @job(queue, retry=Retry(attempts=1, first_pause=0))
+    def forgetful() -> None:
+        with psycopg.connect(URL) as connection:
+            current_job().complete(connection)
+            if not attempts:
+                connection.rollback()
+
+    forgetful.with_options(key=7).enqueue(database)
+    await drain(database, Worker(forgetful, ordered=ordered))
+    assert [(one.job.attempt, one.outcome) for one in attempts] == [(1, "done"), (1, "deferred"), (1, "done")]
+    assert attempts[2].waited >= attempts[0].waited + 0.99
+
+
+async def test_an_undone_completion_uses_an_attempt_with_the_new_defaults(
+    recommended: psycopg.Connection, attempts: list[hooks.Attempt]
+) -> None:
+    @job("q", retry=Retry(attempts=1))
+    def task(commits: bool) -> None:
+        with psycopg.connect(make_conninfo(URL, dbname=recommended.info.dbname)) as connection:
+            current_job().complete(connection)
+            if not commits:
+                connection.rollback()
+
+    dead = []
+    healthy, forgetful = task.enqueue_many(recommended, [{"commits": True}, {"commits": False}])
+    await drain(recommended, Worker(task, on_dead_letter=lambda context, _: dead.append(context.job_id)))
+    assert {one.job.job_id: one.outcome for one in attempts} == {healthy: "done", forgetful: "dead"}
+    assert dead == [forgetful]
+    assert value(recommended, "SELECT array_agg(error ~ 'did not commit') FROM queen.dlq('q')") == [True]
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_outside"),
+    [
+        ("psycopg pool", False),
+        ("psycopg pool autocommit", True),
+        ("psycopg2 pool autocommit", True),
+        ("async asyncpg pool", True),
+        ("async asyncpg block", False),
+        ("async sqlalchemy asyncpg sessionmaker", False),
+        ("async sqlalchemy asyncpg sessionmaker autocommit", True),
+    ],
+)
+async def test_first_time_warns_outside_a_transaction(
+    kind: str, is_outside: bool, database: psycopg.Connection, queue: str, warnings: pytest.LogCaptureFixture
+) -> None:
+    @job(queue, retry=Retry(attempts=2, first_pause=0))
+    async def task() -> None:
+        async with AsyncExitStack() as stack:
+            if "sqlalchemy" in kind:
+                connection = await stack.enter_async_context(source.given())
+            else:
+                connection = (await borrow(stack, source.given, is_async=source.is_async)).connection
+            await resolved(current_job().first_time(connection))
+            assert current_job().attempt == 2
+
+    async with open_source(kind) as source:
+        task.enqueue(database)
+        await drain(database, Worker(task))
+    assert value(database, "SELECT count(*) FROM queen.dlq(%s)", queue) == 0
+    assert warnings.text.count("outside a transaction") == warnings.text.count("false in a retry") == is_outside
+
+
+@pytest.mark.parametrize("can_ask", [True, False])
+async def test_replays_keep_the_idempotency_key_and_the_scheduled_time(
+    can_ask: bool,
+    database: psycopg.Connection,
+    queue: str,
+    attempts: list[hooks.Attempt],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    @job(queue)
+    def bill() -> None:
+        raise Fatal("no")
+
+    if not can_ask:
+        monkeypatch.setattr("queen_jobs.originals.ORIGINALS", "SELECT queen.missing_function()")
+    first = bill.with_options(transaction_id="cron:bill:2026-03-01T00:00:00Z").enqueue(database)
+    for _ in range(3):
+        await drain(database, Worker(bill))
+        database.execute("SELECT queen.dlq_move_v1(id) FROM queen.dlq(%s)", [queue])
+    assert [one.job.idempotency_key for one in attempts] == [str(first)] * 3
+    assert attempts[2].job.scheduled_for == (datetime(2026, 3, 1, tzinfo=UTC) if can_ask else None)
+
+
+async def test_a_producer_cannot_make_a_job_look_like_a_replay(
+    database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt]
+) -> None:
+    task = job(queue)(lambda: None).with_options(headers={"x-causation-id": str(uuid4())})
+    ids = {str(task.with_options(transaction_id=f"repair:{n}").enqueue(database)) for n in range(2)}
+    await drain(database, Worker(task))
+    assert {one.job.idempotency_key for one in attempts} == ids
