@@ -99,6 +99,7 @@ async def check_functions(database: psycopg.Connection, blocks: list[str]) -> di
     async with running(Worker(names["welcome"], names["book"])):
         await wait_until_settled(database, "emails")
         await wait_until_settled(database, "payments")
+    names["pool"].close()
     assert value(database, "SELECT cents FROM account") == 12
     assert value(database, f"SELECT count(*) {timers}") == 1
     return names

@@ -1,8 +1,9 @@
 from uuid import UUID
 
 from pydantic import BaseModel
-from queen_jobs import FlowCounts, current_job, job
+from queen_jobs import FlowCounts, current_job, job, once
 from sqlalchemy import func, select
+from sqlalchemy.ext.asyncio import AsyncSession
 
 from .database import Customer, Session
 
@@ -13,12 +14,11 @@ class SignUp(BaseModel):
 
 
 @job("welcomes")
-async def welcome(customer_id: UUID, form: SignUp) -> None:
+@once(Session)
+async def welcome(tx: AsyncSession, customer_id: UUID, form: SignUp) -> None:
     # The credit and the job's completion are committed together, so no customer gets it twice.
-    async with Session.begin() as session:
-        customer = await session.get_one(Customer, customer_id, with_for_update=True)
-        customer.credit += 500
-        await current_job().complete(session)
+    customer = await tx.get_one(Customer, customer_id, with_for_update=True)
+    customer.credit += 500
     print(f"Welcome, {form.name}!", flush=True)
 
 
@@ -34,11 +34,10 @@ class GiftSummary(BaseModel):
 
 
 @job("gifts")
-async def give(customer_id: UUID, cents: int) -> None:
-    async with Session.begin() as session:
-        customer = await session.get_one(Customer, customer_id, with_for_update=True)
-        customer.credit += cents
-        await current_job().complete(session)
+@once(Session)
+async def give(tx: AsyncSession, customer_id: UUID, cents: int) -> None:
+    customer = await tx.get_one(Customer, customer_id, with_for_update=True)
+    customer.credit += cents
 
 
 @job("reports", keep_result=True)
