@@ -13,6 +13,11 @@ const ADVICE: Record<string, string> = {
   "42883": "This library needs a newer queen: ALTER EXTENSION queen UPDATE",
 };
 
+/** Returns whether the login lacks the right to call a function, or an older queen or a router lacks or refuses it. */
+export function isNotCallable(error: unknown): boolean {
+  return [INSUFFICIENT_PRIVILEGE, "42883", "0A000"].includes(sqlState(error) ?? "");
+}
+
 function adviceFor(error: unknown, role: Role): string | undefined {
   if (!isLasting(error)) return undefined;
   const state = sqlState(error) ?? "";

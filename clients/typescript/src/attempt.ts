@@ -5,15 +5,19 @@ import type { Connection } from "./connection.js";
 import { Attempt } from "./context.js";
 import { retryOf, timeoutOf } from "./defaults.js";
 import { JobError } from "./errors.js";
+import type { FirstTimes } from "./first-time.js";
 import { type AfterAttempt, callAround, hooks } from "./hooks.js";
 import { isObject } from "./input.js";
 import type { AnyJob } from "./job.js";
 import type { Held } from "./leases.js";
 import { ALL_TYPES, type Envelope, isBatch, withoutJob } from "./message.js";
 import type { Mismatches } from "./mismatch.js";
+import { OnceRun } from "./once-run.js";
 import {
   afterError,
-  COMPLETED_BY_FUNCTION,
+  afterUndoneCompletion,
+  COMMITTED,
+  COMMITTED_EARLY,
   DONE,
   GIVEN_BACK,
   isExpected,
@@ -22,6 +26,7 @@ import {
   type Settlement,
   splitBatch,
   summary,
+  tracebackOf,
   unreadable,
 } from "./policy.js";
 import { ProgressSender } from "./progress.js";
@@ -47,11 +52,15 @@ export class Run {
   #afterHooks: readonly AfterAttempt[] = hooks.after;
   /** What the hooks around the function have set up, such as its span. Logs and later hooks belong there, too. */
   #scope: AsyncResource | undefined;
+  /** Missing until the function calls a handler of `once`. */
+  #once: OnceRun | undefined;
+  #endedAt: number | undefined;
 
   constructor(
     readonly held: Held,
     private readonly settings: Settings,
     private readonly mismatches: Mismatches,
+    firstTimes: FirstTimes,
     connection: Connection,
   ) {
     const { envelope, message, control } = held;
@@ -62,8 +71,12 @@ export class Run {
       control.beforeComplete ??= this.progress.finish.bind(this.progress);
       this.progress.set(json);
     };
+    control.runOnce = (call) => {
+      this.#once ??= new OnceRun(held, this.#context, connection, settings.logger);
+      return this.#once.run(call);
+    };
     const attempts = this.#job ? retryOf(this.#job, settings.defaults).attempts : 1;
-    const delivery = { message, group: settings.group };
+    const delivery = { message, group: settings.group, firstTimes };
     this.#context = new Attempt(envelope ?? withoutJob(message), message.queue, attempts, control, delivery);
   }
 
@@ -83,9 +96,15 @@ export class Run {
       const input = decoding ? await this.#limit(job, decoding) : envelope.payload;
       isDecoded = true;
       const value = await (hooks.around.length === 0 ? this.#call(job, input) : this.#callWithinHooks(job, input));
+      if (this.#once?.outcome === "committed early") return this.#endCommittedEarly(new Error(COMMITTED_EARLY.error));
       // The function may have returned early because of its signal.
-      return this.#end(control.ending.reason && !control.isCompleted ? GIVEN_BACK : this.#success(value));
+      return control.ending.reason && !control.isCompleted ? this.#end(GIVEN_BACK) : this.#succeed(job, value);
     } catch (error) {
+      if (this.#once && (await this.#once.hasCommittedEarly())) return this.#endCommittedEarly(error);
+      if (this.#once?.outcome) {
+        this.settings.logger.warn(`job ${this.#context.id} is committed, and so done despite ${summary(error)}`);
+        return this.#succeed(job, undefined);
+      }
       if (isInterruption(error, this.held)) return this.#end(GIVEN_BACK, error);
       if (!isDecoded && error instanceof PayloadError) {
         return this.#withoutCall(await this.mismatches.ofUnfitPayload(error.message, message), error);
@@ -103,18 +122,46 @@ export class Run {
   /** Ends the attempt for the hooks, although its function still runs. */
   abandon(): void {
     const { isCompleted, ending } = this.held.control;
-    if (isCompleted) this.#end(COMPLETED_BY_FUNCTION);
+    if (isCompleted) this.#end(DONE);
     else this.#end(GIVEN_BACK, ending.reason);
   }
 
-  #success(value: unknown): Settlement {
+  #succeed(job: AnyJob, value: unknown): Settlement {
     const { control } = this.held;
     const returned = control.keepsResult && (control.returned ?? returnedOf(value));
     if (returned && "jobResultError" in returned) {
       this.settings.logger.warn(`job ${this.#context.id} has no result: ${returned.jobResultError}`);
     }
-    if (control.isCompleted) return COMPLETED_BY_FUNCTION;
-    return returned ? { ...DONE, returned } : DONE;
+    if (this.#once?.outcome === "committed") return this.#end(COMMITTED);
+    if (control.isCompleted) return this.#verifyCompletion(job);
+    return this.#end(returned ? { ...DONE, returned } : DONE);
+  }
+
+  /** Only the broker knows whether the function has committed its completion, so the hooks wait for its answer. */
+  #verifyCompletion(job: AnyJob): Settlement {
+    const { defaults } = this.settings;
+    const fails = defaults.undoneCompletionFails === true && !isBatch(this.held.message);
+    const settlement = afterUndoneCompletion(this.#context.attempt, retryOf(job, defaults), { fails });
+    this.#endedAt = now();
+    this.held.onRemoved = () => {
+      if (this.held.isUndone) this.#fail(settlement, new JobError(settlement.error ?? ""));
+      else this.#end(DONE);
+    };
+    return settlement;
+  }
+
+  #endCommittedEarly(error: unknown): Settlement {
+    const deadIds = isBatch(this.held.message) ? this.#once?.newIds : undefined;
+    return this.#fail({ ...COMMITTED_EARLY, traceback: tracebackOf(error), deadIds }, error);
+  }
+
+  #fail(settlement: Settlement, error: unknown): Settlement {
+    const { status, traceback } = settlement;
+    this.#inScope(() => {
+      if (status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
+      this.#log(settlement, traceback);
+    });
+    return this.#end(settlement, error);
   }
 
   async #decode(schema: Schema, { name, payload }: Envelope): Promise<unknown> {
@@ -145,8 +192,11 @@ export class Run {
 
   /** A function that ignores its signal is left behind, because nothing can interrupt a promise. */
   async #waitAtMost(seconds: number, running: Promise<unknown>): Promise<unknown> {
-    // The timer of a function that was given back must not outlast its worker.
-    if (await within(seconds, running, { keepsProcessAlive: false })) return running;
+    const end = now() + seconds;
+    for (let left = seconds; left > 0; left = end + (this.#once?.waiting.seconds ?? 0) - now()) {
+      // The timer of a function that was given back must not outlast its worker.
+      if (await within(left, running, { keepsProcessAlive: false })) return running;
+    }
     const { control } = this.held;
     control.end(new Timeout(`the attempt took longer than ${seconds}s`));
     if (!(await within(CLEANUP_TIME, running))) {
@@ -168,7 +218,7 @@ export class Run {
     const attempt = {
       context: this.#context,
       outcome: outcomeOf(settlement),
-      duration: now() - this.#startedAt,
+      duration: (this.#endedAt ?? now()) - this.#startedAt,
       waited: Math.max(0, poppedAtMs - storedAtMs) / 1000,
       error,
     };
@@ -191,7 +241,7 @@ export class Run {
     }
   }
 
-  #log({ status, dead, delay, error, splitsBatch }: Settlement, stack?: string): void {
+  #log({ status, dead, delay, error, splitsBatch, ifUndone }: Settlement, stack?: string): void {
     const { logger } = this.settings;
     const { id, name, queue, attempt } = this.#context;
     const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${queue}), attempt ${attempt}`;
@@ -200,6 +250,7 @@ export class Run {
     else if (splitsBatch)
       logger.warn(`${start}: the batch has failed, and its events come again one by one: ${error}`, stack);
     else if (status === "failed") logger.warn(`${start}: failed, next attempt in ${pause}: ${error}`, stack);
+    else if (ifUndone) logger.warn(`${start}: it is delivered again in ${pause}, because ${error}`);
     else logger.info(`${start}: ${status === "release" ? "given back" : "deferred"} for ${pause}: ${error}`);
   }
 }

@@ -1,15 +1,18 @@
 // What a function can learn and do about its job.
 
 import { type Database, fetchText, type Query, queryOf } from "./database.js";
-import { JobError, LeaseLostError } from "./errors.js";
+import { LeaseLostError } from "./errors.js";
+import type { FirstTimes } from "./first-time.js";
 import type { FlowCounts } from "./flow-state.js";
 import { isObject, isUuid } from "./input.js";
-import { type Envelope, firstId, type Message } from "./message.js";
+import { partsOf } from "./json-text.js";
+import { ALL_TYPES, type BatchEvent, type Envelope, type Message, marksOf, scheduledTimeOf } from "./message.js";
 import { encodeWithinLimit, type Returned, returnedOf } from "./returned.js";
+import type { Transactions } from "./transactions.js";
 
 /** An attempt to run a job. Programs build such objects in their tests, so it gets no more members. */
 export interface Context {
-  /** The same in all attempts. */
+  /** The same in all attempts, but not in a replay: see `idempotencyKey`. */
   readonly id: string;
   readonly name: string;
   readonly queue: string;
@@ -45,7 +48,7 @@ export interface Context {
   readonly firstTime: (transaction: Database) => Promise<boolean>;
 }
 
-/** What the function of a job gets: a `Context` with results, progress and flows. */
+/** A `Context` with results, progress and flows. */
 export interface JobContext extends Context {
   /** The flow of which the job is a member. A replay has one only if the flow waits for it. */
   readonly flowId: string | undefined;
@@ -63,9 +66,50 @@ export interface JobContext extends Context {
   readonly complete: (transaction: Database, result?: unknown) => Promise<void>;
 }
 
-/** What the handler of a subscriber gets. `name` is the event's type. For a batch, it describes the first event. */
+/** The `Context` of an event. `name` is the event's type. For a batch, it describes the first event. */
 export interface EventContext extends Context {
   readonly key: string;
+}
+
+/** What every handler gets. Only the library builds this type and its subtypes, so they can get more members. */
+export interface RunningAttempt extends Context {
+  /** The id of the first message, for other systems. It is the same through retries, replays and repairs. */
+  readonly idempotencyKey: string;
+  /** The JSON of the payload, with all digits of its numbers. */
+  readonly payloadText: string;
+}
+
+/** What the function of a job gets. */
+export interface RunningJob extends JobContext, Omit<RunningAttempt, "complete"> {
+  /** The time for which a cron schedule has planned this run, also in a replay. */
+  readonly scheduledFor: Date | undefined;
+}
+
+/** What the handler of a subscriber gets. */
+export interface RunningEvent extends EventContext, RunningAttempt {}
+
+/** What the handler of batches gets. */
+export interface RunningBatch extends RunningEvent {
+  /** Describes each event that the handler has got, in the same order. It needs queen 0.5. */
+  readonly batch: readonly BatchEvent[];
+}
+
+/** A call of a handler that `once` has wrapped. */
+export interface OnceCall {
+  readonly transactions: Transactions;
+  readonly payload: unknown;
+  readonly handle: (payload: unknown, tx: unknown) => unknown;
+}
+
+export type RunOnce = (call: OnceCall) => Promise<unknown>;
+
+/** The member of a context that is its `RunOnce`. It survives `{ ...context }`, and both builds find it. */
+export const RUN_ONCE = Symbol.for("queen-jobs.run-once");
+
+interface Delivery {
+  message: Message;
+  group: string;
+  firstTimes: FirstTimes;
 }
 
 export const DEFAULT_GROUP = "__QUEUE_MODE__";
@@ -79,12 +123,7 @@ const NOT_PASSED: Returned = {
   jobResultError: "the function has called `complete` without its second argument, the result",
 };
 
-const FIRST_TIME = "SELECT queen.process_once($1::text, $2::text::uuid, consumer_group => $3::text)::text AS result";
-
 const COMPLETE_EVENTS = "SELECT (queen.ack_lease($1::text::uuid) = $2::text::int)::text AS result";
-
-const COUNT_NEW = `SELECT (count(*) FILTER (WHERE queen.process_once('event', id::uuid, consumer_group => $2::text)))::text
-  AS result FROM unnest(string_to_array($1::text, ',')) id`;
 
 /** Creates its signal only on demand, because that costs more than a job that does nothing. */
 export class LazyAbort {
@@ -107,8 +146,10 @@ export class LazyAbort {
 export class Control {
   readonly ending = new LazyAbort();
   readonly stopping = new LazyAbort();
-  /** Whether the function has called `complete`. */
+  /** Whether the function has called `complete`, or `once` has sent the completion. */
   isCompleted = false;
+  isInsideOnce = false;
+  runOnce: RunOnce | undefined;
   keepsResult = false;
   /** The result that `complete` has stored. */
   returned: Returned | undefined;
@@ -125,9 +166,10 @@ export class Control {
   }
 }
 
-export class Attempt implements JobContext {
-  readonly id: string;
-  readonly name: string;
+export class Attempt implements RunningJob {
+  id: string;
+  idempotencyKey: string;
+  name: string;
   readonly queue: string;
   readonly attempt: number;
   readonly maxAttempts: number;
@@ -135,20 +177,21 @@ export class Attempt implements JobContext {
   readonly deferrals: number;
   readonly enqueuedAt: Date;
   readonly correlationId: string | undefined;
-  readonly headers: Record<string, unknown>;
-  readonly key: string | undefined;
+  headers: Record<string, unknown>;
+  key: string | undefined;
+  /** Missing outside a handler of batches, and before queen 0.5. */
+  batch: readonly BatchEvent[] | undefined;
+  readonly [RUN_ONCE]: RunOnce | undefined;
+  readonly #envelope: Envelope;
   readonly #control: Control;
-  readonly #delivery: { message: Message; group: string } | undefined;
+  readonly #delivery: Delivery | undefined;
+  /** Which events of a batch the handler gets, if not all. */
+  #isNew: readonly boolean[] | undefined;
 
   /** In a test, there is no delivery. */
-  constructor(
-    envelope: Envelope,
-    queue: string,
-    maxAttempts: number,
-    control: Control,
-    delivery?: { message: Message; group: string },
-  ) {
+  constructor(envelope: Envelope, queue: string, maxAttempts: number, control: Control, delivery?: Delivery) {
     this.id = envelope.id;
+    this.idempotencyKey = (delivery && marksOf(delivery.message, envelope).ids[0]) ?? envelope.id;
     this.name = envelope.name;
     this.queue = queue;
     this.attempt = envelope.attempt;
@@ -159,6 +202,9 @@ export class Attempt implements JobContext {
     this.correlationId = envelope.correlationId;
     this.headers = envelope.headers;
     this.key = envelope.key;
+    this.batch = envelope.batch;
+    this[RUN_ONCE] = control.runOnce;
+    this.#envelope = envelope;
     this.#control = control;
     this.#delivery = delivery;
   }
@@ -185,12 +231,45 @@ export class Attempt implements JobContext {
     return isObject(counts) ? (counts as FlowCounts) : undefined;
   }
 
+  get scheduledFor(): Date | undefined {
+    const message = this.#delivery?.message;
+    return message ? scheduledTimeOf((message.original ?? message).transactionId) : this.#envelope.scheduledFor;
+  }
+
+  get payloadText(): string {
+    if (!this.#delivery) return JSON.stringify(this.#envelope.payload);
+    const { body, event } = this.#delivery.message;
+    if (!event) return partsOf(body).get("payload") ?? body;
+    return this.#isNew ? `[${this.#onlyNew([...partsOf(body).values()]).join()}]` : body;
+  }
+
+  /** Leaves out the events that were done before. */
+  narrowBatch(isNew: readonly boolean[]): void {
+    this.#isNew = isNew;
+    this.batch = this.#onlyNew(this.#envelope.batch ?? []);
+    const first = this.batch[0];
+    if (!first) return;
+    this.id = first.id;
+    this.idempotencyKey = first.idempotencyKey;
+    this.name = first.type ?? ALL_TYPES;
+    this.key = first.key;
+    this.headers = first.headers;
+  }
+
+  #onlyNew<T>(events: readonly T[]): T[] {
+    return events.filter((_, index) => this.#isNew?.[index]);
+  }
+
   readonly progress = (value: unknown): void => {
     const json = encodeWithinLimit("progress", value);
     this.#control.onProgress?.(json);
   };
 
   readonly complete = async (transaction: Database, ...result: unknown[]): Promise<void> => {
+    if (this.#control.isInsideOnce) {
+      if (this.#control.keepsResult && result.length > 0) this.#control.returned = returnedOf(result[0]);
+      return;
+    }
     const query = queryOf(transaction);
     let returned: Returned | undefined;
     if (this.#control.keepsResult) returned = result.length === 0 ? NOT_PASSED : returnedOf(result[0]);
@@ -202,20 +281,11 @@ export class Attempt implements JobContext {
   };
 
   readonly firstTime = async (transaction: Database): Promise<boolean> => {
+    if (this.#control.isInsideOnce) return true;
     const query = queryOf(transaction);
     if (!this.#delivery) return true;
-    const { message, group } = this.#delivery;
-    if (message.event) return areAllNew(query, message.event.ids, group);
-
-    return (await fetchText(query, FIRST_TIME, [this.name, firstId(message, this.headers), group])) === "true";
+    return this.#delivery.firstTimes.ask(query, this.#delivery.message, this.#envelope);
   };
-}
-
-async function areAllNew(query: Query, ids: string[], group: string): Promise<boolean> {
-  const count = Number(await fetchText(query, COUNT_NEW, [ids.join(), group]));
-  // The events then come again one by one.
-  if (count > 0 && count < ids.length) throw new JobError("some events of the batch were handled before");
-  return count > 0;
 }
 
 async function acknowledge(query: Query, message: Message, returned: Returned | undefined): Promise<void> {

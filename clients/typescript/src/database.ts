@@ -14,6 +14,22 @@ export type Database =
   | { raw(text: string): unknown; queryBuilder: unknown }
   | Query;
 
+/** A connection that `once` has taken for a transaction. */
+export interface Session {
+  /** What the handler gets. */
+  readonly tx: unknown;
+  readonly query: Query;
+  /** If present, the transaction is not open yet. Sends BEGIN and a statement, with the values in its text. */
+  readonly beginWith?: Query;
+  /** Sends a statement and COMMIT in the same way. */
+  readonly commitWith?: Query;
+  /** Makes the transaction fail while its handler still runs. */
+  abort(): void;
+}
+
+/** After a write, this returns `none` only outside a transaction. */
+export const CURRENT_TRANSACTION = "SELECT coalesce(pg_current_xact_id_if_assigned()::text, 'none') AS result";
+
 type Methods = Partial<Record<string, (...values: unknown[]) => PromiseLike<unknown>>>;
 
 type KnexRaw = { options(options: { values: string[] }): PromiseLike<unknown> };
@@ -63,6 +79,12 @@ export async function fetchText(query: Query, text: string, values: string[]): P
   throw new TypeError(
     "the database has not returned the rows of the statement; a function must return a promise of them",
   );
+}
+
+/** Returns the SQLSTATE of an error, or else the driver's own code. Drizzle has it in `cause`, and Prisma in `meta`. */
+export function codeOf(error: unknown): string | undefined {
+  const { meta, code, cause } = Object(error);
+  return [meta?.code, code, cause?.code].find((one) => typeof one === "string");
 }
 
 /** Removes the payload from the error of an ORM, because programs log errors. Its class and its cause stay. */

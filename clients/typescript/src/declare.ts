@@ -1,6 +1,6 @@
 // Sets up the queues and schedules of a worker.
 
-import { INSUFFICIENT_PRIVILEGE, throwWithAdvice } from "./advice.js";
+import { INSUFFICIENT_PRIVILEGE, isNotCallable, throwWithAdvice } from "./advice.js";
 import { type Connection, isShardLost, sqlState, UnavailableError } from "./connection.js";
 import { type Defaults, parseDefaults, retryOf, UNREADABLE_DEFAULTS } from "./defaults.js";
 import type { Keeper } from "./keeper.js";
@@ -18,9 +18,6 @@ const KEEP_SECONDS = 604_800;
  * timeout, and a server that starts. Others, such as a wrong password, are its caller's.
  */
 const PASSING_AT_START = ["25006", "40001", "40P01", "55P03", "57014", "57P03"];
-
-/** The login lacks the right, or an older router lacks or refuses the function. */
-const WITHOUT_DEFAULTS = [INSUFFICIENT_PRIVILEGE, "42883", "0A000"];
 
 export interface Declared {
   /** False if the login may not declare queues. */
@@ -42,7 +39,7 @@ async function readDefaults(connection: Connection): Promise<Defaults> {
   try {
     return parseDefaults((await connection.fetch(DEFAULTS, [])).rows[0]?.[0]);
   } catch (error) {
-    if (WITHOUT_DEFAULTS.includes(sqlState(error) ?? "")) return UNREADABLE_DEFAULTS;
+    if (isNotCallable(error)) return UNREADABLE_DEFAULTS;
     throw error;
   }
 }

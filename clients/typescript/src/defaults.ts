@@ -9,6 +9,8 @@ export interface Defaults {
   readonly timeout?: number;
   readonly grace: number;
   readonly linkDelayedJobs?: boolean;
+  readonly undoneCompletionFails?: boolean;
+  readonly bigIntegersAsStrings?: boolean;
   /** Names them in the log. */
   readonly description: string;
 }
@@ -28,9 +30,9 @@ export const UNREADABLE_DEFAULTS: Defaults = {
 export function parseDefaults(json: string | null | undefined): Defaults {
   if (!json) return ORIGINAL_DEFAULTS;
   const { version, worker } = JSON.parse(json);
-  const { attempts, maxPause, timeout, grace, linkDelayedJobs } = worker;
+  const { attempts, maxPause, ...others } = worker;
   const retry = new Retry({ attempts, maxPause: `${Number(maxPause)}s` });
-  return { retry, timeout, grace, linkDelayedJobs, description: `the defaults ${version}` };
+  return { ...others, retry, description: `the defaults ${version}` };
 }
 
 export function retryOf(job: AnyJob, defaults: Defaults): Retry {

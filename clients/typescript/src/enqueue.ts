@@ -4,11 +4,13 @@ import { type Database, fetchJson, fetchText, type Query, queryOf } from "./data
 import type { CancelledFlow, FlowRow, FlowSettings, MemberRow } from "./flow-state.js";
 import { pushGathered } from "./gather.js";
 import { callBeforeEnqueue, hooks, type Sending, sendings } from "./hooks.js";
-import { type Duration, isObject, isUuid, knownOptions, oneOf, optional, seconds, text, time } from "./input.js";
+import type { Duration, WithKey } from "./input.js";
+import { isObject, isUuid, keyText, knownOptions, oneOf, optional, seconds, text, time } from "./input.js";
 import { encode } from "./json.js";
 import { isPlainPool } from "./pg-pool.js";
 import { pushItems } from "./push.js";
 import { READ_RESULT, type ResultRow } from "./result.js";
+import { prepareIntegers } from "./result-integers.js";
 import { shared } from "./shared.js";
 import { DEFAULT_PARTITION, isTransactionId, keyPerJob, timerKey, warnOfOtherType } from "./unique.js";
 
@@ -104,6 +106,8 @@ export interface Batch<Type extends JobType = JobType> {
   bodies: string[];
   named: PushArguments;
   options: EnqueueOptions;
+  /** The partition of each job, instead of the one in `named`. */
+  ownKeys?: string[] | undefined;
   /** If there are hooks, each job has its own headers instead of those in `named`. */
   ownHeaders: (string | undefined)[] | undefined;
 }
@@ -136,13 +140,16 @@ class DatabaseStore implements Store {
     private readonly query: Query,
   ) {}
 
-  async push({ job, bodies, named: { headers, ...named }, ownHeaders }: Batch): Promise<string[]> {
-    const common = JSON.stringify({ queue: job.queue, ...named }).slice(0, -1);
-    const startOf = (json: string | undefined) => `${common}${json ? `,"headers":${json}` : ""},"payload":`;
-    const start = startOf(headers);
-    const items = bodies.map((message, index) => `${ownHeaders ? startOf(ownHeaders[index]) : start}${message}}`);
+  async push({ job, bodies, named, ownKeys, ownHeaders }: Batch): Promise<string[]> {
+    const { headers, partition, ...others } = named;
+    const common = JSON.stringify({ queue: job.queue, ...others }).slice(0, -1);
+    const items = bodies.map((message, index) => {
+      const key = JSON.stringify(ownKeys?.[index] ?? partition);
+      const json = ownHeaders ? ownHeaders[index] : headers;
+      return `${common},"partition":${key}${json ? `,"headers":${json}` : ""},"payload":${message}}`;
+    });
     if (items.length === 1 && isIndependent(named) && isPlainPool(this.database)) {
-      return [await pushGathered(this.database, job.queue, named.partition, items[0] as string)];
+      return [await pushGathered(this.database, job.queue, ownKeys?.[0] ?? partition, items[0] as string)];
     }
     if (!named.checkJobType) return pushItems(this.query, items);
     const [id = "", status] = (await fetchText(this.query, PUSH_WITH_STATUS, [`[${items.join()}]`])).split(" ");
@@ -162,8 +169,10 @@ class DatabaseStore implements Store {
     return this.callWithId("job_state", job, id, group) as Promise<JobState>;
   }
 
-  result(job: JobType, id: string, group: string | undefined): Promise<ResultRow> {
-    return fetchJson(this.query, READ_RESULT, [job.queue, id, group ?? ""]);
+  async result(job: JobType, id: string, group: string | undefined): Promise<ResultRow> {
+    const row = await fetchJson<ResultRow>(this.query, READ_RESULT, [job.queue, id, group ?? ""]);
+    await prepareIntegers(this.query, [row]);
+    return row;
   }
 
   openFlow({ job, bodies, named, ownHeaders }: Batch, settings: FlowSettings): Promise<string> {
@@ -175,8 +184,10 @@ class DatabaseStore implements Store {
     return fetchText(this.query, `SELECT ${call}::text AS result`, texts);
   }
 
-  flowMembers(id: string): Promise<MemberRow[]> {
-    return fetchJson(this.query, FLOW_MEMBERS, [id]);
+  async flowMembers(id: string): Promise<MemberRow[]> {
+    const rows = await fetchJson<MemberRow[]>(this.query, FLOW_MEMBERS, [id]);
+    await prepareIntegers(this.query, rows);
+    return rows;
   }
 
   cancelFlow(id: string): Promise<CancelledFlow> {
@@ -217,13 +228,13 @@ export function priority(name: string, value: unknown): Priority {
 }
 
 /** Returns the message of a job, whose payload is JSON already. */
-export function body(job: JobType, payload: string, { correlationId }: EnqueueOptions): string {
+export function body(job: JobType, payload: string, { correlationId }: WithKey<EnqueueOptions>): string {
   const id = optional("correlationId", correlationId, text);
   const correlation = id === undefined ? "" : `,"correlation_id":${JSON.stringify(id)}`;
   return `{"job_type":${JSON.stringify(job.name)},"payload":${payload}${correlation}}`;
 }
 
-export function pushArguments(job: JobType, options: EnqueueOptions): PushArguments {
+export function pushArguments(job: JobType, options: WithKey<EnqueueOptions>): PushArguments {
   knownOptions("enqueue", options, OPTIONS);
   const named: PushArguments = {
     partition: partitionOf(job, options),
@@ -253,7 +264,7 @@ export function pushArguments(job: JobType, options: EnqueueOptions): PushArgume
   return { ...named, transactionId: unique, uniqueUntil: until };
 }
 
-function uniqueKeyOf(job: JobType, { unique, uniquePerJob }: EnqueueOptions): string | undefined {
+function uniqueKeyOf(job: JobType, { unique, uniquePerJob }: WithKey<EnqueueOptions>): string | undefined {
   if (uniquePerJob === undefined) return optional("unique", unique, text);
   if (unique !== undefined) throw new TypeError("a job can have only one of `unique` and `uniquePerJob`");
   return keyPerJob(job.name, uniquePerJob);
@@ -293,16 +304,16 @@ async function announce<Ids extends string | string[]>(
   }
 }
 
-function partitionOf(job: JobType, options: EnqueueOptions): string {
+export function partitionOf(job: JobType, options: WithKey<EnqueueOptions>): string {
   const chosen = optional("priority", options.priority, priority) ?? job.priority;
-  const key = optional("key", options.key, text);
+  const key = optional("key", options.key, keyText);
   if (key !== undefined && chosen !== "normal") {
     throw new TypeError(`a job with a \`key\` cannot have the priority "${chosen}", only "normal"`);
   }
   return key ?? PARTITION_OF_PRIORITY[chosen];
 }
 
-function headersOf({ headers, deadline }: EnqueueOptions): string | undefined {
+function headersOf({ headers, deadline }: WithKey<EnqueueOptions>): string | undefined {
   if (headers !== undefined && !isObject(headers)) throw new TypeError("`headers` must be an object");
   const own = optional("headers", headers, encode);
   return deadline === undefined ? own : JSON.stringify({ ...headers, "x-deadline": time("deadline", deadline) });

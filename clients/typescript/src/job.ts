@@ -1,6 +1,6 @@
 // Job types: their names, their payloads and their functions.
 
-import type { Context, JobContext } from "./context.js";
+import type { Context, JobContext, RunningJob } from "./context.js";
 import type { Database } from "./database.js";
 import {
   type Batch,
@@ -10,6 +10,7 @@ import {
   type JobState,
   jobId,
   type Priority,
+  partitionOf,
   priority,
   pushArguments,
   type Store,
@@ -17,13 +18,21 @@ import {
   withHooks,
 } from "./enqueue.js";
 import type { FlowOptions } from "./flow.js";
-import { count, type Duration, knownOptions, oneOf, optional, seconds, text, wholeSeconds } from "./input.js";
+import type { Duration, Key, WithKey } from "./input.js";
+import { count, isPlainFunction, keyText, knownOptions, oneOf, optional, seconds, text, wholeSeconds } from "./input.js";
 import { encode } from "./json.js";
 import { type JobResult, resultOf, untilEnded } from "./result.js";
 import { Retry, type RetryOptions } from "./retry.js";
 import { type Schema, standardSchema, validateAtOnce } from "./schema.js";
 import { shareClass } from "./shared.js";
 
+/** The function of a job. */
+export type JobHandler<Payload, Result = unknown> = (
+  payload: Payload,
+  context: RunningJob,
+) => Result | PromiseLike<Result>;
+
+/** A `JobHandler` that needs only a `JobContext`. */
 export type JobFunction<Payload, Result = unknown> = (
   payload: Payload,
   context: JobContext,
@@ -91,7 +100,7 @@ export class Schedule {
   ) {}
 }
 
-const GENERATOR_TAG = /^\[object (Async)?GeneratorFunction]$/;
+type ManyOptions = Omit<EnqueueOptions, "unique" | "uniquePerJob" | "uniqueUntil" | "transactionId">;
 
 /** A job type. `enqueue` takes an `Input`, and the function gets the `Output` that the schema makes of it. */
 export class Job<Input, Output = Input, Result = unknown> {
@@ -109,7 +118,7 @@ export class Job<Input, Output = Input, Result = unknown> {
 
   constructor(
     options: JobOptions & { schema?: Schema<Input, Output> | undefined },
-    handler?: JobFunction<Output, Result> | undefined,
+    handler?: JobHandler<Output, Result> | undefined,
   ) {
     knownOptions("a job", options, ["queue", "name", "schema", "retry", "timeout", "priority", "rate", "keepResult"]);
     this.handler = handler as Handler<Output> | undefined;
@@ -123,36 +132,42 @@ export class Job<Input, Output = Input, Result = unknown> {
     this.priority = optional("priority", options.priority, priority) ?? "normal";
     this.rate = readRate(options.rate);
     this.schema = optional("schema", options.schema, standardSchema) as Schema<Input, Output> | undefined;
-    const isGenerator = GENERATOR_TAG.test(Object.prototype.toString.call(handler));
-    if (handler !== undefined && (typeof handler !== "function" || isGenerator)) {
+    if (handler !== undefined && !isPlainFunction(handler)) {
       throw new TypeError(`the job \`${this.name}\` needs a function that is no generator`);
     }
   }
 
   /** Returns the same job with a function. So producers can import a job without the code that runs it. */
-  handle(handler: JobFunction<Output, Result>): Job<Input, Output, Result> {
+  handle(handler: JobHandler<Output, Result>): Job<Input, Output, Result> {
     return new Job<Input, Output, Result>(this.options, handler);
   }
 
   /** Enqueues a job, and returns its id. In a transaction, the job exists only if that commits. */
-  async enqueue(database: Database, payload: Input, options: EnqueueOptions = {}): Promise<string> {
+  async enqueue(database: Database, payload: Input, options: WithKey<EnqueueOptions> = {}): Promise<string> {
     return (await submit(this, database, [payload], options, push))[0] as string;
   }
 
-  /** Enqueues a job for each payload with one statement, and returns their ids in the same order. */
+  /**
+   * Enqueues a job for each payload with one statement, and returns their ids in the same order. A function as `key`
+   * gives each job its own.
+   */
   async enqueueMany(
     database: Database,
     payloads: readonly Input[],
-    options: Omit<EnqueueOptions, "unique" | "uniquePerJob" | "uniqueUntil" | "transactionId"> = {},
+    options: WithKey<ManyOptions, Key | ((payload: Input, index: number) => Key)> = {},
   ): Promise<string[]> {
     if (!Array.isArray(payloads)) throw new TypeError("`enqueueMany` needs an array of payloads");
-    const { unique, uniquePerJob, transactionId }: EnqueueOptions = options ?? {};
+    const { unique, uniquePerJob, transactionId }: WithKey<EnqueueOptions, unknown> = options ?? {};
     if (unique !== undefined || uniquePerJob !== undefined || transactionId !== undefined) {
       throw new TypeError(
         "with `unique`, `uniquePerJob` or `transactionId`, only one of the jobs would be stored; use `enqueue`",
       );
     }
-    return submit(this, database, payloads, options, push);
+    if (typeof options?.key !== "function") return submit(this, database, payloads, options as ManyOptions, push);
+    const { key: keyOf, ...rest } = options;
+    const keys = payloads.map((payload, index) => keyText("key", keyOf(payload, index)));
+    const ownKeys = keys.map((key) => partitionOf(this, { key, priority: rest.priority }));
+    return submit(this, database, payloads, rest, (store, batch) => store.push({ ...batch, ownKeys }));
   }
 
   /**
@@ -189,7 +204,7 @@ export class Job<Input, Output = Input, Result = unknown> {
    * Opens a flow with this job as its last one, and returns the id of both. The job is enqueued once, when `sealFlow` has
    * been called and all members have ended.
    */
-  async openFlow(database: Database, payload: Input, options: FlowOptions = {}): Promise<string> {
+  async openFlow(database: Database, payload: Input, options: WithKey<FlowOptions> = {}): Promise<string> {
     knownOptions("openFlow", options, [
       "name",
       "group",
@@ -216,7 +231,7 @@ export class Job<Input, Output = Input, Result = unknown> {
   }
 
   /** Returns a schedule for a worker's `cron`. `expression` is like `"30 2 * * * Europe/Berlin"` or `"@daily"` (UTC). */
-  cron(expression: string, payload: Input, options: CronOptions = {}): Schedule {
+  cron(expression: string, payload: Input, options: WithKey<CronOptions> = {}): Schedule {
     knownOptions("cron", options, ["name", "key", "priority", "headers", "skipIfUnfinished"]);
     const { name = this.name, skipIfUnfinished = false, ...rest } = options;
     const { partition, headers: own } = pushArguments(this, rest);
@@ -243,11 +258,12 @@ async function submit<Sent extends string | string[]>(
   job: AnyJob,
   database: Database,
   payloads: readonly unknown[],
-  options: EnqueueOptions,
+  given: WithKey<EnqueueOptions>,
   send: (store: Store, batch: Batch) => Promise<Sent>,
 ): Promise<Sent> {
   const store = storeOf(database);
-  const named = pushArguments(job, options);
+  const named = pushArguments(job, given);
+  const options = given.key === undefined ? (given as EnqueueOptions) : { ...given, key: named.partition };
   const texts = Array.from(payloads, encodePayload);
   if (job.schema) {
     for (const json of texts) {
@@ -274,20 +290,20 @@ function groupOf(what: string, options: GroupOption): string | undefined {
 /** Defines a job type with a schema, whose results are stored. */
 export function job<Input, Output, Result>(
   options: JobOptions & { schema: Schema<Input, Output>; keepResult: true },
-  handler?: JobFunction<NoInfer<Output>, Result>,
+  handler?: JobHandler<NoInfer<Output>, Result>,
 ): Job<Input, Output, Result>;
 /** Defines a job type whose results are stored. */
 export function job<Payload = void, Result = unknown>(
   options: JobOptions & { keepResult: true },
-  handler?: JobFunction<Payload, Result>,
+  handler?: JobHandler<Payload, Result>,
 ): Job<Payload, Payload, Result>;
 /** Defines a job type. Its payloads are checked by the schema, both in `enqueue` and before the function runs. */
 export function job<Input, Output>(
   options: JobOptions & { schema: Schema<Input, Output> },
-  handler?: JobFunction<NoInfer<Output>>,
+  handler?: JobHandler<NoInfer<Output>>,
 ): Job<Input, Output>;
 /** Defines a job type. Without a function, it can only be enqueued: see `handle`. */
-export function job<Payload = void>(options: JobOptions, handler?: JobFunction<Payload>): Job<Payload>;
-export function job(options: JobOptions, handler?: JobFunction<unknown>): Job<unknown> {
+export function job<Payload = void>(options: JobOptions, handler?: JobHandler<Payload>): Job<Payload>;
+export function job(options: JobOptions, handler?: JobHandler<unknown>): Job<unknown> {
   return new Job(options, handler);
 }

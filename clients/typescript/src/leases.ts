@@ -26,6 +26,10 @@ export interface Held {
   settlement: Settlement | undefined;
   /** When the database has ended the lease before its time. An outage alone does not set this. */
   cancelledAt: number | undefined;
+  /** Whether the broker has shown that the function's own completion was not committed. */
+  isUndone?: boolean;
+  /** Is called when the worker has settled the message, or given it up. */
+  onRemoved?: () => void;
 }
 
 export class Leases {
@@ -55,6 +59,7 @@ export class Leases {
   remove(held: Held): void {
     if (!this.has(held)) return;
     this.held.delete(held.message.id);
+    held.onRemoved?.();
     this.changed.ring();
   }
 

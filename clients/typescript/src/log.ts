@@ -32,3 +32,19 @@ const writer = (level: string) => (message: string) => {
 };
 
 export const STDERR: Logger = { info: writer("INFO"), warn: writer("WARN"), error: writer("ERROR") };
+
+/** Producers choose some of the topics, so they must fill neither the memory nor the log. */
+const MAX_TOPICS = 1000;
+
+/** Warns of each topic once. */
+export class Warnings {
+  readonly #topics = new Set<string>();
+
+  constructor(private readonly logger: Logger) {}
+
+  once(message: string, topic = message): void {
+    if (this.#topics.has(topic) || this.#topics.size >= MAX_TOPICS) return;
+    this.#topics.add(topic);
+    this.logger.warn(message);
+  }
+}

@@ -6,10 +6,15 @@ import { CLEANUP_TIME, Run } from "./attempt.js";
 import { Connection, isLasting, sqlState } from "./connection.js";
 import { Control } from "./context.js";
 import type { Declared } from "./declare.js";
+import { FirstTimes } from "./first-time.js";
+import { JsonReader } from "./json-reader.js";
 import { type Held, Leases } from "./leases.js";
-import { countByLease, type Message, readEvent, readJob } from "./message.js";
+import { Warnings } from "./log.js";
+import { countByLease, type Message, mayBeReplay, readEvent, readJob } from "./message.js";
 import { Mismatches } from "./mismatch.js";
+import { onceHandlers } from "./once.js";
 import { GIVEN_BACK, summary } from "./policy.js";
+import { findOriginals } from "./replays.js";
 import type { Servers } from "./servers.js";
 import { graceOf, type Settings } from "./settings.js";
 import { Settler } from "./settler.js";
@@ -50,6 +55,8 @@ export class Loop {
   readonly #settler: Settler;
   readonly #turns: Turns;
   readonly #mismatches: Mismatches;
+  readonly #firstTimes: FirstTimes;
+  readonly #reader: JsonReader;
   private readonly stop: AbortSignal;
   /** The queues whose last pop has failed, and when to ask them again. */
   readonly #paused = new Map<string, number>();
@@ -57,7 +64,7 @@ export class Loop {
    * Whether each message gets a lease of its own in all queues. This is needed once a function has completed its
    * job, because the transaction of such a function makes the other messages of its lease wait.
    */
-  #hasOwnLeases = false;
+  #hasOwnLeases: boolean;
   #isReady = false;
   #isWaiting = false;
   #suspect: string | undefined;
@@ -80,6 +87,9 @@ export class Loop {
     this.#settler = new Settler(this.leases, settings.group, settings.logger);
     this.#turns = new Turns(settings.queues, settings.rankedQueues, settings.concurrency);
     this.#mismatches = new Mismatches(settling, settings, name);
+    this.#firstTimes = new FirstTimes(settings.group, settings.logger);
+    this.#reader = new JsonReader(settings.defaults, new Warnings(settings.logger));
+    this.#hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
   }
 
   /** Counts the functions that go on although their job was cancelled. One that exceeds its timeout loses its place. */
@@ -134,6 +144,7 @@ export class Loop {
     await changed.until(() => !isTaking && held.size === 0, limit);
     if (held.size > 0) {
       this.settings.logger.warn(`${held.size} jobs are not settled; other workers get them when their leases end`);
+      for (const one of held.values()) one.onRemoved?.();
     }
   }
 
@@ -208,10 +219,27 @@ export class Loop {
     }
     const { rows, sentAt } = answer ?? { rows: [], sentAt: 0 };
     this.#turns.record(queue, places, rows.length);
-    const messages = rows.map((row) => messageOf(queue, row));
+    const messages = rows.map((row) => messageOf(queue, row, this.#reader));
     const sizes = countByLease(messages);
-    for (const message of messages) this.#start(message, sentAt + lease, sizes.get(message.leaseId) ?? 0);
+    const areIdentified = events || (await this.#identifyReplays(queue, messages));
+    for (const message of messages) {
+      const held = this.#hold(message, sentAt + lease, sizes.get(message.leaseId) ?? 0);
+      if (this.stop.aborted || (!areIdentified && mayBeReplay(message))) this.#settler.add(held, GIVEN_BACK);
+      else this.#start(held);
+    }
     return rows.length;
+  }
+
+  /** Returns false after a failure. A guess could then skip a job, or repeat it. */
+  async #identifyReplays(queue: string, messages: Message[]): Promise<boolean> {
+    try {
+      await findOriginals(this.#taking, messages);
+      return true;
+    } catch (error) {
+      if (!this.stop.aborted) this.settings.logger.warn(`cannot tell which jobs are replays: ${explain(error)}`);
+      this.#paused.set(queue, now() + RETRY_PAUSE);
+      return false;
+    }
   }
 
   /** Waits until one of the queues may have a message, or the pause of one is over. */
@@ -242,9 +270,9 @@ export class Loop {
     }
   }
 
-  #start(message: Message, expiresAt: number, leaseSize: number): void {
+  #hold(message: Message, expiresAt: number, leaseSize: number): Held {
     const control = new Control(this.#useOwnLeases);
-    const envelope = message.event ? readEvent(message, message.event) : readJob(message);
+    const envelope = message.event ? readEvent(message, message.event, this.#reader) : readJob(message, this.#reader);
     const held: Held = {
       message,
       envelope,
@@ -255,10 +283,11 @@ export class Loop {
       cancelledAt: undefined,
     };
     this.leases.add(held);
-    if (this.stop.aborted) {
-      this.#settler.add(held, GIVEN_BACK);
-      return;
-    }
+    return held;
+  }
+
+  #start(held: Held): void {
+    const { message } = held;
     if (message.deliveries > message.failures + SUSPECT_LOSSES) {
       this.#suspect = message.id;
       after(SUSPECT_TIME, () => {
@@ -266,7 +295,7 @@ export class Loop {
         this.leases.changed.ring();
       }).unref();
     }
-    const run = new Run(held, this.settings, this.#mismatches, this.leases.connection);
+    const run = new Run(held, this.settings, this.#mismatches, this.#firstTimes, this.leases.connection);
     this.running.add(run);
     void this.#runJob(run);
   }
@@ -282,8 +311,9 @@ export class Loop {
       // The broker accepts progress only while the job is leased.
       if (run.progress) await run.progress.finish();
       // In an ordered partition, a deferral would count towards `maxDeliveries`.
-      const isDeferred = settlement.status === "retry" && settlement.delay !== undefined;
+      const isDeferred = settlement.status === "retry" && settlement.delay !== undefined && !settlement.ifUndone;
       const isReleased = isDeferred && this.declared.orderedQueues.has(held.message.queue);
+      if (!this.leases.has(held)) held.onRemoved?.();
       this.#settler.add(held, isReleased ? { ...settlement, status: "release" } : settlement);
     } catch (error) {
       // This counts as a delivery, so the job cannot come back for ever.

@@ -3,24 +3,26 @@
 import { explain } from "./advice.js";
 import type { Connection } from "./connection.js";
 import { isObject, isStorable } from "./input.js";
+import { Warnings } from "./log.js";
 import { type Envelope, isBatch, type Message } from "./message.js";
 import { noEventHandler, noHandler, type Settlement, splitBatch, undecodable } from "./policy.js";
 import type { Settings } from "./settings.js";
 import { REFUSE } from "./statements.js";
 import { RETRY_PAUSE } from "./waiting.js";
 
-/** Producers choose the names of arguments, so the worker remembers only so many, and so much of each. */
-const MAX_DROPPED_NAMES = 1000;
+/** Producers choose the names of arguments. */
 const MAX_NAME_LENGTH = 100;
 
 export class Mismatches {
-  readonly #dropped = new Set<string>();
+  readonly #warnings: Warnings;
 
   constructor(
     private readonly connection: Connection,
     private readonly settings: Settings,
     private readonly worker: string,
-  ) {}
+  ) {
+    this.#warnings = new Warnings(settings.logger);
+  }
 
   async ofUnknownType(envelope: Envelope, message: Message): Promise<Settlement> {
     const dead = (message.event ? noEventHandler : noHandler)(envelope.name);
@@ -36,10 +38,9 @@ export class Mismatches {
   /** Warns of the members of a payload that its schema has left out. */
   warnOfDropped(job: string, names: string[], output: unknown): void {
     for (const name of names) {
-      if (!isObject(output) || name in output || this.#dropped.size >= MAX_DROPPED_NAMES) continue;
+      if (!isObject(output) || name in output) continue;
       const warning = `the schema of the job \`${job}\` drops \`payload.${name.slice(0, MAX_NAME_LENGTH)}\``;
-      if (!this.#dropped.has(warning)) this.settings.logger.warn(`${warning}; the job runs without it`);
-      this.#dropped.add(warning);
+      this.#warnings.once(`${warning}; the job runs without it`);
     }
   }
 

@@ -13,6 +13,7 @@ import {
   SpanStatusCode,
   trace,
 } from "@opentelemetry/api";
+import type { RunningBatch } from "./context.js";
 import {
   type AttemptContext,
   afterAttempt,
@@ -110,19 +111,21 @@ function producerOf({ traceparent, tracestate }: AttemptContext["headers"]): Spa
 
 /** Later attempts only link to the producer, so that a retry tomorrow does not extend the trace of today's request. */
 function startAttempt(context: AttemptContext): Span {
-  const producer = producerOf(context.headers);
+  const { batch }: Partial<RunningBatch> = context;
+  const producers = (batch ?? [context]).flatMap(({ headers }) => producerOf(headers) ?? []);
   const wish = context.headers[NEW_TRACE_HEADER];
   const isNew = wish === true || (wish === BY_DEFAULTS && delayedJobs.areLinked);
-  const parent = context.attempt === 1 && context.deferrals === 0 && !isNew ? producer : undefined;
+  // A batch belongs to no single trace.
+  const parent = context.attempt === 1 && context.deferrals === 0 && !isNew && !batch ? producers[0] : undefined;
   const attributes = {
     ...attributesOf("process", context),
-    "messaging.message.id": context.id,
+    ...(batch ? { "messaging.batch.message_count": batch.length } : { "messaging.message.id": context.id }),
     "messaging.consumer.group.name": context.group,
     "queen.job.attempt": context.attempt,
   };
   const span = tracer().startSpan(
     `process ${context.queue}`,
-    { kind: SpanKind.CONSUMER, attributes, links: producer ? [{ context: producer }] : [], root: !parent },
+    { kind: SpanKind.CONSUMER, attributes, links: producers.map((one) => ({ context: one })), root: !parent },
     parent ? trace.setSpanContext(contexts.active(), parent) : contexts.active(),
   );
   spans.set(context, span);

@@ -12,6 +12,9 @@ const MAX_TEXT = 65_536;
 
 const MAX_CAUSES = 5;
 
+/** The shortest pause after a completion that was not committed, in seconds. */
+const MIN_UNDONE_PAUSE = 1;
+
 /** The members that say what kind of failure a thrown object is. Others often hold a request's data. */
 const NAMING_MEMBERS = ["name", "type", "code", "status", "statusCode"];
 
@@ -25,6 +28,10 @@ export interface Settlement {
   traceback?: string | undefined;
   returned?: Returned;
   splitsBatch?: true;
+  /** The function has completed the job. The broker accepts this settlement only if that was not committed. */
+  ifUndone?: true;
+  /** The ids of the events of a batch that become dead letters. The others are completed. */
+  deadIds?: readonly string[] | undefined;
 }
 
 export const DONE: Settlement = { status: "completed" };
@@ -32,8 +39,15 @@ export const DONE: Settlement = { status: "completed" };
 /** The worker stops before the job has ended. The broker counts neither an attempt nor a delivery. */
 export const GIVEN_BACK: Settlement = { status: "release" };
 
-/** The broker refuses this if the function's transaction was committed, and otherwise delivers the job again. */
-export const COMPLETED_BY_FUNCTION: Settlement = { status: "retry" };
+/** `once` has committed the completion, so the worker has nothing to report. */
+export const COMMITTED: Settlement = { status: "completed" };
+
+export const COMMITTED_EARLY = deadLetter(
+  "permanent",
+  "committed_early",
+  "the handler committed early: it ended the transaction of once itself, so a part of its work may be stored. " +
+    "A replay runs the whole handler again",
+);
 
 export const MALFORMED = deadLetter("malformed", "malformed_envelope", "malformed envelope");
 
@@ -73,13 +87,26 @@ export function afterError(thrown: unknown, attempt: number, retry: Retry): Sett
     const chosen = thrown instanceof JobError ? thrown.delaySeconds : undefined;
     return { status: "failed", error, delay: chosen ?? retry.pause(attempt), traceback };
   }
-  const exhausted = `max attempts (${retry.attempts}) exhausted after attempt ${attempt}: ${error}`;
-  return { ...deadLetter("transient", "retries_exhausted", exhausted), traceback };
+  return { ...exhausted(error, attempt, retry), traceback };
+}
+
+function exhausted(error: string, attempt: number, retry: Retry): Settlement {
+  const text = `max attempts (${retry.attempts}) exhausted after attempt ${attempt}: ${error}`;
+  return deadLetter("transient", "retries_exhausted", text);
+}
+
+/** Returns what becomes of a job if the transaction of its `complete` turns out not to have committed. */
+export function afterUndoneCompletion(attempt: number, retry: Retry, { fails }: { fails: boolean }): Settlement {
+  const error = "the transaction with its completion was undone: the handler called `complete`, but did not commit";
+  if (fails && attempt >= retry.attempts) return { ...exhausted(error, attempt, retry), ifUndone: true };
+  const delay = Math.max(MIN_UNDONE_PAUSE, retry.pause(attempt));
+  return { status: fails ? "failed" : "retry", error, delay, ifUndone: true };
 }
 
 export function outcomeOf(settlement: Settlement): Outcome {
-  if (settlement.status === "completed" || settlement === COMPLETED_BY_FUNCTION) return "done";
-  if (settlement.status === "failed" || settlement.splitsBatch) return settlement.dead ? "dead" : "retry";
+  if (settlement.status === "completed") return "done";
+  if (settlement.dead) return "dead";
+  if (settlement.status === "failed" || settlement.splitsBatch || settlement.ifUndone) return "retry";
   return settlement.status === "retry" ? "deferred" : "given_back";
 }
 
@@ -90,6 +117,24 @@ export function isExpected(thrown: unknown): thrown is Error {
 
 /** Returns the text of anything that can be thrown. */
 export function summary(thrown: unknown): string {
+  return withoutParameters(textOf(thrown));
+}
+
+/** Drizzle ends the message of a failed statement with its parameters, which often come from the payload. */
+function withoutParameters(message: string): string {
+  const query = message.indexOf("Failed query: ");
+  const start = query < 0 ? -1 : message.indexOf("\nparams: ", query);
+  return start < 0 ? message : `${message.slice(0, start)}\nparams: [REDACTED]`;
+}
+
+/** Keeps the frames if it can tell where the message ends. */
+function stackOf({ stack = "", message }: Error): string {
+  const start = message ? stack.indexOf(message) : -1;
+  const end = start < 0 ? 0 : start + String(message).length;
+  return withoutParameters(stack.slice(0, end)) + withoutParameters(stack.slice(end));
+}
+
+function textOf(thrown: unknown): string {
   try {
     if (isExpected(thrown)) return String(thrown.message).slice(0, MAX_TEXT);
     // Node.js throws an AggregateError without a text if no address of a host answers.
@@ -109,11 +154,11 @@ function describe(thrown: Record<string, unknown>): string {
 }
 
 /** Returns the stacks of an error and its causes, but not their other properties, which often hold a request's data. */
-function tracebackOf(thrown: unknown): string | undefined {
+export function tracebackOf(thrown: unknown): string | undefined {
   const stacks: string[] = [];
   try {
     for (let error = thrown as Error | undefined; typeof error?.stack === "string"; error = error.cause as Error) {
-      if (stacks.push(error.stack) > MAX_CAUSES) break;
+      if (stacks.push(stackOf(error)) > MAX_CAUSES) break;
     }
   } catch {
     // A getter of the user has failed. The stacks before it still help.

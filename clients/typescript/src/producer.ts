@@ -1,13 +1,21 @@
 // What a program needs to define and enqueue jobs. None of it imports a module of Node.js or a driver.
 
-export type { Context, EventContext, JobContext } from "./context.js";
+export type {
+  Context,
+  EventContext,
+  JobContext,
+  RunningAttempt,
+  RunningBatch,
+  RunningEvent,
+  RunningJob,
+} from "./context.js";
 export type { Database, Query } from "./database.js";
 export type { Cancelled, EnqueueOptions, JobState, Priority } from "./enqueue.js";
 export { Deferred, Fatal, JobError, LeaseLostError } from "./errors.js";
 export { cancelFlow, type FlowMember, type FlowOptions, flowMembers, flowState, sealFlow } from "./flow.js";
 export type { CancelledFlow, FlowCounts, FlowState } from "./flow-state.js";
 export { type BeforeEnqueue, beforeEnqueue, type NewJob } from "./hooks.js";
-export type { Duration } from "./input.js";
+export type { Duration, Key } from "./input.js";
 export type {
   AnyJob,
   CronOptions,
@@ -15,12 +23,16 @@ export type {
   Handler,
   Job,
   JobFunction,
+  JobHandler,
   JobOptions,
   Schedule,
   WaitOptions,
 } from "./job.js";
 export { job } from "./job.js";
+export type { BatchEvent } from "./message.js";
+export { once } from "./once.js";
 export { type PublishOptions, publish } from "./publish.js";
 export { type JobOutcome, type JobResult, NoResultError, type ResultState, WaitTimeoutError } from "./result.js";
 export type { RetryOptions } from "./retry.js";
 export { PayloadError, type Schema } from "./schema.js";
+export type { Transactional, TransactionOf, TransactionSource } from "./transactions.js";

@@ -2,7 +2,7 @@
 
 import type { Database } from "./database.js";
 import { type JobType, pushArguments, storeOf, withHooks } from "./enqueue.js";
-import { isObject, knownOptions, text } from "./input.js";
+import { isObject, keyText, knownOptions, optional, text } from "./input.js";
 import { encode } from "./json.js";
 
 export interface PublishOptions {
@@ -26,8 +26,7 @@ export async function publish(
   if (!isObject(event)) {
     throw new TypeError("an event is one object, and neither an array nor its JSON");
   }
-  const isNumber = Number.isSafeInteger(options.key) || typeof options.key === "bigint";
-  const checked = { ...options, key: isNumber ? String(options.key) : (options.key as string | undefined) };
+  const checked = { ...options, key: optional("key", options.key, keyText) };
   const job: JobType = {
     queue: text("queue", queue),
     name: "type" in event ? String(event.type) : "",

@@ -201,8 +201,12 @@ export class Recorder implements Store {
     return this.entries.find((entry) => entry.id === id && entry.job.queue === job.queue);
   }
 
-  #add({ job, bodies, named, options: given, ownHeaders }: Batch<AnyJob>, flow?: Entry["flow"]): string[] {
+  #add(batch: Batch<AnyJob>, flow?: Entry["flow"]): string[] {
+    const { job, bodies, ownKeys, ownHeaders } = batch;
     return bodies.map((body, index) => {
+      const key = ownKeys?.[index];
+      const named = key ? { ...batch.named, partition: key } : batch.named;
+      const given = key ? { ...batch.options, key } : batch.options;
       const state = flow || named.delaySeconds !== undefined || named.deliverAt ? "scheduled" : "waiting";
       const id = randomUUID();
       const headers = ownHeaders && (ownHeaders[index] ?? (given.headers && "{}"));

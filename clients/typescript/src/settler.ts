@@ -6,8 +6,8 @@ import { isLasting, isShardLost, sqlState } from "./connection.js";
 import type { Held, Leases } from "./leases.js";
 import type { Logger } from "./log.js";
 import { byQueue, countByLease } from "./message.js";
-import { acknowledgment, COMPLETED_BY_FUNCTION, DONE, type Settlement } from "./policy.js";
-import { COMPLETE_LEASES, SETTLE } from "./statements.js";
+import { acknowledgment, COMMITTED, DONE, type Settlement } from "./policy.js";
+import { COMPLETE_LEASES, FAIL_ONCE, SETTLE } from "./statements.js";
 import { aborted, Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
 /**
@@ -48,6 +48,10 @@ export class Settler {
   add(held: Held, settlement: Settlement): void {
     if (held.settlement || !this.leases.has(held)) return;
     held.settlement = settlement;
+    if (settlement === COMMITTED) {
+      this.leases.remove(held);
+      return;
+    }
     this.#ended.push({ held, settlement });
     this.#hasEnded.ring();
   }
@@ -149,7 +153,21 @@ export class Settler {
     one.settlement = { ...DONE, returned: { jobResultError } };
   }
 
-  private async settle(batch: Ended[]): Promise<void> {
+  /** `ack_batch` would file only the first event of each key, and deliver the others again. */
+  private async failBatch({ held, settlement }: Ended, ids: readonly string[]): Promise<void> {
+    const { message, envelope } = held;
+    const failure = JSON.stringify(acknowledgment(settlement, message, envelope?.name));
+    const { rows } = await this.leases.connection.fetch(FAIL_ONCE, [message.leaseId, ids, failure]);
+    this.leases.remove(held);
+    if (rows[0]?.[0] === "0") this.logger.warn(`the lease of message ${message.id} had ended, so it may come again`);
+  }
+
+  private async settle(ended: Ended[]): Promise<void> {
+    for (const one of ended) {
+      if (one.settlement.deadIds && this.leases.has(one.held)) await this.failBatch(one, one.settlement.deadIds);
+    }
+    const batch = ended.filter(({ settlement }) => !settlement.deadIds);
+    if (batch.length === 0) return;
     const items = batch.map(({ held, settlement }) => acknowledgment(settlement, held.message, held.envelope?.name));
     const others = batch.flatMap(
       ({ held }, n) => held.message.event?.others.map((one) => ({ ...items[n], ...one })) ?? [],
@@ -157,14 +175,12 @@ export class Settler {
     const { rows } = await this.leases.connection.fetch(SETTLE, [JSON.stringify(items.concat(others)), this.group]);
     const refused = new Set(rows.map(([index]) => Number(index)));
     batch.forEach(({ held, settlement, mayBeSettled }, index) => {
+      held.isUndone = settlement.ifUndone && !refused.has(index);
       this.leases.remove(held);
-      const again = (cause: string) =>
-        this.logger.warn(`message ${held.message.id} is delivered again, because ${cause}`);
-      if (settlement === COMPLETED_BY_FUNCTION) {
-        if (!refused.has(index)) again("the transaction with its completion was undone");
-      } else if (refused.has(index) && !held.control.isCompleted) {
-        if (!mayBeSettled) again("its lease had ended");
-        else this.logger.info(`message ${held.message.id} was settled just before the failure, or its lease has ended`);
+      if (refused.has(index) && !held.control.isCompleted) {
+        const { id } = held.message;
+        if (!mayBeSettled) this.logger.warn(`message ${id} is delivered again, because its lease had ended`);
+        else this.logger.info(`message ${id} was settled just before the failure, or its lease has ended`);
       }
     });
   }

@@ -1,7 +1,8 @@
 // The SQL statements of a worker. None relies on an earlier one, so PgBouncer works in transaction mode.
 
 import type { Row } from "./connection.js";
-import type { Message } from "./message.js";
+import type { JsonReader } from "./json-reader.js";
+import type { EventLease, Message } from "./message.js";
 
 /**
  * The server gives up on a lock before the worker gives up on the connection. Otherwise each new connection would wait
@@ -18,7 +19,7 @@ export const TAKE = `${MESSAGE} FROM queen.pop_jobs($2, $3, $5, $4, $6, $7) WHER
 
 export const TAKE_EVENTS = `${MESSAGE}, event FROM queen.pop_events($2, $3, $6, $5, $4) WHERE ${LOCK_TIMEOUT}`;
 
-export function messageOf(queue: string, row: Row): Message {
+export function messageOf(queue: string, row: Row, reader: JsonReader): Message {
   const words = (row[3] as string).split(" ");
   return {
     queue,
@@ -34,11 +35,18 @@ export function messageOf(queue: string, row: Row): Message {
     deliveries: Number(words[6]),
     storedAtMs: Number(words[7]),
     poppedAtMs: Number(words[8]),
-    event: row[4] ? JSON.parse(row[4]) : undefined,
+    event: row[4] ? (reader.parse(row[4]) as EventLease) : undefined,
   };
 }
 
+export const ORIGINALS = `SELECT queen.original_message(id, at)
+  FROM unnest($2::uuid[], $3::bigint[]) WITH ORDINALITY AS asked (id, at, n) WHERE ${LOCK_TIMEOUT} ORDER BY n`;
+
+export const TRANSACTION_STATUS = `SELECT pg_xact_status($2::xid8) WHERE ${LOCK_TIMEOUT}`;
+
 export const SETTLE = `SELECT index FROM queen.ack_batch($2::json, $3) WHERE NOT success AND ${LOCK_TIMEOUT}`;
+
+export const FAIL_ONCE = `SELECT queen.fail_once($2, $3::uuid[], $4::json) WHERE ${LOCK_TIMEOUT}`;
 
 /** Returns the leases that had ended. */
 export const COMPLETE_LEASES = `SELECT id FROM unnest($2::uuid[]) id WHERE queen.ack_lease(id) = 0 AND ${LOCK_TIMEOUT}`;

@@ -1,6 +1,6 @@
 // A service that reacts to the events of a queue. The broker selects them, and a `Worker` runs the handlers.
 
-import type { EventContext } from "./context.js";
+import type { EventContext, RunningBatch, RunningEvent } from "./context.js";
 import { count, type Duration, knownOptions, oneOf, optional, text } from "./input.js";
 import { type AnyJob, Job, type JobFunction, type JobOptions, readRate } from "./job.js";
 import { listOf, type Schema } from "./schema.js";
@@ -42,7 +42,7 @@ export interface HandlerOptions<Event> extends Pick<JobOptions, "retry" | "timeo
   schema?: Schema<unknown, Event> | undefined;
 }
 
-export type EventHandler<Event> = (event: Event, context: EventContext) => unknown;
+export type EventHandler<Event, Given = EventContext> = (event: Event, context: Given) => unknown;
 
 /** Handles the events of a queue for one consumer group, and passes those of other types. */
 export class Subscriber {
@@ -75,7 +75,7 @@ export class Subscriber {
   /** Adds the handler of one or several types. */
   on<Event = Record<string, unknown>>(
     type: string | readonly string[] | HandlerOptions<Event>,
-    handler: EventHandler<Event>,
+    handler: EventHandler<Event, RunningEvent>,
   ): this {
     const options = (typeof type === "string" || Array.isArray(type) ? { type } : type) as HandlerOptions<Event>;
     knownOptions("a handler", options, ["type", "schema", "retry", "timeout"]);
@@ -85,7 +85,7 @@ export class Subscriber {
   /** Adds a handler that gets at most `size` events at once. If it fails, they come again in arrays of one. */
   onBatch<Event = Record<string, unknown>>(
     options: HandlerOptions<Event> & { size: number },
-    handler: EventHandler<Event[]>,
+    handler: EventHandler<Event[], RunningBatch>,
   ): this {
     knownOptions("a batch", options, ["type", "size", "schema", "retry", "timeout"], '{ type: "*", size: 100 }');
     const { size, schema, ...rest } = options;

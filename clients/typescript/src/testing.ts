@@ -2,16 +2,19 @@
 
 import { randomUUID } from "node:crypto";
 import { Attempt, Control } from "./context.js";
+import type { Database } from "./database.js";
 import { type EnqueueOptions, recorders, type Store } from "./enqueue.js";
 import type { FlowCounts } from "./flow-state.js";
-import { count, isObject, knownOptions } from "./input.js";
+import { count, isObject, type Key, knownOptions } from "./input.js";
 import { type AnyJob, encodePayload, type Job } from "./job.js";
 import { ALL_TYPES, type Envelope } from "./message.js";
+import { runWithoutBroker } from "./once.js";
 import { type CapturedEvent, type Entry, isPending, Recorder } from "./recorder.js";
 import { type JobResult, resultOf } from "./result.js";
 import { returnedOf } from "./returned.js";
 import { validate } from "./schema.js";
 import type { Subscriber } from "./subscriber.js";
+import { savepointsOf } from "./transactions.js";
 import { DEFAULT_PARTITION } from "./unique.js";
 
 export type { CapturedEvent };
@@ -38,31 +41,54 @@ export interface CapturedJobs {
   result<Input, Output, Result>(job: Job<Input, Output, Result>, id: string): JobResult<Result>;
 }
 
+export interface Recording extends CapturedJobs {
+  events: readonly CapturedEvent[];
+  /** Like `run`, but handlers of `once` get a savepoint of the test's transaction. */
+  runIn(transaction: Database, ...handled: AnyJob[]): Promise<void>;
+}
+
+interface CallOptions {
+  headers?: Record<string, unknown>;
+  /** A handler of `once` gets a savepoint of this transaction. Otherwise it commits a transaction of its source. */
+  transaction?: Database;
+}
+
 /**
  * Records the jobs and `events` of the process while `action` runs, instead of storing them. A rollback does not remove
  * them. Tests that use it cannot run concurrently in one process.
  */
-export async function capture(action: () => unknown): Promise<CapturedJobs & { events: readonly CapturedEvent[] }> {
+export async function capture(action: () => unknown): Promise<Recording> {
   const store = new Recorder();
   await recording(store, action);
+  const runIn = (transaction: Database | undefined, ...handled: AnyJob[]) =>
+    recording(store, async () => {
+      for (const entry of store.ready()) await runEntry(entry, store.headersOf(entry), handled, controlIn(transaction));
+    });
   return {
     events: store.events,
     of: <Input, Output>({ name, queue }: Job<Input, Output>) =>
       store.entries
         .filter((entry) => isPending(entry) && entry.job.name === name && entry.job.queue === queue)
         .map(({ id, payload, options }) => ({ id, name, payload: payload as Input, options })),
-    run: (...handled) =>
-      recording(store, async () => {
-        for (const entry of store.ready()) await runEntry(entry, store.headersOf(entry), handled);
-      }),
+    run: (...handled) => runIn(undefined, ...handled),
+    runIn,
     result: (job, id) => resultOf(store.resultRow(job, id)),
   };
 }
 
-async function runEntry(entry: Entry, headers: Record<string, unknown>, handled: AnyJob[]): Promise<void> {
+function controlIn(transaction: Database | undefined): Control {
+  const savepoints = transaction === undefined ? undefined : savepointsOf(transaction);
+  const control = new Control();
+  control.runOnce = (once) => {
+    control.isInsideOnce = true;
+    return runWithoutBroker({ ...once, transactions: savepoints ?? once.transactions });
+  };
+  return control;
+}
+
+async function runEntry(entry: Entry, headers: Envelope["headers"], handled: AnyJob[], control: Control): Promise<void> {
   const { id, payload, options, row } = entry;
   const job = handled.find(({ name }) => name === entry.job.name) ?? entry.job;
-  const control = new Control();
   control.keepsResult = job.keepResult;
   control.onProgress = (json) => {
     row.progressJson = json;
@@ -88,13 +114,14 @@ async function runEntry(entry: Entry, headers: Record<string, unknown>, handled:
 export async function runJob<Input, Output, Result = unknown>(
   job: Job<Input, Output, Result>,
   payload: NoInfer<Input>,
-  options: { attempt?: number; headers?: Record<string, unknown>; flowId?: string; flowCounts?: FlowCounts } = {},
+  options: CallOptions & { attempt?: number; flowId?: string; flowCounts?: FlowCounts; scheduledFor?: Date } = {},
 ): Promise<Result> {
-  knownOptions("runJob", options, ["attempt", "headers", "flowId", "flowCounts"]);
-  const { attempt = 1, headers, flowId, flowCounts } = options;
-  return call(job, {
+  knownOptions("runJob", options, ["attempt", "headers", "flowId", "flowCounts", "scheduledFor", "transaction"]);
+  const { attempt = 1, headers, flowId, flowCounts, scheduledFor, transaction } = options;
+  const given = {
     id: randomUUID(),
     payload,
+    scheduledFor,
     attempt: count("attempt", attempt),
     correlationId: undefined,
     headers: {
@@ -102,47 +129,70 @@ export async function runJob<Input, Output, Result = unknown>(
       ...(flowId && { "x-queen-flow": flowId }),
       ...(flowCounts && { "x-queen-flow-counts": flowCounts }),
     },
-  }) as Promise<Result>;
+  };
+  return call(job, given, controlIn(transaction)) as Promise<Result>;
 }
 
 /** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is passed. */
 export async function deliver(
   subscriber: Subscriber,
   event: object,
-  options: { key?: string; headers?: Record<string, unknown> } = {},
+  options: CallOptions & { key?: Key } = {},
 ): Promise<boolean> {
-  knownOptions("deliver", options, ["key", "headers"]);
+  knownOptions("deliver", options, ["key", "headers", "transaction"]);
   const { jobs, declared } = subscriber;
-  const { key = DEFAULT_PARTITION, headers = {} } = options;
-  // These are the places where the broker looks.
-  const at = (...path: string[]) => path.reduce<unknown>((one, name) => (isObject(one) ? one[name] : undefined), event);
-  const usual = [headers["ce-type"], headers.ce_type, at("type"), at("job_type")];
-  const places = declared.typeAt.length > 0 ? [at(...declared.typeAt)] : usual;
-  const type = places.find((one): one is string => typeof one === "string" && one !== "");
+  const { headers = {}, transaction } = options;
+  const key = String(options.key ?? DEFAULT_PARTITION);
+  const type = typeOf(subscriber, event, headers);
   const job = jobs.get(type ?? ALL_TYPES) ?? jobs.get(ALL_TYPES);
   if (type && (!job || declared.ignore.includes(type))) return false;
   if (!job) throw new TypeError("the event has no type, so it would become a dead letter");
-  const payload = declared.handlers.some(({ types, batch }) => batch && types.includes(job.name)) ? [event] : event;
-  await call(job, {
-    id: randomUUID(),
+  const isBatch = declared.handlers.some(({ types, batch }) => batch && types.includes(job.name));
+  const id = randomUUID();
+  const given = {
+    id,
     name: type ?? ALL_TYPES,
     key,
-    payload,
+    payload: isBatch ? [event] : event,
+    batch: isBatch ? [{ id, idempotencyKey: id, key, type, headers }] : undefined,
     attempt: 1,
     correlationId: undefined,
     headers,
-  });
+  };
+  await call(job, given, controlIn(transaction));
   return true;
+}
+
+/** Finds the type of an event as the broker does. */
+function typeOf({ jobs, declared }: Subscriber, event: object, headers: Envelope["headers"]): string | undefined {
+  const at = (...path: string[]) => path.reduce<unknown>((one, name) => (isObject(one) ? one[name] : undefined), event);
+  const firstText = (places: unknown[]) => places.find((one): one is string => typeof one === "string" && one !== "");
+  if (declared.typeAt.length > 0) return firstText([at(...declared.typeAt)]);
+  const literal = firstText([headers["ce-type"], headers.ce_type, at("type"), at("job_type")]);
+  if (literal && jobs.has(literal)) return literal;
+  const header = firstText(Object.entries(headers).map(([name, value]) => name.toLowerCase() === "ce-type" && value));
+  return header ? decodeHeader(header) : literal;
+}
+
+/** CloudEvents may quote and percent-encode the value of an HTTP header. */
+function decodeHeader(value: string): string {
+  const unquoted = /^"(.*)"$/s.exec(value)?.[1]?.replace(/\\(.)/gs, "$1") ?? value;
+  try {
+    return decodeURIComponent(unquoted);
+  } catch {
+    return unquoted;
+  }
 }
 
 async function call(
   job: AnyJob,
   given: Omit<Envelope, "name" | "deferrals" | "enqueuedAtMs"> & { name?: string },
-  control = new Control(),
+  control: Control,
 ): Promise<unknown> {
   if (!job.handler) throw new TypeError(`the job \`${job.name}\` has no function; pass the result of its \`handle\``);
-  const stored = JSON.parse(encodePayload(given.payload));
-  const envelope = { name: job.name, ...given, deferrals: 0, enqueuedAtMs: Date.now() };
+  const json = encodePayload(given.payload);
+  const stored = JSON.parse(json);
+  const envelope = { name: job.name, ...given, payload: JSON.parse(json), deferrals: 0, enqueuedAtMs: Date.now() };
   const context = new Attempt(envelope, job.queue, job.retry.attempts, control);
   return job.handler(job.schema ? await validate(job.name, job.schema, stored) : stored, context);
 }

@@ -65,3 +65,26 @@ export class Bell {
     while (!condition() && now() < end) await within(end - now(), this.wait());
   }
 }
+
+/** Adds up the times between its starts and stops. */
+export class Stopwatch {
+  #before = 0;
+  #startedAt: number | undefined;
+
+  get isRunning(): boolean {
+    return this.#startedAt !== undefined;
+  }
+
+  get seconds(): number {
+    return this.#before + (this.#startedAt === undefined ? 0 : now() - this.#startedAt);
+  }
+
+  start(): void {
+    this.#startedAt ??= now();
+  }
+
+  stop(): void {
+    this.#before = this.seconds;
+    this.#startedAt = undefined;
+  }
+}

@@ -87,7 +87,7 @@ test("a wrong option of enqueue is a TypeError that names it", async () => {
       { delay: "1s", at: new Date() },
       { dealy: "1s" },
     ],
-    ...[{ at: "tomorrow" }, { at: new Date(Number.NaN) }, { deadline: 0 }, { key: 7 }, { key: "" }, { priority: 1 }],
+    ...[{ at: "tomorrow" }, { at: new Date(Number.NaN) }, { deadline: 0 }, { key: 7.5 }, { key: "" }, { priority: 1 }],
     ...[
       { unique: true },
       { uniqueUntil: "started" },

@@ -98,11 +98,13 @@ test("the example signs a customer up once, and its worker welcomes her and surv
     await count();
     await prints("2 customers");
     assert.match(run("npm", "run", "newsletter"), /reached 2 of 2 customers/);
+    await until("the credit", async () => (await column("SELECT cents FROM credit")).length);
     signal();
   });
   assert.deepEqual(await column("SELECT count(*)::int FROM queen.messages('emails')"), [1]);
   assert.deepEqual(await column("SELECT name FROM queen.schedules"), ["count_customers"]);
   assert.match(run("npm", "test"), /pass 1\b/);
+  assert.deepEqual(await column("SELECT cents FROM credit"), [500]);
 });
 
 test("the README's first program survives a restart, and ends with its worker", async () => {

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
-import { Deferred, job } from "queen-jobs";
+import { Deferred, job, publish, Subscriber } from "queen-jobs";
 import { enableOpenTelemetry } from "queen-jobs/opentelemetry";
-import { column, newQueue, pool, settled, withWorker } from "./support.js";
+import { column, newQueue, pool, settled, subscribeUntil, withWorker } from "./support.js";
 
 const exporter = new InMemorySpanExporter();
 // The headers must not depend on the program's propagator.
@@ -14,6 +14,18 @@ const disable = enableOpenTelemetry();
 beforeEach(() => exporter.reset());
 
 const spans = (name: string) => exporter.getFinishedSpans().filter((span) => span.name === name);
+
+test("the span of a batch has a link for each event, their count, and no parent", async () => {
+  const queue = newQueue();
+  for (let n = 0; n < 3; n++) await publish(pool, queue, { type: "Viewed" });
+  const subscriber = new Subscriber({ queue, group: "search" }).onBatch({ type: "Viewed", size: 9 }, () => {});
+  await subscribeUntil(subscriber, () => spans(`process ${queue}`).length);
+  const [{ links, attributes, parentSpanContext } = assert.fail()] = spans(`process ${queue}`);
+  assert.deepEqual(
+    [links.map(({ context }) => context.spanId), attributes["messaging.batch.message_count"], parentSpanContext],
+    [spans(`create ${queue}`).map((span) => span.spanContext().spanId), 3, undefined],
+  );
+});
 
 test("the first attempt continues the trace of the request, and later ones link to it", async () => {
   const active: unknown[] = [];

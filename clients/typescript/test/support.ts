@@ -5,7 +5,7 @@ import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import pg from "pg";
-import { Worker, type WorkerOptions } from "queen-jobs";
+import { type Subscriber, Worker, type WorkerOptions } from "queen-jobs";
 
 /** A database with queen. Each file of tests has its own. */
 export const url = process.env.DATABASE_URL ?? "";
@@ -66,6 +66,18 @@ export async function withWorker(
     await running;
   }
   return lines.join("\n");
+}
+
+/** Runs a subscriber until `condition` is true. */
+export async function subscribeUntil(subscriber: Subscriber, condition: () => unknown): Promise<void> {
+  const stop = new AbortController();
+  const running = subscriber.run(url, { signal: stop.signal });
+  try {
+    await Promise.race([until("the events", condition), running]);
+  } finally {
+    stop.abort();
+    await running;
+  }
 }
 
 /** Calls `action` with the URL of a new login that has these roles. */

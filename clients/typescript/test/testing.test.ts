@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Fatal, job, PayloadError } from "queen-jobs";
-import { capture, runJob } from "queen-jobs/testing";
+import { Fatal, job, PayloadError, Subscriber } from "queen-jobs";
+import { capture, deliver, runJob } from "queen-jobs/testing";
 import { z } from "zod";
 
 const database = () => assert.fail("the database was asked");
@@ -51,4 +51,13 @@ test("runJob applies the schema, and passes on the result or the error", async (
   assert.equal(await runJob(task, "1"), 2);
   await assert.rejects(runJob(task, "1", { attempt: 5 }), Fatal);
   await assert.rejects(runJob(task, ""), PayloadError);
+});
+
+test("deliver reads the header of CloudEvents in any case, and describes a batch", async () => {
+  const seen: unknown[] = [];
+  const subscriber = new Subscriber({ queue: "q", group: "g" });
+  subscriber.onBatch({ type: ["paid €", "card"], size: 9 }, (_, { batch }) => seen.push(batch[0]?.type, batch[0]?.key));
+  const options = { key: 7, headers: { "Ce-Type": '"paid %E2%82%AC"' } };
+  for (const type of ["cash", "card"]) await deliver(subscriber, { type }, options);
+  assert.deepEqual(seen, ["paid €", "7", "card", "7"]);
 });

@@ -13,8 +13,11 @@ export interface Wire {
   pool: pg.Pool;
   /** The number of items in each statement. */
   sizes: number[];
+  roundTrips: number;
   /** Whether to close a connection instead of passing on that it has committed. */
   losesAnswers: boolean;
+  /** The same, but it passes on the answers before that of COMMIT. */
+  losesCommit?: boolean;
   /** Returns whether to close a connection instead of passing on the statement that was just counted. */
   cuts?: () => boolean;
 }
@@ -26,13 +29,16 @@ export async function wired(t: TestContext, options: pg.PoolConfig = {}, Pool = 
   const host = mkdtempSync(`${tmpdir()}/queen-wire-`);
   const { user, database } = new pg.Client(url);
   const pool = new Pool({ host, port: 5432, user, database, max: 4, idleTimeoutMillis: 0, ...options });
-  const wire: Wire = { pool, sizes: [], losesAnswers: false };
+  const wire: Wire = { pool, sizes: [], roundTrips: 0, losesAnswers: false };
   const listener = createServer((client) => {
     const server = socketToServer().on("error", () => client.destroy());
     client.on("error", () => {}).on("close", () => server.destroy());
     // The first message has no type, so it gets one here.
     let unread = Buffer.from(" ");
+    let isAnswered = true;
     client.on("data", (data) => {
+      if (isAnswered) wire.roundTrips++;
+      isAnswered = false;
       unread = Buffer.concat([unread, data]);
       while (unread.length > 4 && unread.length > unread.readUInt32BE(1)) {
         const end = 1 + unread.readUInt32BE(1);
@@ -44,7 +50,9 @@ export async function wired(t: TestContext, options: pg.PoolConfig = {}, Pool = 
       server.write(data);
     });
     server.on("data", (data) => {
-      if (!wire.losesAnswers) client.write(data);
+      isAnswered = true;
+      if (wire.losesCommit && data.includes("COMMIT\0")) client.destroy();
+      else if (!wire.losesAnswers) client.write(data);
       else if (data.includes(READY_FOR_QUERY)) client.destroy();
     });
   }).listen(`${host}/.s.PGSQL.5432`);

@@ -7,12 +7,14 @@ import { welcome } from "./jobs.js";
 
 after(() => db.destroy());
 
-test("a new customer is welcomed", async () => {
+test("a new customer is welcomed, and gets a credit", async () => {
   const tx = await db.startTransaction().execute();
   try {
     const jobs = await capture(() => signUp(tx, "test@example.com"));
     assert.deepEqual(jobs.of(welcome)[0].payload, { to: "test@example.com" });
-    await jobs.run();
+    await jobs.runIn(tx);
+    const credits = await tx.selectFrom("credit").select("cents").where("email", "=", "test@example.com").execute();
+    assert.deepEqual(credits, [{ cents: 500 }]);
   } finally {
     await tx.rollback().execute();
   }

@@ -3,6 +3,7 @@ import pg from "pg";
 
 export interface Tables {
   customer: { id: Generated<number>; email: string };
+  credit: { email: string; cents: number };
 }
 
 export const url = process.env.DATABASE_URL ?? "";

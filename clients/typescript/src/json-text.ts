@@ -1,0 +1,63 @@
+// Looks into JSON text, for what `JSON.parse` loses: the digits of numbers. The text must be valid JSON.
+
+interface Token {
+  readonly text: string;
+  readonly start: number;
+  /** The names and indexes that lead to it. A bracket has the path of its container. Later tokens change the array. */
+  readonly path: readonly (string | number)[];
+}
+
+/** No shorter integer is rounded. */
+const LONG_NUMBER = /(?<![\d".])\d{16}/;
+
+/** Yields the brackets and the scalar values. */
+function* tokensOf(json: string): Generator<Token> {
+  const pattern = /[[\]{},"]|[\w.+-]+/g;
+  const path: (string | number)[] = [];
+  let isName = false;
+  for (let match = pattern.exec(json); match; match = pattern.exec(json)) {
+    const start = match.index;
+    if (match[0] === '"') pattern.lastIndex = endOfString(json, start);
+    const text = json.slice(start, pattern.lastIndex);
+    if (text === ",") {
+      const step = path.at(-1);
+      if (typeof step === "number") path[path.length - 1] = step + 1;
+      else isName = true;
+    } else if (isName && text !== "}") {
+      path[path.length - 1] = JSON.parse(text);
+      isName = false;
+    } else {
+      if (text === "]" || text === "}") path.pop();
+      yield { text, start, path };
+      isName = text === "{";
+      if (text === "[" || text === "{") path.push(isName ? "" : 0);
+    }
+  }
+}
+
+/** A regular expression would run out of stack in a long string. */
+function endOfString(json: string, start: number): number {
+  let index = start + 1;
+  while (index < json.length && json[index] !== '"') index += json[index] === "\\" ? 2 : 1;
+  return index + 1;
+}
+
+/** Yields the integers that a `number` may round. */
+export function* bigIntegersOf(json: string): Generator<Token> {
+  if (!LONG_NUMBER.test(json)) return;
+  for (const token of tokensOf(json)) {
+    if (/^-?\d+$/.test(token.text) && !Number.isSafeInteger(Number(token.text))) yield token;
+  }
+}
+
+/** Returns the text of each member of an object, or of each element of an array. */
+export function partsOf(json: string): Map<string | number | undefined, string> {
+  const parts = new Map<string | number | undefined, string>();
+  let partStart = 0;
+  for (const { text, start, path } of tokensOf(json)) {
+    if (path.length !== 1) continue;
+    if (text !== "]" && text !== "}") partStart = start;
+    parts.set(path[0], json.slice(partStart, start + text.length));
+  }
+  return parts;
+}

@@ -1,0 +1,250 @@
+// Runs a handler of `once` in a worker, and finds out what has become of its transaction.
+
+import type { Connection } from "./connection.js";
+import type { Attempt, OnceCall } from "./context.js";
+import { CURRENT_TRANSACTION, codeOf, fetchJson, fetchText, type Session } from "./database.js";
+import { LeaseLostError } from "./errors.js";
+import type { Held } from "./leases.js";
+import type { Logger } from "./log.js";
+import { type Marks, marksOf } from "./message.js";
+import { COMMITTED_EARLY, summary } from "./policy.js";
+import { type Returned, returnedOf } from "./returned.js";
+import { TRANSACTION_STATUS } from "./statements.js";
+import { isPoolTimeout, type Transactions } from "./transactions.js";
+import { aborted, now, Stopwatch, sleep } from "./waiting.js";
+
+const BEGIN = "SELECT 'json:' || queen.begin_once($1::text, $2::text::uuid[], $3::text)::text AS result";
+
+const FINISH = `SELECT queen.finish_once($1::text, $2::text, $3::text::uuid[], $4::text, $5::text::uuid, $6::text::int,
+  nullif($7::text, '')::json)::text AS result`;
+
+const OTHER_TRANSACTION = "QN032";
+const LEASE_ENDED = "QN033";
+const MARKED_MEANWHILE = "QN034";
+
+/** The schema or the function is missing, or a router refuses it. */
+const UNSUPPORTED = ["3F000", "42883", "0A000"];
+
+/** The SQLSTATE of a refused statement, as opposed to the code of a lost connection. */
+const REFUSAL = /^(?!08|57P|E)[\dA-Z]{5}$/;
+
+/** How long the worker waits for a commit whose answer is lost, and its pause before it asks again, in seconds. */
+const COMMIT_WAIT_TIME = 2;
+const POLL_PAUSE = 0.05;
+
+const NO_OWN_TRANSACTION =
+  "the function given to `once` must open a transaction on a connection of its own for each call; use a pool";
+
+/** The ends of the running transactions that functions of the user have opened, by their ids. */
+const openTransactions = new WeakMap<Connection, Map<string, Promise<unknown>>>();
+
+/** The sources that have given one connection to two handlers. Their next ROLLBACK could hit another handler. */
+const unsafeSources = new WeakSet<Transactions>();
+
+export class OnceRun {
+  /** `unconfirmed` means that the answer to the commit is lost, and PostgreSQL reports the transaction as committed. */
+  outcome: "committed" | "unconfirmed" | "committed early" | undefined;
+  /** For each message of the delivery, whether the handler has got it. */
+  #isNew: boolean[] = [];
+  /** Measures the wait for a connection, which is no part of the attempt's time limit. */
+  readonly waiting = new Stopwatch();
+  readonly #marks: Marks;
+  readonly #stopped: Promise<void>;
+  #transaction: string | undefined;
+  #mayHaveSentCommit = false;
+  #value: unknown;
+
+  constructor(
+    private readonly held: Held,
+    private readonly context: Attempt,
+    private readonly connection: Connection,
+    private readonly logger: Logger,
+  ) {
+    this.#marks = marksOf(held.message, context);
+    this.#stopped = aborted(context.stopping);
+  }
+
+  get newIds(): string[] {
+    return this.#marks.ids.filter((_, index) => this.#isNew[index]);
+  }
+
+  async run(call: OnceCall): Promise<unknown> {
+    const { control } = this.held;
+    if (control.isInsideOnce || control.isCompleted || this.outcome) {
+      throw new TypeError("an attempt can run only one handler of `once`, because that completes its job");
+    }
+    control.isInsideOnce = true;
+    control.onComplete?.();
+    try {
+      while (!this.outcome) await this.#transact(call).catch((error) => this.#recover(error));
+      return this.#value;
+    } catch (error) {
+      control.isCompleted = false;
+      control.returned = undefined;
+      throw error;
+    } finally {
+      control.isInsideOnce = false;
+    }
+  }
+
+  /** Also answers for a handler that goes on after its timeout. */
+  async hasCommittedEarly(): Promise<boolean> {
+    const { isInsideOnce, isCompleted } = this.held.control;
+    return isInsideOnce && !isCompleted ? this.#isCommitted() : this.outcome === "committed early";
+  }
+
+  /** Runs one transaction. Returns without an outcome if the pool has had no connection for it. */
+  async #transact(call: OnceCall): Promise<void> {
+    const { stopping } = this.context;
+    const { waiting } = this;
+    this.#reset();
+    stopping.throwIfAborted();
+    if (unsafeSources.has(call.transactions)) throw new TypeError(NO_OWN_TRANSACTION);
+    const isFirstWait = waiting.seconds === 0;
+    waiting.start();
+    const ended: Promise<void> = call.transactions.run(async (session) => {
+      stopping.throwIfAborted();
+      waiting.stop();
+      await this.#begin(session);
+      if (call.transactions.needsCheck) await this.#checkOwnership(session, call.transactions, ended);
+      await this.#finish(session, await this.#handle(session, call));
+    });
+    try {
+      await Promise.race([ended, this.#stopped]);
+      if (waiting.isRunning) stopping.throwIfAborted();
+      await ended;
+      this.outcome = "committed";
+    } catch (error) {
+      if (!waiting.isRunning || !isPoolTimeout(error)) throw error;
+      if (isFirstWait) this.logger.warn(`job ${this.context.id} goes on waiting for a connection: ${summary(error)}`);
+      await sleep(POLL_PAUSE, stopping);
+    } finally {
+      waiting.stop();
+    }
+  }
+
+  #reset(): void {
+    this.#transaction = undefined;
+    this.#mayHaveSentCommit = false;
+    this.#value = undefined;
+    this.held.control.isCompleted = false;
+    this.held.control.returned = undefined;
+  }
+
+  async #begin({ query, beginWith = query }: Session): Promise<void> {
+    // A transaction function may try again by itself.
+    this.#reset();
+    const { consumer, ids } = this.#marks;
+    try {
+      const values = [consumer, `{${ids}}`, this.context.group];
+      const begun = await fetchJson<{ transaction: string; isNew: boolean[] }>(beginWith, BEGIN, values);
+      this.#transaction = begun.transaction;
+      this.#isNew = begun.isNew;
+    } catch (cause) {
+      if (!UNSUPPORTED.includes(codeOf(cause) ?? "")) throw cause;
+      const need = "`once` needs queen 0.5 or later (ALTER EXTENSION queen UPDATE)";
+      throw new Error(`${need}, and connections to the database of the queue, without a router`, { cause });
+    }
+  }
+
+  /** Makes sure that a transaction is open, and that no other handler of the worker uses it. */
+  async #checkOwnership({ query }: Session, source: Transactions, ended: Promise<void>): Promise<void> {
+    const id = this.#transaction as string;
+    // If the transaction is not this handler's, its commit says nothing about the handler.
+    this.#transaction = undefined;
+    const open = openTransactions.get(this.connection) ?? new Map<string, Promise<unknown>>();
+    openTransactions.set(this.connection, open);
+    if (open.has(id)) {
+      unsafeSources.add(source);
+      // The rollback must not undo a part of the other handler's work.
+      await open.get(id);
+      throw new TypeError(NO_OWN_TRANSACTION);
+    }
+    const forget = () => open.delete(id);
+    open.set(id, ended.then(forget, forget));
+    if ((await fetchText(query, CURRENT_TRANSACTION, [])) !== id) throw new TypeError(NO_OWN_TRANSACTION);
+    this.#transaction = id;
+  }
+
+  /** Calls the handler for what is new, and returns the result to store. */
+  async #handle(session: Session, { payload, handle }: OnceCall): Promise<Returned | undefined> {
+    const { control } = this.held;
+    const { id, name, queue, signal } = this.context;
+    signal.throwIfAborted();
+    if (!this.#isNew.includes(true)) {
+      this.logger.info(`job ${id} (${name.slice(0, 255)} in ${queue}) is skipped: it was done before`);
+      return undefined;
+    }
+    // A handler that hangs must not keep its locks from the next attempt.
+    const abort = () => session.abort();
+    signal.addEventListener("abort", abort);
+    try {
+      this.#value = await handle(this.#isNew.includes(false) ? this.#newEventsOf(payload) : payload, session.tx);
+    } finally {
+      signal.removeEventListener("abort", abort);
+    }
+    if (control.keepsResult) control.returned ??= returnedOf(this.#value);
+    return control.returned;
+  }
+
+  #newEventsOf(events: unknown): unknown[] {
+    if (!Array.isArray(events) || events.length !== this.#isNew.length) {
+      throw new TypeError("`once` needs the whole batch, to leave out the events that were done before");
+    }
+    for (const id of this.#marks.ids.filter((_, index) => !this.#isNew[index])) {
+      this.logger.info(`event ${id} in ${this.context.queue} is skipped: it was done before`);
+    }
+    this.context.narrowBatch(this.#isNew);
+    return events.filter((_, index) => this.#isNew[index]);
+  }
+
+  async #finish({ query, commitWith }: Session, returned: Returned | undefined): Promise<void> {
+    const { control, message, leaseSize } = this.held;
+    const { partitionId, transactionId, leaseId } = message;
+    const { consumer, ids } = this.#marks;
+    await control.beforeComplete?.();
+    this.context.signal.throwIfAborted();
+    const acks = returned || leaseSize > 1 ? JSON.stringify([{ partitionId, transactionId, leaseId, ...returned }]) : "";
+    const newIds = `{${this.newIds}}`;
+    const values = [this.#transaction as string, consumer, newIds, this.context.group, leaseId, `${ids.length}`, acks];
+    // A result or a transaction id must not become a part of the statement's text, which servers log.
+    const send = commitWith && !acks ? commitWith : query;
+    // From here on, a renewal would wait for this transaction, and then take the completion for a lost lease.
+    control.isCompleted = true;
+    try {
+      await fetchText(send, FINISH, values);
+      this.#mayHaveSentCommit = true;
+    } catch (error) {
+      this.#mayHaveSentCommit = send === commitWith && !REFUSAL.test(codeOf(error) ?? "");
+      throw error;
+    }
+  }
+
+  /** Returns if the transaction has succeeded after all, or if another one should begin. */
+  async #recover(error: unknown): Promise<void> {
+    const { control } = this.held;
+    const code = control.isCompleted ? codeOf(error) : undefined;
+    if (code === MARKED_MEANWHILE) return;
+    if (code === LEASE_ENDED) {
+      control.end(new LeaseLostError("the lease of the job has ended, so its transaction was rolled back"));
+      throw control.ending.reason;
+    }
+    if (code !== OTHER_TRANSACTION && !(await this.#isCommitted())) throw error;
+    this.outcome = this.#mayHaveSentCommit ? "unconfirmed" : "committed early";
+    if (this.outcome === "committed early") throw new Error(COMMITTED_EARLY.error, { cause: error });
+    this.logger.info(`job ${this.context.id} is committed, although the answer was lost: ${summary(error)}`);
+  }
+
+  /** If the worker cannot tell, it reports a failed attempt, which the broker refuses for a completed job. */
+  async #isCommitted(): Promise<boolean> {
+    if (this.#transaction === undefined) return false;
+    const end = now() + COMMIT_WAIT_TIME;
+    do {
+      const answer = await this.connection.fetch(TRANSACTION_STATUS, [this.#transaction]).catch(() => undefined);
+      const status = answer?.rows[0]?.[0];
+      const mayChange = !answer || (status === "in progress" && this.#mayHaveSentCommit);
+      if (!mayChange) return status === "committed";
+    } while (now() < end && (await sleep(POLL_PAUSE, this.context.signal)));
+    return false;
+  }
+}

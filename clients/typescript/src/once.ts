@@ -1,0 +1,49 @@
+// Wraps a handler, so that its work commits together with the completion of its job or event.
+
+import { type Context, type OnceCall, RUN_ONCE, type RunningAttempt, type RunOnce } from "./context.js";
+import { isPlainFunction } from "./input.js";
+import { shared } from "./shared.js";
+import { type TransactionOf, type TransactionSource, transactionsOf } from "./transactions.js";
+
+/** The results of `once`. */
+export const onceHandlers = shared("once-handlers", () => new WeakSet<object>());
+
+/**
+ * Returns a handler for a job, an event or a batch whose work in `tx` is committed exactly once. It takes a transaction
+ * from `source`, skips what was done before, calls `handler`, stores its result, completes the job and commits. An
+ * error, a deferral, a timeout or a lost lease rolls everything back. The handler must not end `tx` itself.
+ */
+export function once<
+  Source extends TransactionSource,
+  Payload = void,
+  Result = unknown,
+  Given extends Context = RunningAttempt,
+>(
+  source: Source,
+  handler: (payload: Payload, tx: TransactionOf<Source>, context: Given) => Result | PromiseLike<Result>,
+): (payload: Payload, context: Given) => Promise<Result> {
+  const transactions = transactionsOf(source);
+  if (!isPlainFunction(handler)) {
+    throw new TypeError("`once` needs a function (payload, tx, context) that is no generator");
+  }
+  const wrapped = (payload: Payload, context: Given) => {
+    // The context leads to the worker, so other wrappers may stand between the two.
+    const run: RunOnce = Object(context)[RUN_ONCE] ?? runWithoutBroker;
+    const handle = (part: unknown, tx: unknown) => handler(part as Payload, tx as TransactionOf<Source>, context);
+    return run({ transactions, payload, handle }) as Promise<Result>;
+  };
+  onceHandlers.add(wrapped);
+  return wrapped;
+}
+
+/** Runs a handler in a transaction, for a test or a direct call. */
+export async function runWithoutBroker({ transactions, payload, handle }: OnceCall): Promise<unknown> {
+  let value: unknown;
+  await transactions.run(async ({ tx, query, beginWith }) => {
+    await beginWith?.("SELECT 1", []);
+    value = await handle(payload, tx);
+    // If the handler has swallowed an error, an ORM would take the rollback for a commit.
+    await query("SELECT 1", []);
+  });
+  return value;
+}

@@ -1,0 +1,227 @@
+// The rules of `once` that do not depend on the driver, and the slips of the manual steps.
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { sql } from "drizzle-orm";
+import { drizzle } from "drizzle-orm/node-postgres";
+import knexOf from "knex";
+import pg from "pg";
+import postgres from "postgres";
+import { Fatal, job, once, publish, Subscriber, type Transactional } from "queen-jobs";
+import { z } from "zod";
+import { BOOK, booked, deadCodes, options, outcomesOf } from "./ledger.js";
+import { column, inTransaction, newQueue, pool, settled, subscribeUntil, until, url, withWorker } from "./support.js";
+
+const MARK = "SELECT queen.process_once($1, $2, $3)";
+
+// Some handlers use the pool while they hold a client of it.
+pool.options.max = 10;
+
+describe("once", { concurrency: 3 }, () => {
+  test("lets a handler keep its manual steps, also behind a wrapper", async () => {
+    const task = job(
+      { ...options(), schema: z.string().transform(Number), keepResult: true },
+      once(pool, async (n, tx, { queue, firstTime, complete, progress }) => {
+        if (await firstTime(tx)) await tx.query(BOOK, [queue, n satisfies number]);
+        progress("booked");
+        await complete(tx, "passed");
+        return "returned";
+      }),
+    );
+    const wrapped = task.handle((n, context) => task.handler?.(n, { ...context }) as Promise<string>);
+    const ids = await task.enqueueMany(pool, ["1", "2"]);
+    await withWorker({ jobs: [wrapped] }, () => settled(task.queue));
+    const { value, progress } = await task.result(pool, ids[1] ?? "");
+    assert.deepEqual([await booked(task.queue), value, progress], [[1, 2], "passed", "booked"]);
+  });
+
+  test("rolls back and skips if another transaction marks the job meanwhile", async (t) => {
+    const task = job(
+      options(1),
+      once(pool, async (_, tx, { queue, name, idempotencyKey }) => {
+        await tx.query(BOOK, [queue, 1]);
+        await pool.query(MARK, [name, idempotencyKey, "__QUEUE_MODE__"]);
+      }),
+    );
+    const outcomes = outcomesOf(t, task.queue);
+    await task.enqueue(pool);
+    assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /skipped: it was done before/);
+    assert.deepEqual([outcomes, await booked(task.queue)], [["done"], []]);
+  });
+
+  for (const commitsEarly of [false, true]) {
+    test(`gives a batch only its new events${commitsEarly ? ", which an early commit makes dead letters" : ""}`, async () => {
+      const queue = newQueue();
+      const ids: string[] = [];
+      for (const n of [0, 1, 2]) ids.push(await publish(pool, queue, { type: "Paid", n }, { key: 7, headers: { n } }));
+      await pool.query(MARK, ["event", ids[0], "ledger"]);
+      const seen: unknown[] = [];
+      const subscriber = new Subscriber({ queue, group: "ledger" }).onBatch(
+        { type: "Paid", size: 9, schema: z.object({ n: z.number() }) },
+        once(pool, async (events, tx, { batch, id, payloadText }) => {
+          seen.push(id, JSON.parse(payloadText).length, ...batch);
+          for (const { n } of events) await tx.query(BOOK, [queue, n]);
+          if (commitsEarly) await tx.query("COMMIT");
+        }),
+      );
+      await subscribeUntil(subscriber, () => seen.length);
+      const batch = [1, 2].map((n) => ({ id: ids[n], idempotencyKey: ids[n], key: "7", type: "Paid", headers: { n } }));
+      assert.deepEqual(seen, [ids[1], 2, ...batch]);
+      assert.deepEqual(await booked(queue), [1, 2]);
+      assert.deepEqual(await deadCodes(queue), commitsEarly ? ["committed_early", "committed_early"] : []);
+    });
+  }
+
+  test("waits for a connection beyond the timeouts of the pool and the job, until the worker stops", async (t) => {
+    const { host, port, user, database } = new pg.Client(url);
+    const address = { host, port, user, database };
+    const small = new pg.Pool({ ...address, max: 1 });
+    const knex = knexOf({ client: "pg", connection: address, pool: { min: 0, max: 1 }, log: { warn() {} } });
+    const postgresJs = postgres({ ...address, max: 1 });
+    const held = await Promise.all([small.connect(), knex.transaction(), postgresJs.reserve()]);
+    t.after(async () => {
+      await Promise.all([held[0].release(), held[1].rollback(), held[2].release()]);
+      await Promise.all([small.end(), knex.destroy(), postgresJs.end()]);
+    });
+    // They would also have limited the logins.
+    small.options.connectionTimeoutMillis = 20;
+    knex.client.pool.acquireTimeoutMillis = 20;
+    Object.assign(postgresJs.options, { queue_timeout: 0.02 });
+    const common = { ...options(1), timeout: "1s" } as const;
+    const handlers = [small, knex, postgresJs].map((source) => once(source, () => {}));
+    const jobs = handlers.map((handler, index) => job({ ...common, name: `task ${index}` }, handler));
+    const outcomes = outcomesOf(t, common.queue);
+    for (const task of jobs) await task.enqueue(pool);
+    await withWorker({ jobs }, async (lines) => {
+      await until("the warnings", () => lines.filter((line) => line.includes("waiting for a connection")).length === 3);
+      await sleep(1200);
+    });
+    assert.deepEqual(outcomes, Array(3).fill("given_back"));
+  });
+
+  test("commits nothing after a timeout, and nothing that a handler sends after its end", async () => {
+    let kept: pg.PoolClient | undefined;
+    const handler = once(pool, async (_: object, tx, { queue, signal }) => {
+      await tx.query(BOOK, [queue, 1]);
+      await until("the timeout", () => signal.aborted);
+    });
+    const task = job({ ...options(1), timeout: "200ms" }, handler);
+    await task.enqueue(pool, {});
+    await withWorker({ jobs: [task] }, () => settled(task.queue));
+    await once(pool, (_, tx) => {
+      kept = tx;
+    })(undefined, undefined as never);
+    await assert.rejects(async () => kept?.query(BOOK, [task.queue, 2]), /has ended/);
+    assert.deepEqual([await booked(task.queue), await deadCodes(task.queue)], [[], ["retries_exhausted"]]);
+  });
+
+  for (const isolationLevel of ["repeatable read", "serializable"] as const) {
+    test(`commits a handler that outlasts a renewal of its lease in ${isolationLevel}`, async () => {
+      const handler = once(
+        (run) => drizzle(pool).transaction(run, { isolationLevel }),
+        async (_: object, tx, { queue }) => {
+          await tx.execute(sql`INSERT INTO ledger VALUES (${queue}, 1)`);
+          await sleep(2500);
+        },
+      );
+      const task = job(options(), handler);
+      await task.enqueue(pool, {});
+      const log = await withWorker({ jobs: [task], lease: "6s" }, () => settled(task.queue));
+      assert.deepEqual(await booked(task.queue), [1], log);
+    });
+  }
+
+  test("refuses a source without a transaction of its own", async () => {
+    const client = new pg.Client(url);
+    for (const source of [client, drizzle(client), url, undefined, {}]) {
+      assert.throws(() => once(source as never, () => {}), TypeError);
+    }
+    await client.connect();
+    const sources = [
+      (run: Transactional<pg.Pool>) => run(pool),
+      (run: Transactional<pg.Client>) => drizzle(client).transaction(() => run(client)),
+    ];
+    for (const [completed, source] of sources.entries()) {
+      const handler = once(source, (n: number, tx, { queue }) => tx.query(BOOK, [queue, n]));
+      const task = job(options(1), handler);
+      await task.enqueueMany(pool, [1, 2]);
+      assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /must open a transaction/);
+      assert.equal((await booked(task.queue)).length, completed);
+      assert.deepEqual(await deadCodes(task.queue), Array(2 - completed).fill("retries_exhausted"));
+    }
+    await client.end();
+  });
+});
+
+test("the parameters of a failed statement reach neither the log nor the dead letter", async () => {
+  const handler = once(drizzle(pool), (name: string, tx) => tx.execute(sql`INSERT INTO missing VALUES (${name})`));
+  const task = job(options(1), handler);
+  await task.enqueue(pool, "sesame\n    at sesame");
+  const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
+  assert.match(log, /params: \[REDACTED]\n {4}at .*"missing" does not exist/s);
+  assert.doesNotMatch(log + (await column("SELECT error FROM queen.dlq($1)", task.queue)), /sesame/);
+});
+
+test("a replay keeps the idempotency key and the scheduled time, but a job that looks like one has its own", async () => {
+  const seen: unknown[] = [];
+  const task = job(options(), (_, { idempotencyKey, scheduledFor }) => {
+    if (seen.push([idempotencyKey, scheduledFor]) === 1) throw new Fatal("not now");
+  });
+  const time = "2026-03-01T00:00:00Z";
+  const id = await task.enqueue(pool, undefined, { transactionId: `cron:invoices:${time}` });
+  await withWorker({ jobs: [task] }, async () => {
+    await settled(task.queue);
+    await pool.query("SELECT queen.dlq_move_v1(id) FROM queen.dlq($1)", [task.queue]);
+    await until("the replay", () => seen.length === 2);
+    const other = await task.enqueue(pool, undefined, { transactionId: "repair:1", headers: { "x-causation-id": id } });
+    await until("the other job", () => seen.length === 3);
+    assert.deepEqual(seen, [...Array(2).fill([id, new Date(time)]), [other, undefined]]);
+  });
+});
+
+test("without the functions of queen 0.5, once says what it needs, and a replay is known by its header", async (t) => {
+  for (const name of ["begin_once", "original_message"]) {
+    await pool.query(`ALTER FUNCTION queen.${name} RENAME TO hidden_${name}`);
+    t.after(() => pool.query(`ALTER FUNCTION queen.hidden_${name} RENAME TO ${name}`));
+  }
+  const keys: string[] = [];
+  const task = job(options(1), (_, context) => {
+    keys.push(context.idempotencyKey);
+    return once(pool, () => {})(undefined, context);
+  });
+  const id = await task.enqueue(pool);
+  await task.enqueue(pool, undefined, { transactionId: "dlq:1", headers: { "x-causation-id": id } });
+  assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /`once` needs queen 0.5 or later/);
+  assert.deepEqual(keys, [id, id]);
+});
+
+test("firstTime warns outside a transaction, and if it is false in a retry", async () => {
+  for (const isInside of [true, false]) {
+    const task = job(options(), async (_, { firstTime, attempt }) => {
+      await inTransaction("COMMIT", async (tx) => {
+        await firstTime(isInside ? tx : pool);
+        if (attempt === 1) throw new Error("try again");
+      });
+    });
+    await task.enqueueMany(pool, [undefined, undefined]);
+    const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
+    const warnings = log.match(/`firstTime` (outside a transaction|is false in a retry)/g);
+    assert.equal(warnings?.length, isInside ? undefined : 2, log);
+  }
+});
+
+for (const [version, expected] of Object.entries({ "0.4": ["retry", "retry", "done"], "0.5": ["retry", "dead"] })) {
+  test(`with the defaults ${version}, two undone completions give ${expected.join(", ")}`, async (t) => {
+    await pool.query("SELECT queen.use_defaults($1)", [version]);
+    let runs = 0;
+    const task = job(options(), (_, { complete }) => inTransaction(++runs < 3 ? "ROLLBACK" : "COMMIT", complete));
+    const healthy = job({ ...options(1), name: "healthy" }, (_, { complete }) => inTransaction("COMMIT", complete));
+    const outcomes = [outcomesOf(t, task.queue), outcomesOf(t, healthy.queue)];
+    await task.enqueue(pool);
+    await healthy.enqueueMany(pool, [undefined, undefined]);
+    const log = await withWorker({ jobs: [task, healthy] }, () => Promise.all([task.queue, healthy.queue].map(settled)));
+    assert.match(log, /in 1\.0 s.*did not commit/);
+    assert.deepEqual([outcomes, await deadCodes(healthy.queue)], [[expected, ["done", "done"]], []]);
+  });
+}
