@@ -18,7 +18,7 @@ pub struct Attempt {
     pub attempt: u32,
     /// What has become of the job.
     pub result: AttemptResult,
-    /// Why the job was not done, or `None` if it was. After a decode error, the text can contain parts of the job.
+    /// Why the job was not done, or `None` if it was.
     pub error: Option<String>,
     /// The time that the handler has taken.
     pub duration: Duration,
@@ -30,7 +30,8 @@ pub struct Attempt {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum AttemptResult {
-    /// The job is done.
+    /// The job is done. If its handler has called [`Context::complete`](crate::Context::complete) and did not commit,
+    /// another result follows for the same attempt.
     Done,
     /// The attempt has failed, and the job is tried again.
     Retried,

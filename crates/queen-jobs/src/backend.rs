@@ -3,7 +3,7 @@
 
 use crate::defaults::Defaults;
 use crate::error::Error;
-use crate::headers::Headers;
+use crate::headers::{Headers, deserialize_headers};
 use crate::policy::{Mode, Settlement};
 use crate::returned::Returned;
 use crate::statement::{Claimant, Statement};
@@ -11,9 +11,10 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 /// After this time, other workers get the jobs of a killed process.
@@ -73,6 +74,14 @@ pub(crate) trait Backend: Send + Sync {
     fn renew<'a>(&'a self, leases: &'a [Uuid], lease: Duration) -> BoxFuture<'a, Result<Vec<Leased>, Error>>;
     /// Returns whether a lease that is not renewed ends.
     fn ends_leases(&self) -> bool;
+    /// Returns whether the jobs are in PostgreSQL, where the transaction of a handler can complete them.
+    fn is_postgres(&self) -> bool {
+        false
+    }
+    /// Returns the result of `pg_xact_status`, or an empty text if the transaction is unknown.
+    fn transaction_status<'a>(&'a self, _id: &'a str) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async { Ok(String::new()) })
+    }
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
     /// Returns the original defaults if the database has no others, or does not tell them to this login.
@@ -144,17 +153,45 @@ pub(crate) struct MessageKey {
     pub progress: Arc<Progress>,
     /// In a subscriber, the key stands for all events of its lease, and names the first.
     pub event: Option<Arc<EventLease>>,
+    /// Only for a job that looks like a replay.
+    pub original: Option<Box<Original>>,
+}
+
+/// The result of `queen.original_message`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Original {
+    message_id: Uuid,
+    transaction_id: Option<String>,
 }
 
 impl MessageKey {
-    /// Returns the id of the job's first message. A replay names it in a header, which in other messages is the user's.
+    pub fn looks_like_replay(&self) -> bool {
+        ["dlq:", "repair:"].iter().any(|prefix| self.transaction_id.starts_with(prefix))
+    }
+
+    pub fn first_transaction_id(&self) -> &str {
+        self.original.as_ref().and_then(|first| first.transaction_id.as_deref()).unwrap_or(&self.transaction_id)
+    }
+
+    /// Returns the id of the job's first message. If the broker cannot say, the header of a replay has it.
     pub fn first_id(&self, headers: &Headers) -> Uuid {
-        let is_replay = ["dlq:", "repair:"].iter().any(|prefix| self.transaction_id.starts_with(prefix));
+        if let Some(original) = &self.original {
+            return original.message_id;
+        }
+        if let Some(id) = self.event.as_ref().and_then(|event| event.ids.first()) {
+            return *id;
+        }
         headers
             .get("x-causation-id")
-            .filter(|_| is_replay)
+            .filter(|_| self.looks_like_replay())
             .and_then(|id| id.as_str()?.parse().ok())
             .unwrap_or(self.message_id)
+    }
+
+    /// Returns the events that the handler of a batch gets.
+    pub fn batch(&self) -> &[LeasedEvent] {
+        self.event.as_ref().map_or(&[], |event| &event.events)
     }
 
     /// Returns the other events of a batch.
@@ -171,10 +208,24 @@ pub(crate) struct EventLease {
     pub key: String,
     pub problem: Option<String>,
     pub ids: Vec<Uuid>,
-    others: Vec<OtherEvent>,
+    pub others: Vec<OtherEvent>,
+    /// Only for the handler of a batch, and only from queen 0.5 on.
+    #[serde(default)]
+    pub events: Vec<LeasedEvent>,
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LeasedEvent {
+    pub message_id: Uuid,
+    pub key: String,
+    #[serde(rename = "type")]
+    pub event_type: Option<String>,
+    #[serde(deserialize_with = "deserialize_headers")]
+    pub headers: Headers,
+}
+
+#[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OtherEvent {
     pub partition_id: Uuid,
@@ -189,9 +240,36 @@ pub(crate) struct Progress {
     has_returned: AtomicBool,
     lost: Notify,
     result: OnceLock<Returned>,
+    clock: Mutex<Clock>,
+}
+
+/// The time limit does not count while `once` waits for a connection.
+#[derive(Debug, Default)]
+enum Clock {
+    #[default]
+    SinceDelivery,
+    Stopped,
+    Since(Instant),
 }
 
 impl Progress {
+    pub fn stop_clock(&self) {
+        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Clock::Stopped;
+    }
+
+    pub fn restart_clock(&self) {
+        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Clock::Since(Instant::now());
+    }
+
+    /// Returns how much of its time limit the handler has used.
+    pub fn time_used(&self, delivered: Instant) -> Duration {
+        match *self.clock.lock().unwrap_or_else(PoisonError::into_inner) {
+            Clock::SinceDelivery => delivered.elapsed(),
+            Clock::Stopped => Duration::ZERO,
+            Clock::Since(start) => start.elapsed(),
+        }
+    }
+
     /// Keeps a result for the acknowledgment, unless there is one.
     pub fn keep_result(&self, result: impl FnOnce() -> Returned) {
         self.result.get_or_init(result);
@@ -204,6 +282,10 @@ impl Progress {
     /// Records that the handler has called [`Context::complete`](crate::Context::complete).
     pub fn complete(&self) {
         self.is_completed.store(true, SeqCst);
+    }
+
+    pub fn undo_completion(&self) {
+        self.is_completed.store(false, SeqCst);
     }
 
     pub fn is_completed(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The two connections of a worker, for all drivers.
 //!
-//! They come from the user's pool, so nothing here relies on how they were opened. They do not count towards its size, so
-//! that handlers which use the whole pool cannot prevent the worker from renewing its leases.
+//! They are opened like those of the user's pool, so nothing here relies on how they were opened. They do not count
+//! towards its size, so that handlers which use the whole pool cannot prevent the worker from renewing its leases.
 
 use crate::backend::{DEFAULT_LEASE, Database, Waited, broken, call_timeout, host_name};
 use crate::error::Error;
@@ -43,7 +43,7 @@ SELECT json_build_object(
 pub(crate) trait Pool: Send + Sync + 'static {
     type Connection: Send;
 
-    /// Takes a connection out of the pool for good.
+    /// Returns a connection like those of the pool, which does not count towards its size.
     fn detach(&self) -> impl Future<Output = Result<Self::Connection, Error>> + Send;
     /// Closes the connections that nobody uses.
     fn close_idle(&self);

@@ -1,18 +1,22 @@
 //! What a handler can learn and do about its job.
 
-use crate::backend::{Database, MessageKey, Progress};
+use crate::backend::{Backend, Database, MessageKey, Progress};
+use crate::batch_event::BatchEvent;
 use crate::error::Error;
 use crate::flow_counts::FlowCounts;
 use crate::headers::{COUNTS_HEADER, Headers, ID_HEADER};
 use crate::job::{Job, Retry};
+use crate::log::Warned;
+use crate::once::state::OnceState;
 use crate::progress::ProgressSender;
 use crate::returned::{Returned, storable};
 use crate::statement::{Connection, Statement};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::warn;
 use uuid::Uuid;
 
 /// Describes the running job. A handler gets it as an argument.
@@ -22,6 +26,8 @@ pub struct Context(Arc<Fields>);
 pub(crate) struct Fields {
     /// `None` in tests that call a handler by itself.
     pub database: Option<Database>,
+    /// Only for a handler of [`once`](crate::once).
+    pub once: Option<Arc<OnceState>>,
     pub group: String,
     pub key: MessageKey,
     pub job_id: Uuid,
@@ -58,6 +64,7 @@ impl Context {
     fn without_database(name: &str, queue: &str, attempt: u32, retry: Retry) -> Self {
         Self::new(Fields {
             database: None,
+            once: None,
             group: String::new(),
             key: MessageKey::default(),
             job_id: Uuid::nil(),
@@ -76,9 +83,36 @@ impl Context {
         })
     }
 
-    /// Returns the id of the job, which is the same in all attempts.
+    /// Returns the id of the job, which is the same in all attempts. A replay has a new one: see [`Self::idempotency_key`].
     pub fn job_id(&self) -> Uuid {
         self.0.job_id
+    }
+
+    /// Returns a key with which another system can recognize a repeated request: the id of the first message, which
+    /// retries, replays and repairs keep. All consumer groups see the same key.
+    pub fn idempotency_key(&self) -> String {
+        self.0.key.first_id(&self.0.headers).to_string()
+    }
+
+    /// Returns the time for which a cron schedule has planned the job, also if it runs late or is replayed.
+    pub fn scheduled_for(&self) -> Option<SystemTime> {
+        crate::schedule::time_of_run(self.0.key.first_transaction_id())?.try_into().ok()
+    }
+
+    /// Describes each event that the handler of a batch has got, in the same order. It is empty for other handlers, and
+    /// with an extension older than 0.5.
+    pub fn batch(&self) -> Vec<BatchEvent> {
+        let events = self.0.key.batch().iter().zip(self.first_ids()).map(|(event, first_id)| BatchEvent {
+            id: event.message_id,
+            idempotency_key: first_id.to_string(),
+            key: event.key.clone(),
+            event_type: event.event_type.clone(),
+            headers: event.headers.clone(),
+        });
+        match self.once() {
+            Some(once) => once.only_new(events.collect()),
+            None => events.collect(),
+        }
     }
 
     /// Returns the name of the job type, or an event's type. It is empty if the message is not a job.
@@ -86,7 +120,7 @@ impl Context {
         &self.0.job_type
     }
 
-    /// Returns the key of a subscriber's event. For a batch, the context describes the first event.
+    /// Returns the key of a subscriber's event. For a batch, the context describes the first event, and [`Self::batch`] each.
     pub fn key(&self) -> Option<&str> {
         self.0.key.event.as_ref().map(|event| event.key.as_str())
     }
@@ -150,16 +184,17 @@ impl Context {
     }
 
     /// Completes the job in your transaction, so that your changes and the completion are committed together. If you do
-    /// not commit the transaction, the job runs again.
+    /// not commit the transaction, the job runs again after a pause.
     ///
-    /// Call it just before you commit.
+    /// Call it just before you commit. [`once`](crate::once) does this for you; in its handler, the call has no effect.
     ///
     /// # Errors
     /// Returns [`Error::LeaseLost`] if another worker may run the job, or if the job was cancelled. Roll back your
     /// transaction then.
     pub async fn complete(&self, connection: impl Connection) -> Result<(), Error> {
         let problem = "the handler has called Context::complete, which stores no result; use Context::complete_with";
-        self.acknowledge(connection, self.0.keeps_result.then(|| Returned::Problem(problem.to_owned()))).await
+        let lacks_result = self.0.keeps_result && self.once().is_none();
+        self.acknowledge(connection, lacks_result.then(|| Returned::Problem(problem.to_owned()))).await
     }
 
     /// As [`Self::complete`], and stores the job's result in the same transaction. What the handler returns afterwards is
@@ -182,14 +217,16 @@ impl Context {
                 }
                 others => Statement::CompleteEvents { lease, events: 1 + others },
             };
-            if connection.run(statement).await? != "true" {
+            if self.once().is_none() && connection.run(statement).await? != "true" {
                 return Err(Error::LeaseLost);
             }
         }
         if let Some(result) = result {
             self.delivery().keep_result(|| result);
         }
-        self.delivery().complete();
+        if self.once().is_none() {
+            self.delivery().complete();
+        }
         Ok(())
     }
 
@@ -224,15 +261,34 @@ impl Context {
     }
 
     /// Returns whether no committed transaction has called this for the job in this consumer group. Returns false also if
-    /// a person replays a job that was done.
+    /// a person replays a job that was done. Call it in the transaction of your changes. In a handler of
+    /// [`once`](crate::once), it is always true.
     ///
     /// # Errors
     /// Returns an error if the database refuses the statement, or if only some events of a batch are new. They then come
     /// again one by one.
     pub async fn first_time(&self, mut connection: impl Connection) -> Result<bool, Error> {
-        if self.0.database.is_none() {
+        static CHECKED: Warned = Warned::new();
+        if self.0.database.is_none() || self.once().is_some() {
             return Ok(true);
         }
+        let is_new = self.mark(&mut connection).await?;
+        // The check can cost a round trip, so each handler gets only one.
+        if CHECKED.insert(&format!("{}\n{}", self.group(), self.job_type()))
+            && connection.commits_each_statement().await
+        {
+            warn!("first_time was called outside a transaction, so a retry will skip the work; use queen_jobs::once");
+        }
+        if !is_new && self.attempt() > 1 {
+            warn!(
+                "first_time is false in a retry: a failed attempt may have committed only a part of the work; use \
+                 queen_jobs::once"
+            );
+        }
+        Ok(is_new)
+    }
+
+    async fn mark(&self, connection: &mut impl Connection) -> Result<bool, Error> {
         let Fields { key, headers, job_type, group, .. } = &*self.0;
         if let Some(event) = &key.event {
             return match connection.run(Statement::CountNew { group: group.clone(), ids: event.ids.clone() }).await? {
@@ -262,6 +318,39 @@ impl Context {
     pub(crate) async fn send_last_progress(&self) {
         if let Some(sender) = self.0.progress.get() {
             Box::pin(sender.flush()).await;
+        }
+    }
+
+    /// Keeps what the handler has returned, if its job has a result.
+    pub(crate) fn keep_returned(&self, result: &impl Serialize) {
+        if self.0.keeps_result {
+            self.delivery().keep_result(|| Returned::new(result));
+        }
+    }
+
+    pub(crate) fn once(&self) -> Option<&Arc<OnceState>> {
+        self.0.once.as_ref()
+    }
+
+    /// Returns the worker's connections to PostgreSQL, which tests do not have.
+    pub(crate) fn sql_broker(&self) -> Option<&dyn Backend> {
+        self.0.database.as_ref().map(|database| &*database.0).filter(|broker| broker.is_postgres())
+    }
+
+    pub(crate) fn group(&self) -> &str {
+        &self.0.group
+    }
+
+    /// Returns the name under which `queen.process_once` remembers the messages.
+    pub(crate) fn consumer(&self) -> &str {
+        if self.0.key.event.is_some() { "event" } else { self.job_type() }
+    }
+
+    /// Returns the ids that it remembers: one for a job, and one for each event of a batch.
+    pub(crate) fn first_ids(&self) -> Vec<Uuid> {
+        match &self.0.key.event {
+            Some(event) => event.ids.clone(),
+            None => vec![self.0.key.first_id(&self.0.headers)],
         }
     }
 

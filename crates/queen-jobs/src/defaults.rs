@@ -15,6 +15,7 @@ pub(crate) struct Defaults {
     max_pause: Option<u64>,
     pub timeout: Option<u64>,
     pub grace: Option<u64>,
+    pub undone_completion_fails: bool,
     /// Only `run_all` needs it, because a worker leaves this default to `queen.refuse_job`.
     #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
     pub unknown_jobs_wait: Option<u64>,

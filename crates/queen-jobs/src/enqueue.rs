@@ -206,7 +206,7 @@ pub async fn enqueue_with<J: Job + Sync>(
 /// # Errors
 /// Those of [`enqueue_with`]; then no job is stored. A unique key or a transaction id is refused.
 pub async fn enqueue_many<J: Job + Sync>(
-    mut connection: impl Connection,
+    connection: impl Connection,
     jobs: &[J],
     options: Options,
 ) -> Result<Vec<Uuid>, Error> {
@@ -214,7 +214,26 @@ pub async fn enqueue_many<J: Job + Sync>(
         let problem = "with a unique key or a transaction id, only one of the jobs would be stored; use enqueue_with";
         return Err(Error::Configuration(problem.to_owned()));
     }
-    let mut pushes = jobs.iter().map(|job| push(job, options.clone())).collect::<Result<Vec<_>, _>>()?;
+    enqueue_many_with(connection, jobs, |_| options.clone()).await
+}
+
+/// As [`enqueue_many`], with options for each job, such as `|job| Options::default().key(&job.customer)`.
+///
+/// # Errors
+/// Those of [`enqueue_with`]; then no job is stored. A unique key is refused.
+pub async fn enqueue_many_with<J: Job + Sync>(
+    mut connection: impl Connection,
+    jobs: &[J],
+    mut options_of: impl FnMut(&J) -> Options,
+) -> Result<Vec<Uuid>, Error> {
+    let mut pushes = Vec::with_capacity(jobs.len());
+    for job in jobs {
+        let options = options_of(job);
+        if options.unique.is_some() {
+            return Err(Error::Configuration("a job with a unique key needs a call of enqueue_with".to_owned()));
+        }
+        pushes.push(push(job, options)?);
+    }
     for push in &mut pushes {
         hooks::call_before_enqueue(J::NAME, &push.queue, &mut push.headers)?;
     }

@@ -77,6 +77,20 @@ impl Error {
         self.sqlstate().as_deref() == Some("42501")
     }
 
+    /// Returns whether a function is forbidden to the login, missing in the database, or refused by a router.
+    pub(crate) fn lacks_function(&self) -> bool {
+        matches!(self.sqlstate().as_deref(), Some("42501" | "42883" | "3F000" | "0A000"))
+    }
+
+    /// As [`Self::for_log`], without the detail in which PostgreSQL quotes the row that violates a constraint.
+    pub(crate) fn without_detail(&self) -> String {
+        #[cfg(feature = "tokio-postgres")]
+        if let Some(error) = self.driver_error().and_then(tokio_postgres::Error::as_db_error) {
+            return error.message().to_owned();
+        }
+        self.for_log()
+    }
+
     /// Returns whether a router has answered that it cannot reach a shard. Statements for other queues may work.
     pub(crate) fn is_shard_lost(&self) -> bool {
         matches!(self.sqlstate().as_deref(), Some("08001" | "08006"))

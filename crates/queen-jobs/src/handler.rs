@@ -2,12 +2,15 @@
 
 use crate::context::Context;
 use crate::error::JobError;
+use crate::panic::Panic;
 use crate::result::KeepResult;
-use crate::returned::Returned;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 /// An async function that runs jobs of the type `J`. Its first argument is the job. Up to three more arguments can be
 /// [`Context`] and [`State`], in any order. `Output` is the result of a [`KeepResult`](crate::KeepResult) job.
@@ -18,6 +21,32 @@ pub trait Handler<J, Arguments, Output = ()>: Send + Sync + 'static {
     /// Runs the job. Returns `None` if a state is missing.
     #[doc(hidden)]
     fn call(&self, job: J, context: &Context, states: &States) -> Option<BoxFuture<'static, Result<Output, JobError>>>;
+    /// Returns whether this is a handler of [`once`](crate::once).
+    #[doc(hidden)]
+    fn owns_transaction(&self) -> bool {
+        false
+    }
+    /// Replaces [`Self::call`] for such a handler, which stores its result itself.
+    #[doc(hidden)]
+    fn call_in_transaction(&self, _: J, _: &Context, _: &States) -> Option<BoxFuture<'static, Result<(), JobError>>> {
+        None
+    }
+}
+
+pub(crate) async fn within<T>(
+    limit: Option<Duration>,
+    handler: impl Future<Output = Result<T, JobError>>,
+) -> Result<T, JobError> {
+    let Some(limit) = limit else { return handler.await };
+    tokio::time::timeout(limit, handler).await.unwrap_or_else(|_| Err(timed_out(limit)))
+}
+
+pub(crate) fn timed_out(limit: Duration) -> JobError {
+    JobError::retryable(format!("the attempt took longer than {limit:?}"))
+}
+
+pub(crate) async fn without_panic(handler: impl Future<Output = Result<(), JobError>>) -> Result<(), JobError> {
+    AssertUnwindSafe(handler).catch_unwind().await.unwrap_or_else(|panic| Err(Panic::new(panic).into()))
 }
 
 /// Runs a handler, and keeps its result for the acknowledgment.
@@ -30,9 +59,20 @@ impl<J: KeepResult, Arguments, H: Handler<J, Arguments, J::Output>> Handler<J, K
 
     fn call(&self, job: J, context: &Context, states: &States) -> Option<BoxFuture<'static, Result<(), JobError>>> {
         let (running, context) = (self.0.call(job, context, states)?, context.clone());
-        Some(Box::pin(
-            async move { running.await.map(|result| context.delivery().keep_result(|| Returned::new(&result))) },
-        ))
+        Some(Box::pin(async move { running.await.map(|result| context.keep_returned(&result)) }))
+    }
+
+    fn owns_transaction(&self) -> bool {
+        self.0.owns_transaction()
+    }
+
+    fn call_in_transaction(
+        &self,
+        job: J,
+        context: &Context,
+        states: &States,
+    ) -> Option<BoxFuture<'static, Result<(), JobError>>> {
+        self.0.call_in_transaction(job, context, states)
     }
 }
 

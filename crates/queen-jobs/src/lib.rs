@@ -7,9 +7,11 @@
 
 mod attempt_result;
 mod backend;
+mod batch_event;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
 mod connections;
 mod context;
+mod decode;
 mod defaults;
 mod enqueue;
 mod envelope;
@@ -25,6 +27,7 @@ mod job_outcome;
 mod job_state;
 mod log;
 mod memory;
+mod once;
 mod panic;
 mod policy;
 mod progress;
@@ -56,12 +59,15 @@ mod worker;
 
 #[cfg(feature = "tokio-postgres")]
 pub use crate::tokio_postgres::connect;
+#[cfg(feature = "tokio-postgres")]
+pub use ::tokio_postgres::Client;
 pub use attempt_result::{Attempt, AttemptResult};
 pub use backend::Database;
+pub use batch_event::BatchEvent;
 pub use context::Context;
 #[cfg(feature = "tokio-postgres")]
 pub use deadpool_postgres::Pool;
-pub use enqueue::{Cancelled, Options, cancel, enqueue, enqueue_many, enqueue_with};
+pub use enqueue::{Cancelled, Options, cancel, enqueue, enqueue_many, enqueue_many_with, enqueue_with};
 pub use envelope::Envelope;
 pub use error::{BoxError, Error, JobError};
 pub use flow::{
@@ -75,6 +81,7 @@ pub use job::{Job, Priority, Retry};
 pub use job_outcome::JobOutcome;
 pub use job_state::{JobState, job_state};
 pub use memory::{AttemptLog, MemoryBackend};
+pub use once::{Once, OncePool, once};
 pub use publish::{PublishOptions, publish, publish_with};
 pub use result::{JobResult, KeepResult, ResultOf, ResultState};
 pub use signal::stop_signal;

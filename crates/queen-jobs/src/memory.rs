@@ -3,6 +3,7 @@
 mod attempt_log;
 mod backend;
 mod connection;
+mod events;
 mod flows;
 mod rate;
 mod results;
@@ -15,7 +16,7 @@ use crate::headers::{DEADLINE_HEADER, Headers};
 use crate::job::Priority;
 use crate::job_outcome::JobOutcome;
 use crate::policy::{MAX_PAUSE, Settlement};
-use crate::schedule::Schedule;
+use crate::schedule::{Schedule, run_id};
 use crate::statement::{DEFAULT_PARTITION, Push};
 pub use attempt_log::AttemptLog;
 use jiff::Timestamp;
@@ -36,6 +37,8 @@ const DECLARE_INTERVAL: f64 = 3600.0;
 
 /// Stores jobs in memory, for tests. A worker treats its jobs exactly as those in a database. But if workers declare a
 /// schedule or a rate limit differently, the last declaration holds.
+///
+/// A queue can have one [`Subscriber`](crate::Subscriber), whose `key_concurrency` has no effect.
 ///
 /// With a paused clock (`#[tokio::test(start_paused = true)]`), pauses between attempts take no time.
 ///
@@ -66,6 +69,9 @@ struct Queues {
     taken: BTreeMap<Uuid, (Uuid, Stored)>,
     acked: Vec<Envelope>,
     dead_letters: Vec<(Envelope, String)>,
+    /// The group that subscribes to each queue.
+    subscribers: BTreeMap<String, String>,
+    ignored: Vec<Envelope>,
     /// The jobs that workers have got, in order.
     attempts: Vec<Envelope>,
     /// The results of [`crate::Context::first_time`].
@@ -129,7 +135,7 @@ impl Queues {
             .filter(|job| job.partition.is_some() && job.rank() == NORMAL_RANK && self.ordered.contains(&job.queue))
             .filter(|job| job.is_started || job.due <= now)
             .collect();
-        jobs.sort_by_key(|job| (!job.is_started, job.due, job.id));
+        jobs.sort_by_key(|job| ((!job.is_started).then_some(job.due), job.id));
         let mut busy = BTreeSet::new();
         jobs.into_iter().filter(|job| !busy.insert((&job.queue, &job.partition))).map(|job| job.id).collect()
     }
@@ -206,6 +212,10 @@ impl Stored {
         deadline.is_some_and(|time| time.as_millisecond() <= now_ms as i64)
     }
 
+    fn run_id(&self) -> Option<String> {
+        Some(run_id(self.schedule.as_ref()?, Timestamp::from_millisecond(self.stored_at_ms as i64).ok()?))
+    }
+
     fn envelope(&self) -> Envelope {
         let origin = Origin {
             message_id: self.id,
@@ -252,6 +262,11 @@ impl MemoryBackend {
     /// Returns the jobs that are done, each with the attempt that succeeded.
     pub fn acked(&self, queue: &str) -> Vec<Envelope> {
         self.lock().acked.iter().filter(|job| job.queue == queue).cloned().collect()
+    }
+
+    /// Returns the events that the queue's subscriber does not handle, such as those that it publishes for others.
+    pub fn ignored(&self, queue: &str) -> Vec<Envelope> {
+        self.lock().ignored.iter().filter(|event| event.queue == queue).cloned().collect()
     }
 
     /// Returns the dead letters of the queue, each with the attempt that failed last, and the reason.
@@ -372,6 +387,14 @@ impl MemoryBackend {
         (time.duration_since(UNIX_EPOCH).unwrap_or_default() + instant.elapsed()).as_millis() as u64
     }
 
+    /// As [`Self::settle_one`], for all events of a batch.
+    fn settle_all(&self, key: &MessageKey, settlement: &Settlement) -> bool {
+        for other in key.batch().iter().skip(1) {
+            self.settle_one(&message_key(other.message_id, key.lease), settlement);
+        }
+        self.settle_one(key, settlement)
+    }
+
     /// Settles a job. Returns false if the worker has not taken it, or has lost it.
     fn settle_one(&self, key: &MessageKey, settlement: &Settlement) -> bool {
         let mut queues = self.lock();
@@ -382,8 +405,8 @@ impl MemoryBackend {
         queues.skip_runs(now);
         let Some((_, mut job)) = queues.taken.remove(&key.message_id) else { return false };
         let due = |after: &Duration| now + (*after).min(MAX_PAUSE);
-        match settlement {
-            Settlement::Completed => {
+        match settlement.for_broker() {
+            Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => {
                 queues.acked.push(job.envelope());
                 queues.record(&job).returned = key.progress.result().cloned();
                 queues.end(&job, JobOutcome::Completed);
@@ -393,9 +416,7 @@ impl MemoryBackend {
                 queues.record(&job).error = Some(death.reason.clone());
                 queues.end(&job, JobOutcome::Dead);
             }
-            Settlement::CompletedByHandler | Settlement::Split { .. } => {
-                queues.waiting.push(Stored { due: now, ..job })
-            }
+            Settlement::Split { .. } => queues.waiting.push(Stored { due: now, deferrals: job.deferrals + 1, ..job }),
             Settlement::Released { after } | Settlement::LeftToOthers { after, .. } => {
                 queues.waiting.push(Stored { due: due(after), is_deferred: true, ..job })
             }
@@ -414,9 +435,8 @@ impl MemoryBackend {
         true
     }
 
-    fn take_now(&self, queue: &str, places: usize) -> Vec<Delivered> {
+    fn take_now(&self, queues: &mut Queues, queue: &str, places: usize) -> Vec<Delivered> {
         let (now, now_ms) = (Instant::now(), self.now_ms());
-        let mut queues = self.lock();
         queues.admit_due(now);
         queues.next_id += 1;
         let lease = Uuid::from_u128(queues.next_id);
@@ -438,7 +458,7 @@ impl MemoryBackend {
         let deliver = |mut job: Stored| {
             job.is_started = true;
             let message = Delivered {
-                key: message_key(job.id, lease),
+                key: MessageKey { transaction_id: job.run_id().unwrap_or_default(), ..message_key(job.id, lease) },
                 queue: job.queue.clone(),
                 body: job.body.clone(),
                 headers: job.headers.clone(),

@@ -4,10 +4,19 @@
 use crate::error::{BoxError, JobError};
 use crate::job::Retry;
 use crate::traceback;
+use futures_util::future::{BoxFuture, Shared};
 use std::time::Duration;
+use uuid::Uuid;
 
 /// The longest pause that the broker accepts: ten years.
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(315_360_000);
+
+/// The shortest pause after a completion that was not committed.
+const MIN_UNDONE_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) const COMMITTED_EARLY: &str = "the handler committed early: it ended the transaction of once itself, so a \
+    part of its work may be stored. A replay runs the whole handler again";
+const UNDONE: &str = "the handler completed the job, but did not commit that transaction";
 
 /// How a worker treats the jobs of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +52,9 @@ pub(crate) enum Settlement {
     Completed,
     /// The handler has completed the job in its own transaction. The broker delivers the job again if that transaction
     /// was not committed.
-    CompletedByHandler,
+    CompletedByHandler(Box<IfUndone>),
+    /// `once` has committed the completion, so the broker needs no report.
+    Committed,
     /// The attempt failed, and the job is tried again after the pause.
     Retried { after: Duration, error: String, job: String, traceback: Option<String> },
     /// The job waits, and no attempt is counted.
@@ -58,9 +69,42 @@ pub(crate) enum Settlement {
     Dead(Death),
 }
 
+/// What happens if the transaction in which a handler has completed its job is not committed.
+#[derive(Clone, Debug)]
+pub(crate) struct IfUndone {
+    /// The worker always sends it. After a commit, the message has left its lease, and the broker refuses it.
+    pub settlement: Settlement,
+    /// Tells the hooks, when it is awaited.
+    pub report: Shared<BoxFuture<'static, ()>>,
+}
+
 impl Settlement {
     /// For a job that the worker has taken, but will not finish.
     pub const GIVEN_BACK: Self = Self::Released { after: Duration::ZERO };
+
+    /// For an undone completion that uses no attempt. `pause` is that of a retry.
+    pub fn undone(pause: Duration) -> Self {
+        Self::Deferred { after: pause.max(MIN_UNDONE_PAUSE), reason: UNDONE.to_owned() }
+    }
+
+    /// For an undone completion that is a failed attempt.
+    pub fn undone_as_failure(pause: Duration, attempt: u32, retry: &Retry) -> Self {
+        let error = JobError::retry_after(pause.max(MIN_UNDONE_PAUSE), UNDONE);
+        settle(Outcome::Returned(Err(error)), attempt, retry, 0.0)
+    }
+
+    /// For a handler that has ended the transaction of `once`. See [`Death::events`].
+    pub fn committed_early(events: Vec<Uuid>) -> Self {
+        Self::Dead(Death { events, ..Death::new("permanent", "committed_early", COMMITTED_EARLY.to_owned()) })
+    }
+
+    /// Returns what the broker is told.
+    pub fn for_broker(&self) -> &Self {
+        match self {
+            Self::CompletedByHandler(if_undone) => &if_undone.settlement,
+            other => other,
+        }
+    }
 
     /// Names the job type in a failure.
     pub fn of_job(mut self, name: &str) -> Self {
@@ -74,7 +118,9 @@ impl Settlement {
     pub fn for_batch(self) -> Self {
         match self {
             Self::Retried { error, .. } => Self::Split { error },
-            Self::Dead(death) => Self::Split { error: death.reason_without_payload().to_owned() },
+            Self::Dead(death) if death.events.is_empty() => {
+                Self::Split { error: death.reason_without_payload().to_owned() }
+            }
             Self::LeftToOthers { reason, .. } => Self::Split { error: reason.to_owned() },
             other => other,
         }
@@ -101,11 +147,13 @@ pub(crate) struct Death {
     /// The name of the job type. Empty if the message is not a job.
     pub job: String,
     pub traceback: Option<String>,
+    /// The events of a batch that become dead letters without running again one by one. Otherwise empty.
+    pub events: Vec<Uuid>,
 }
 
 impl Death {
     fn new(class: &'static str, code: &'static str, reason: String) -> Self {
-        Self { class, code, reason, job: String::new(), traceback: None }
+        Self { class, code, reason, job: String::new(), traceback: None, events: Vec::new() }
     }
 
     fn caused_by(self, error: &BoxError) -> Self {
@@ -121,10 +169,16 @@ impl Death {
             Some("decode") => ("malformed", "decode_error"),
             _ => ("permanent", "fatal"),
         };
-        Self::new(class, code, reason.to_owned())
+        let reason = match reason.split_once(": ") {
+            Some((cause, error)) if code == "decode_error" => {
+                format!("{cause}: {}", crate::decode::without_value(error))
+            }
+            _ => reason.to_owned(),
+        };
+        Self::new(class, code, reason)
     }
 
-    /// The error of a JSON parser can contain parts of the payload.
+    /// A decode error can name an unknown field of the payload.
     pub fn reason_without_payload(&self) -> &str {
         if self.code == "decode_error" { "decode error" } else { &self.reason }
     }

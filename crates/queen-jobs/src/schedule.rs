@@ -42,6 +42,18 @@ impl Schedule {
     }
 }
 
+/// Returns the transaction id that the broker gives to a run.
+pub(crate) fn run_id(name: &str, time: Timestamp) -> String {
+    format!("cron:{name}:{time}")
+}
+
+/// Returns the time in a result of [`run_id`].
+pub(crate) fn time_of_run(transaction_id: &str) -> Option<Timestamp> {
+    let rest = transaction_id.strip_prefix("cron:")?;
+    let (name, time) = rest.split_at_checked(rest.len().checked_sub(":2026-03-29T01:00:00Z".len())?)?;
+    time.strip_prefix(':')?.parse().ok().filter(|time| run_id(name, *time) == transaction_id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -52,6 +64,16 @@ mod tests {
     }
 
     /// In March, 02:00 to 03:00 does not exist. In October, it exists twice.
+    #[test]
+    fn the_times_of_runs_are_those_of_the_vectors() {
+        let vectors: Vec<serde_json::Value> =
+            serde_json::from_str(include_str!("../vectors/scheduled_for.json")).unwrap();
+        for vector in vectors {
+            let time = time_of_run(vector["transaction_id"].as_str().unwrap()).map(|time| time.to_string());
+            assert_eq!(time.as_deref(), vector["scheduled_for"].as_str(), "{vector}");
+        }
+    }
+
     #[test]
     fn jobs_run_once_when_the_clock_changes() {
         let (once, twice) = ("30 2 * * * Europe/Berlin", "30 2,14 * * * Europe/Berlin");

@@ -5,6 +5,7 @@
 //! PgBouncer works in transaction mode.
 
 mod acknowledgment;
+mod originals;
 mod statement_text;
 mod take;
 
@@ -13,7 +14,7 @@ use crate::backend::{
 };
 use crate::defaults::Defaults;
 use crate::error::Error;
-use crate::policy::{MAX_PAUSE, Mode};
+use crate::policy::{MAX_PAUSE, Mode, Settlement};
 use crate::statement::{Claimant, Connection, Statement};
 use acknowledgment::{Acknowledgment, acknowledgment, of_others, text};
 use futures_util::future::BoxFuture;
@@ -35,6 +36,10 @@ pub(crate) trait Driver: Send + Sync {
     fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<Waited, Error>>;
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
+    /// Returns false if a call of the function with this signature would fail, and a failure does harm.
+    fn may_try<'a>(&'a self, _function: &'a str) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async { Ok(true) })
+    }
 }
 
 /// The two tasks for which a worker has a connection each.
@@ -69,6 +74,12 @@ impl<C: Connection> Driver for Borrowed<C> {
 
     /// The connection is the test's own, so it must not be left in the middle of a call.
     fn limit_calls(&self, _: Duration) {}
+
+    /// A refused call would abort the transaction of the test.
+    fn may_try<'a>(&'a self, function: &'a str) -> BoxFuture<'a, Result<bool, Error>> {
+        let sql = "SELECT (has_function_privilege(to_regprocedure($1), 'EXECUTE') IS TRUE)::text";
+        Box::pin(async move { Ok(self.query(Line::Taking, sql, function).await? == ["true"]) })
+    }
 }
 
 /// Settles messages one by one. Returns the indexes of refused settlements.
@@ -89,8 +100,11 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
 
 const DEFAULTS: &str = "SELECT coalesce(queen.defaults()::text, 'null')";
 
-/// The login lacks the right, or an older router lacks or refuses the function.
-const WITHOUT_DEFAULTS: [&str; 3] = ["42501", "42883", "0A000"];
+const TRANSACTION_STATUS: &str = "SELECT coalesce(pg_xact_status($1::xid8), '')";
+
+/// Returns the number of dead letters, which is 0 if the lease has ended.
+const FAIL_ONCE: &str = "\
+SELECT queen.fail_once(a.lease, a.ids, a.failure)::text FROM json_to_record($1::json) a (lease uuid, ids uuid[], failure json)";
 
 const DECLARE: &str =
     "SELECT queen.declare_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'settings')::jsonb)::text";
@@ -167,13 +181,35 @@ impl<D: Driver> Backend for D {
                 "lease": request.lease.as_secs(), "ownLeases": request.has_own_leases, "settings": request.settings,
             });
             let rows = self.query(Line::Taking, &take_statement(request.reads_events), &argument.to_string()).await?;
-            rows.iter().map(|row| read_message(row)).collect()
+            let mut messages = rows.iter().map(|row| read_message(row)).collect::<Result<Vec<_>, _>>()?;
+            if !request.reads_events {
+                originals::add_originals(self, &mut messages).await?;
+            }
+            Ok(messages)
         })
     }
 
     fn settle<'a>(&'a self, settling: &'a Settling<'a>) -> BoxFuture<'a, Result<Vec<usize>, Error>> {
         Box::pin(async move {
-            let (whole, single): (Vec<_>, Vec<_>) = (0..settling.settlements.len())
+            let (mut refused, mut unsettled) = (Vec::new(), Vec::new());
+            for (n, ended) in settling.settlements.iter().enumerate() {
+                match &ended.1 {
+                    Settlement::Committed => {}
+                    Settlement::Dead(death) if !death.events.is_empty() => {
+                        let failure = acknowledgment(ended).members;
+                        let argument = json!({"lease": ended.0.lease, "ids": death.events, "failure": failure});
+                        if self.query(Line::Settling, FAIL_ONCE, &argument.to_string()).await? == ["0"] {
+                            refused.push(n);
+                        }
+                    }
+                    _ => unsettled.push(n),
+                }
+            }
+            if unsettled.is_empty() {
+                return Ok(refused);
+            }
+            let (whole, single): (Vec<usize>, Vec<usize>) = unsettled
+                .into_iter()
                 .partition(|&n| settling.completed_leases.contains(&settling.settlements[n].0.lease));
             let named = || single.iter().map(|&n| &settling.settlements[n]);
             let acknowledgments: Vec<_> = named().map(acknowledgment).chain(named().flat_map(of_others)).collect();
@@ -187,7 +223,6 @@ impl<D: Driver> Backend for D {
             let argument =
                 Settlements { group: settling.group, leases: settling.completed_leases, settlements: acknowledgments };
             let argument = serde_json::to_string(&argument).map_err(Error::Encode)?;
-            let mut refused = Vec::new();
             for row in self.query(line, &sql, &argument).await? {
                 match row.parse::<Uuid>() {
                     Ok(lease) => {
@@ -217,6 +252,14 @@ impl<D: Driver> Backend for D {
         })
     }
 
+    fn is_postgres(&self) -> bool {
+        true
+    }
+
+    fn transaction_status<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async move { Ok(self.query(Line::Settling, TRANSACTION_STATUS, id).await?.concat()) })
+    }
+
     fn ends_leases(&self) -> bool {
         true
     }
@@ -228,9 +271,7 @@ impl<D: Driver> Backend for D {
     fn defaults(&self) -> BoxFuture<'_, Result<Defaults, Error>> {
         Box::pin(async move {
             match self.query(Line::Settling, DEFAULTS, "").await {
-                Err(error) if error.sqlstate().is_some_and(|state| WITHOUT_DEFAULTS.contains(&&*state)) => {
-                    Ok(Defaults::unreadable())
-                }
+                Err(error) if error.lacks_function() => Ok(Defaults::unreadable()),
                 rows => Defaults::parse(&rows?.concat()).map_err(broken),
             }
         })

@@ -1,10 +1,13 @@
 //! The driver `sqlx`.
 
+mod once;
+
 use crate::backend::Database;
 use crate::connections;
 use crate::error::Error;
-use crate::statement::{Connection, Statement};
-use sqlx::{AssertSqlSafe, PgConnection, PgPool, Row};
+use crate::once::transaction::Transaction;
+use crate::statement::{Connection, OUTSIDE_TRANSACTION, Statement};
+use sqlx::{AssertSqlSafe, ConnectOptions, PgConnection, PgPool, Row};
 
 impl From<PgPool> for Database {
     fn from(pool: PgPool) -> Self {
@@ -23,8 +26,17 @@ fn with_literal(sql: &str, argument: &str) -> String {
 impl connections::Pool for PgPool {
     type Connection = PgConnection;
 
+    /// Connects beside the pool, which handlers may have used up, but with its options and hooks. Statements are not
+    /// logged, because sqlx would warn of each wait for messages as slow.
     async fn detach(&self) -> Result<PgConnection, Error> {
-        Ok(self.acquire().await?.detach())
+        if self.is_closed() {
+            return Err(sqlx::Error::PoolClosed.into());
+        }
+        // The new connection replaces an idle one, in case the login's connections are limited.
+        drop(self.try_acquire().map(|idle| idle.detach()));
+        let options = (*self.connect_options()).clone().disable_statement_logging();
+        let single = self.options().clone().min_connections(0).max_connections(1).idle_timeout(None).max_lifetime(None);
+        Ok(single.connect_lazy_with(options).acquire().await?.detach())
     }
 
     fn close_idle(&self) {
@@ -84,6 +96,15 @@ impl Connection for &mut PgConnection {
         let (sql, argument) = statement.sql()?;
         Ok(sqlx::query_scalar(AssertSqlSafe(sql)).bind(argument).persistent(false).fetch_one(&mut **self).await?)
     }
+
+    fn lend_to_handler(&mut self) -> Option<Box<dyn Transaction + '_>> {
+        Some(Box::new(&mut **self))
+    }
+
+    async fn commits_each_statement(&mut self) -> bool {
+        !sqlx::Connection::is_in_transaction(&**self)
+            && sqlx::raw_sql(OUTSIDE_TRANSACTION).fetch_all(&mut **self).await.is_ok_and(|rows| !rows.is_empty())
+    }
 }
 
 impl Connection for &PgPool {
@@ -93,5 +114,9 @@ impl Connection for &PgPool {
         let result = (&mut *transaction).run(statement).await?;
         transaction.commit().await?;
         Ok(result)
+    }
+
+    async fn commits_each_statement(&mut self) -> bool {
+        true
     }
 }

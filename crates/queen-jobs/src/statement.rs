@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::headers::Headers;
+use crate::once::transaction::Transaction;
 use crate::returned::Returned;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -19,7 +20,22 @@ pub trait Connection: Send {
     /// Runs a statement and returns the first column of its first row.
     #[doc(hidden)]
     fn run(&mut self, statement: Statement) -> impl Future<Output = Result<String, Error>> + Send;
+
+    /// Returns the connection for a handler of [`once`](crate::once), unless this is a pool.
+    #[doc(hidden)]
+    fn lend_to_handler(&mut self) -> Option<Box<dyn Transaction + '_>> {
+        None
+    }
+
+    /// Returns whether each statement is known to be committed by itself.
+    #[doc(hidden)]
+    fn commits_each_statement(&mut self) -> impl Future<Output = bool> + Send {
+        async { false }
+    }
 }
+
+/// As a simple query, this returns a row only outside a transaction block.
+pub(crate) const OUTSIDE_TRANSACTION: &str = "SELECT 1 WHERE transaction_timestamp() = statement_timestamp()";
 
 /// A statement that the library runs on the connection of its user.
 #[doc(hidden)]

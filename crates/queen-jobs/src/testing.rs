@@ -7,7 +7,10 @@ pub use crate::worker::run_all::run_all;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// A running worker on a [`MemoryBackend`].
+/// A running worker on a [`MemoryBackend`], also that of a [`Subscriber`](crate::Subscriber).
+///
+/// A handler of [`once`](crate::once) runs in a transaction of its pool, which is committed. That database does not need
+/// queen. Do not pause tokio's clock then, because the pool's timeouts would pass at once.
 ///
 /// ```
 /// use queen_jobs::testing::Harness;

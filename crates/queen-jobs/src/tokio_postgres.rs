@@ -1,16 +1,20 @@
 //! The driver `tokio-postgres`, with the pool `deadpool-postgres`.
 
+mod once;
+
 use crate::backend::Database;
 use crate::connections::{self, CONNECT_TIMEOUT};
 use crate::error::Error;
 use crate::failover::is_without_primary;
-use crate::statement::{Connection, Statement};
-use deadpool_postgres::{ClientWrapper, Connect, Manager, ManagerConfig, Object, Pool};
+use crate::once::transaction;
+use crate::statement::{Connection, OUTSIDE_TRANSACTION, Statement};
+use deadpool_postgres::{ClientWrapper, Connect, Manager, ManagerConfig, Object, Pool, PoolError};
 use futures_util::future::{BoxFuture, join3};
 use queen_connect::{Connector, Environment, InvalidSettings, Settings};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::task::JoinHandle;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Config, Transaction};
+use tokio_postgres::{Client, Config, SimpleQueryMessage, Transaction};
 
 /// Connects to PostgreSQL, and returns a connection pool for [`enqueue`](crate::enqueue) and
 /// [`Worker::run_until`](crate::Worker::run_until).
@@ -32,9 +36,10 @@ pub async fn connect(url: &str) -> Result<Pool, Error> {
     let invalid = |error: InvalidSettings| Error::Configuration(error.to_string());
     let mut settings = Settings::read(url, &Environment::of_process()).map_err(invalid)?;
     settings.follow_primary(CONNECT_TIMEOUT);
-    let connector = Connector::new(settings).map_err(invalid)?;
-    let manager = Manager::from_connect(Config::new(), PoolConnector(connector), ManagerConfig::default());
+    let connector = Arc::new(Connector::new(settings).map_err(invalid)?);
+    let manager = Manager::from_connect(Config::new(), PoolConnector(connector.clone()), ManagerConfig::default());
     let pool = Pool::builder(manager).build().map_err(|e| Error::Configuration(e.to_string()))?;
+    PoolConnector::remember(&pool, &connector);
     match pool.get().await.map_err(Error::from) {
         Err(error) if is_without_primary(&error) => tracing::warn!("the database has no primary: {}", error.for_log()),
         result => drop(result?),
@@ -42,7 +47,25 @@ pub async fn connect(url: &str) -> Result<Pool, Error> {
     Ok(pool)
 }
 
-struct PoolConnector(Connector);
+struct PoolConnector(Arc<Connector>);
+
+/// The connectors of the pools that [`connect`] has made, by the address of the manager that owns each. deadpool has no way
+/// to connect beside a pool.
+static CONNECTORS: Mutex<Vec<(usize, Weak<Connector>)>> = Mutex::new(Vec::new());
+
+impl PoolConnector {
+    fn remember(pool: &Pool, connector: &Arc<Connector>) {
+        let mut connectors = CONNECTORS.lock().unwrap_or_else(PoisonError::into_inner);
+        connectors.retain(|(_, connector)| connector.strong_count() > 0);
+        connectors.push((std::ptr::from_ref(pool.manager()).addr(), Arc::downgrade(connector)));
+    }
+
+    fn of(pool: &Pool) -> Option<Self> {
+        let manager = std::ptr::from_ref(pool.manager()).addr();
+        let connectors = CONNECTORS.lock().unwrap_or_else(PoisonError::into_inner);
+        connectors.iter().rfind(|(owner, _)| *owner == manager)?.1.upgrade().map(Self)
+    }
+}
 
 impl Connect for PoolConnector {
     fn connect(&self, _: &Config) -> BoxFuture<'_, Result<(Client, JoinHandle<()>), tokio_postgres::Error>> {
@@ -71,6 +94,11 @@ impl connections::Pool for Pool {
     type Connection = ClientWrapper;
 
     async fn detach(&self) -> Result<ClientWrapper, Error> {
+        // Handlers may hold all connections for longer than a lease.
+        if let Some(connector) = PoolConnector::of(self).filter(|_| self.status().available == 0 && !self.is_closed()) {
+            let (client, task) = connector.connect(&Config::new()).await.map_err(PoolError::Backend)?;
+            return Ok(ClientWrapper::new(client, task));
+        }
         Ok(Object::take(self.get().await?))
     }
 
@@ -113,21 +141,35 @@ impl connections::Pool for Pool {
 
 /// Runs a statement of the library. Works for all types that have tokio-postgres's method `query_typed`.
 macro_rules! implement_connection {
-    ($($connection:ty),*) => {$(
+    ($($connection:ty $(=> $client:ident)?),*) => {$(
         impl Connection for &$connection {
             async fn run(&mut self, statement: Statement) -> Result<String, Error> {
                 let (sql, argument) = statement.sql()?;
                 let rows = self.query_typed(&*sql, &[(&argument, Type::TEXT)]).await?;
                 Ok(rows.first().and_then(|row| row.get(0)).unwrap_or_default())
             }
+
+            fn lend_to_handler(&mut self) -> Option<Box<dyn transaction::Transaction + '_>> {
+                let client: &Client = self$(.$client())?;
+                Some(Box::new(client))
+            }
+
+            async fn commits_each_statement(&mut self) -> bool {
+                let answer = self.simple_query(OUTSIDE_TRANSACTION).await.unwrap_or_default();
+                answer.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_)))
+            }
         }
     )*};
 }
 
-implement_connection!(Client, Transaction<'_>, Object, deadpool_postgres::Transaction<'_>);
+implement_connection!(Client, Transaction<'_> => client, Object, deadpool_postgres::Transaction<'_> => client);
 
 impl Connection for &Pool {
     async fn run(&mut self, statement: Statement) -> Result<String, Error> {
         (&self.get().await?).run(statement).await
+    }
+
+    async fn commits_each_statement(&mut self) -> bool {
+        true
     }
 }

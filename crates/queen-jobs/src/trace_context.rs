@@ -2,6 +2,7 @@
 //! W3C recommendation Trace Context: `traceparent` is `00-<trace id>-<span id>-<flags>`, and `tracestate` has what vendors add.
 //! The spans follow OpenTelemetry's conventions for messaging.
 
+use crate::backend::Delivered;
 use crate::envelope::Envelope;
 use crate::error::Error;
 use crate::headers::Headers;
@@ -70,8 +71,10 @@ pub(crate) fn end_enqueue(span: &Span, result: Result<&Uuid, &Error>) {
 }
 
 /// Lets the span of an attempt continue the producer's trace. Later attempts only link to it, so that a job that is
-/// retried tomorrow does not extend the trace of today's request.
-pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, headers: Option<&Headers>) {
+/// retried tomorrow does not extend the trace of today's request. A batch links to the trace of each event.
+pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, message: &Delivered) {
+    let batch = message.key.batch();
+    let headers = message.headers.as_ref().filter(|_| batch.is_empty());
     let producer = headers.and_then(parse);
     let is_new = headers
         .and_then(|headers| headers.get(NEW_TRACE))
@@ -81,11 +84,14 @@ pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, headers: O
     if span.set_parent(parent.map_or_else(Context::new, |one| Context::new().with_remote_span_context(one))).is_err() {
         return;
     }
-    if let Some(producer) = producer {
+    for producer in producer.into_iter().chain(batch.iter().filter_map(|event| parse(&event.headers))) {
         span.add_link(producer);
     }
     describe(span, "process", &job.job_type, &job.queue);
     span.set_attribute("messaging.message.id", job.job_id.to_string());
+    if !batch.is_empty() {
+        span.set_attribute("messaging.batch.message_count", batch.len() as i64);
+    }
     span.set_attribute("messaging.consumer.group.name", group.to_owned());
     span.set_attribute("queen.job.attempt", i64::from(job.attempt));
 }

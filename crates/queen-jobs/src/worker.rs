@@ -73,7 +73,7 @@ pub struct Worker {
     /// The first mistake in the configuration.
     mistake: Option<String>,
     cron: Vec<cron::Entry>,
-    /// Whether each job gets a lease of its own, because a handler has completed a job in its own transaction.
+    /// Whether each job gets a lease of its own, because a handler completes jobs in its own transaction.
     has_own_leases: AtomicBool,
     stats: Stats,
     on_attempt: Vec<AttemptHook>,
@@ -85,6 +85,8 @@ pub struct Worker {
     grace: Option<Duration>,
     unknown_jobs_wait: Option<Duration>,
     stops_when_empty: bool,
+    /// Whether a completion that its handler does not commit uses an attempt.
+    undone_completion_fails: bool,
     health_file: Option<PathBuf>,
     dead_letter_copies: DeadLetterCopies,
     is_ordered: bool,
@@ -111,6 +113,7 @@ struct JobType {
     retry: Retry,
     run: Run,
     keeps_result: bool,
+    uses_once: bool,
     missing_state: MissingState,
 }
 
@@ -122,22 +125,33 @@ impl JobType {
         decode: impl Fn(&Envelope) -> Result<J, serde_json::Error> + Send + Sync + 'static,
     ) -> Self {
         let for_check = handler.clone();
-        // The worker has checked before it started that no state is missing.
-        let missing = || Box::pin(async { Err(JobError::fatal("the worker lacks a state")) }) as HandlerFuture;
+        let uses_once = handler.owns_transaction();
         let run: Run = Box::new(move |envelope, context, shared| {
             let job = decode(envelope)?;
             if !hooks::are_around_attempts() {
-                return Ok(handler.call(job, context, &shared.worker.states).unwrap_or_else(missing));
+                return Ok(start_handler(&*handler, job, context, &shared.worker.states));
             }
             // A closure can work before it returns its future, and that must happen inside of the hooks, too.
             let (handler, context, shared) = (handler.clone(), context.clone(), shared.clone());
-            Ok(Box::pin(
-                async move { handler.call(job, &context, &shared.worker.states).unwrap_or_else(missing).await },
-            ))
+            Ok(Box::pin(async move { start_handler(&*handler, job, &context, &shared.worker.states).await }))
         });
         let missing_state = Box::new(move |states: &States| for_check.missing_state(states));
-        Self { queue, retry, run, keeps_result: false, missing_state }
+        Self { queue, retry, run, keeps_result: false, uses_once, missing_state }
     }
+}
+
+fn start_handler<J, Arguments>(
+    handler: &impl Handler<J, Arguments>,
+    job: J,
+    context: &Context,
+    states: &States,
+) -> HandlerFuture {
+    let running = match handler.owns_transaction() {
+        true => handler.call_in_transaction(job, context, states),
+        false => handler.call(job, context, states),
+    };
+    // The worker has checked before it started that no state is missing.
+    running.unwrap_or_else(|| Box::pin(async { Err(JobError::fatal("the worker lacks a state")) }))
 }
 
 enum DeadLetterCopies {
@@ -184,6 +198,7 @@ impl Worker {
             grace: None,
             unknown_jobs_wait: None,
             stops_when_empty: false,
+            undone_completion_fails: false,
             health_file: None,
             dead_letter_copies: DeadLetterCopies::Unchanged,
             is_ordered: false,
@@ -440,6 +455,10 @@ impl Worker {
 
     fn handler(&self, name: &str) -> Option<&JobType> {
         self.handlers.get(name).or_else(|| self.handlers.get(ALL_TYPES).filter(|_| self.events.is_some()))
+    }
+
+    fn uses_once(&self) -> bool {
+        self.handlers.values().any(|job_type| job_type.uses_once)
     }
 
     fn job_types(&self) -> Vec<&'static str> {

@@ -22,13 +22,18 @@ impl From<MemoryBackend> for Database {
 
 impl Backend for MemoryBackend {
     fn take<'a>(&'a self, request: &'a Take<'a>) -> BoxFuture<'a, Result<Vec<Delivered>, Error>> {
-        Box::pin(async { Ok(self.take_now(request.queue, request.places)) })
+        Box::pin(async {
+            match request.settings.filter(|_| request.reads_events) {
+                Some(settings) => self.take_events(request.queue, request.places, settings),
+                None => Ok(self.take_now(&mut self.lock(), request.queue, request.places)),
+            }
+        })
     }
 
     fn settle<'a>(&'a self, settling: &'a Settling<'a>) -> BoxFuture<'a, Result<Vec<usize>, Error>> {
         Box::pin(async {
             let settlements = settling.settlements.iter().enumerate();
-            Ok(settlements.filter(|(_, (key, settlement))| !self.settle_one(key, settlement)).map(|(n, _)| n).collect())
+            Ok(settlements.filter(|(_, (key, settlement))| !self.settle_all(key, settlement)).map(|(n, _)| n).collect())
         })
     }
 
@@ -67,11 +72,10 @@ impl Backend for MemoryBackend {
     fn limit_calls(&self, _: Duration) {}
 
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>> {
-        if setup.events.is_some() {
-            let problem = "a subscriber needs a database; test it with testing::run_all, or call its handlers";
-            return Box::pin(async move { Err(Error::Configuration(problem.to_owned())) });
-        }
         let mut queues = self.lock();
+        if let Some(Err(error)) = setup.events.map(|settings| queues.subscribe(setup, settings)) {
+            return Box::pin(async { Err(error) });
+        }
         if let Some(rate) = setup.rate {
             queues.set_rate(setup.queue, rate);
         }

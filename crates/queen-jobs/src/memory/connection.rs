@@ -70,10 +70,16 @@ impl Connection for &MemoryBackend {
                 let again_in = DECLARE_INTERVAL.min(until_run + 1.0);
                 serde_json::json!({"status": "changed", "again_in": again_in, "until_run": until_run}).to_string()
             }
-            Statement::CompleteEvents { .. } | Statement::CountNew { .. } => {
-                return Err(Error::Configuration(
-                    "a subscriber's handler needs a connection to its database".to_owned(),
-                ));
+            Statement::CompleteEvents { lease, events } => {
+                let taken: Vec<_> = self.lock().taken.keys().map(|id| message_key(*id, lease)).collect();
+                (taken.iter().filter(|key| self.settle_one(key, &Settlement::Completed)).count() == events).to_string()
+            }
+            Statement::CountNew { group, ids } => {
+                let processed = &mut self.lock().processed;
+                ids.into_iter()
+                    .filter(|id| processed.insert(("event".to_owned(), group.clone(), *id)))
+                    .count()
+                    .to_string()
             }
             Statement::Rows { .. } => {
                 let problem = "run_all needs a database; use testing::Harness for jobs in memory";

@@ -37,10 +37,8 @@ pub(super) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
     });
     let mut set = |name: &str, value: serde_json::Value| ack[name] = value;
     let seconds = |pause: &Duration| serde_json::Value::from((*pause).min(MAX_PAUSE).as_secs_f64());
-    match settlement {
-        Settlement::Completed => {}
-        // If the handler's transaction was committed, the message has left the lease, and the broker refuses this.
-        Settlement::CompletedByHandler => set("status", "retry".into()),
+    match settlement.for_broker() {
+        Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => {}
         Settlement::Retried { after, error, job, traceback } => {
             set("job", text(job));
             set("traceback", traceback.as_deref().map(text).into());

@@ -2,10 +2,9 @@
 
 use crate::backend::{Delivered, EventLease, MessageKey, broken};
 use crate::error::Error;
-use crate::headers::Headers;
+use crate::headers::read_headers;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -68,6 +67,7 @@ pub(super) fn read_message(row: &str) -> Result<Delivered, Error> {
             offset,
             progress: Arc::default(),
             event,
+            original: None,
         },
         queue: message.queue,
         headers: read_headers(next()),
@@ -77,17 +77,5 @@ pub(super) fn read_message(row: &str) -> Result<Delivered, Error> {
         deliveries: message.deliveries,
         stored_at_ms: message.stored_at_ms,
         now_ms: message.now_ms,
-    })
-}
-
-/// A value that `serde_json` cannot hold, such as a huge number, becomes a string with its JSON.
-fn read_headers(text: &str) -> Option<Headers> {
-    if text.is_empty() {
-        return None;
-    }
-    serde_json::from_str(text).ok().or_else(|| {
-        let raw: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
-        let value = |json: &str| serde_json::from_str(json).unwrap_or_else(|_| json.into());
-        Some(raw.into_iter().map(|(name, json)| (name, value(json.get()))).collect())
     })
 }

@@ -16,7 +16,7 @@ pub(super) fn decode<J: Job>(envelope: &Envelope, warned: &Warned) -> Result<J, 
         _ => {}
     });
     // serde_ignored refuses some keys of maps that serde_json accepts, such as floats.
-    let Ok(job) = job else { return envelope.decode() };
+    let Ok(job) = job else { return crate::decode::from_json(envelope.payload.get()) };
     for name in dropped.iter().map(|name| &name[..name.floor_char_boundary(MAX_NAME_BYTES)]) {
         if warned.insert(name) {
             warn!("the job `{}` has no argument `{}` in this worker, and runs without it", J::NAME, Escaped(name));

@@ -1,22 +1,24 @@
 //! Runs one attempt of a job.
 
 use super::report::Report;
-use super::{ALL_TYPES, DeadLetter, DeadLetterCopies, HandlerFuture, JobType, Worker};
+use super::{ALL_TYPES, DeadLetter, DeadLetterCopies, JobType, Worker};
 use crate::backend::{Database, Delivered, Refusal};
 use crate::context::{Context, Fields};
 use crate::envelope::{Envelope, Origin};
-use crate::error::JobError;
+use crate::handler::{within, without_panic};
 use crate::headers::COUNTS_HEADER;
 use crate::hooks;
 use crate::job::Retry;
 use crate::log::Escaped;
+use crate::once::state::{Ending, Lender, OnceState};
 use crate::panic::Panic;
-use crate::policy::{Death, Outcome, Settlement, settle};
+use crate::policy::{Death, IfUndone, Outcome, Settlement, settle};
 use crate::returned::Returned;
 #[cfg(feature = "opentelemetry")]
 use crate::trace_context::is_span_recorded;
 use crate::unknown_jobs;
 use futures_util::FutureExt;
+use serde_json::value::{RawValue, to_raw_value};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -47,8 +49,10 @@ pub(super) struct Shared {
     pub worker: Worker,
     /// The name under which the worker reports itself.
     name: String,
-    /// `None` if the jobs run in the transaction of a test, which their handlers cannot use.
+    /// `None` if the jobs run in the transaction of a test.
     database: Option<Database>,
+    /// Lends that transaction to the handlers of `once`.
+    lender: Option<Lender>,
     pub is_stopping: watch::Receiver<bool>,
     #[cfg(feature = "sentry")]
     hub: Arc<sentry_core::Hub>,
@@ -59,12 +63,14 @@ impl Shared {
         worker: Worker,
         name: String,
         database: Option<Database>,
+        lender: Option<Lender>,
         is_stopping: watch::Receiver<bool>,
     ) -> Arc<Self> {
         Arc::new(Self {
             worker,
             name,
             database,
+            lender,
             is_stopping,
             #[cfg(feature = "sentry")]
             hub: sentry_core::Hub::current(),
@@ -86,7 +92,7 @@ impl Shared {
         let is_batch = !message.key.others().is_empty();
         let span = span_of(&job);
         #[cfg(feature = "opentelemetry")]
-        crate::trace_context::begin_attempt(&span, &job, &self.worker.group, message.headers.as_ref());
+        crate::trace_context::begin_attempt(&span, &job, &self.worker.group, &message);
         let waited = Duration::from_millis(message.now_ms.saturating_sub(message.stored_at_ms));
         let job_type = self.worker.handler(&job.job_type);
         let retry = job_type.map(|one| one.retry).unwrap_or_default();
@@ -94,12 +100,12 @@ impl Shared {
         let attempt = async {
             let report = Report::start(&self.worker, &context, waited);
             let settlement = match unfit {
-                None => self.run_handler(&job, &context, &retry).await,
+                None => self.run_handler(&job, &context, &retry, waited).await,
                 Some(outcome) => settle(outcome, job.attempt, &retry, 0.0),
             };
             context.delivery().record_return();
             context.send_last_progress().await;
-            let settlement = if is_batch { settlement.for_batch() } else { settlement.of_job(&job.job_type) };
+            let settlement = if is_batch { settlement.for_batch() } else { settlement }.of_job(&job.job_type);
             self.log(&job, &settlement);
             if let Some(Returned::Problem(problem)) = context.delivery().result() {
                 log_text!(warn, job, "job has no result: {problem}");
@@ -107,11 +113,7 @@ impl Shared {
             #[cfg(feature = "opentelemetry")]
             crate::trace_context::end_attempt(&span, &settlement);
             report.end(&settlement);
-            if let Settlement::Dead(death) = &settlement {
-                #[cfg(feature = "sentry")]
-                crate::sentry::capture(&context, death);
-                self.call_dead_letter_hook(&job, death).await;
-            }
+            self.report_death(&job, &context, &settlement).await;
             settlement
         };
         let attempt = std::pin::pin!(attempt.instrument(span.clone()));
@@ -121,7 +123,11 @@ impl Shared {
     }
 
     fn context(&self, job: &Envelope, message: Delivered, retry: &Retry, job_type: Option<&JobType>) -> Context {
+        let once = job_type
+            .filter(|one| one.uses_once)
+            .map(|_| Arc::new(OnceState::new(job.payload.clone(), self.worker.timeout, self.lender.clone())));
         Context::new(Fields {
+            once,
             database: self.database.as_ref().map(Database::share),
             group: self.worker.group.clone(),
             key: message.key,
@@ -141,7 +147,13 @@ impl Shared {
         })
     }
 
-    async fn run_handler(self: &Arc<Self>, job: &Envelope, context: &Context, retry: &Retry) -> Settlement {
+    async fn run_handler(
+        self: &Arc<Self>,
+        job: &Envelope,
+        context: &Context,
+        retry: &Retry,
+        waited: Duration,
+    ) -> Settlement {
         let settle = |outcome| settle(outcome, job.attempt, retry, fastrand::f64());
         let Worker { unknown_jobs_wait, group, timeout, .. } = &self.worker;
         // The future is large, and would otherwise be a part of each job's.
@@ -162,12 +174,14 @@ impl Shared {
                     return refuse(None).await.unwrap_or_else(|| settle(Outcome::Undecodable(error)));
                 }
             };
+            // `once` starts the time limit itself, when it has a connection.
+            let timeout = timeout.filter(|_| !job_type.uses_once);
             let result = match hooks::are_around_attempts() {
-                true => hooks::wrap(context, Box::pin(without_panic(within(*timeout, handler)))).await,
-                false => within(*timeout, handler).await,
+                true => hooks::wrap(context, Box::pin(without_panic(within(timeout, handler)))).await,
+                false => within(timeout, handler).await,
             };
             match result {
-                Ok(()) if context.delivery().is_completed() => Settlement::CompletedByHandler,
+                Ok(()) if context.delivery().is_completed() => self.completed_by_handler(job, context, retry, waited),
                 result => settle(Outcome::Returned(result)),
             }
         };
@@ -177,12 +191,58 @@ impl Shared {
         if context.delivery().is_completed() {
             self.worker.has_own_leases.store(true, Relaxed);
         }
-        result.unwrap_or_else(|panic| settle(Outcome::Returned(Err(Panic::new(panic).into()))))
+        let settlement = result.unwrap_or_else(|panic| settle(Outcome::Returned(Err(Panic::new(panic).into()))));
+        settlement_of_once(context).unwrap_or(settlement)
+    }
+
+    fn completed_by_handler(
+        self: &Arc<Self>,
+        job: &Envelope,
+        context: &Context,
+        retry: &Retry,
+        waited: Duration,
+    ) -> Settlement {
+        let pause = retry.pause(job.attempt, fastrand::f64());
+        // The events of a batch come again one by one, and use their attempts then.
+        let settlement = match self.worker.undone_completion_fails && context.message().others().is_empty() {
+            true => Settlement::undone_as_failure(pause, job.attempt, retry).of_job(&job.job_type),
+            false => Settlement::undone(pause),
+        };
+        let (shared, job, context, undone) = (self.clone(), job.clone(), context.clone(), settlement.clone());
+        let report = async move {
+            Report::start(&shared.worker, &context, waited).end(&undone);
+            let span = info_span!("undone", job_id = %job.job_id, job_type = job.job_type, queue = job.queue);
+            span.in_scope(|| shared.log(&job, &undone));
+            shared.report_death(&job, &context, &undone).await;
+        };
+        Settlement::CompletedByHandler(Box::new(IfUndone { settlement, report: report.boxed().shared() }))
+    }
+
+    async fn report_death(&self, job: &Envelope, context: &Context, settlement: &Settlement) {
+        let Settlement::Dead(death) = settlement else { return };
+        #[cfg(feature = "sentry")]
+        crate::sentry::capture(context, death);
+        let Some(once) = context.once().filter(|_| !death.events.is_empty()) else {
+            return self.call_dead_letter_hook(job, death).await;
+        };
+        // The hook gets each event as a batch of one, as it does after other failures.
+        let payloads: Vec<&RawValue> = serde_json::from_str(job.payload.get()).unwrap_or_default();
+        for (event, payload) in context.batch().into_iter().zip(once.only_new(payloads)) {
+            let job = Envelope {
+                job_id: event.id,
+                job_type: event.event_type.unwrap_or_else(|| ALL_TYPES.to_owned()),
+                payload: to_raw_value(&[payload]).unwrap_or_default(),
+                queue: job.queue.clone(),
+                correlation_id: None,
+                ..*job
+            };
+            self.call_dead_letter_hook(&job, death).await;
+        }
     }
 
     fn log(&self, job: &Envelope, settlement: &Settlement) {
         match settlement {
-            Settlement::Completed | Settlement::CompletedByHandler => debug!("job done"),
+            Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => debug!("job done"),
             Settlement::Retried { after, error, .. } => {
                 log_text!(warn, job, ?after, "attempt failed, the job is tried again: {}", Escaped(error))
             }
@@ -243,12 +303,13 @@ fn span_of(job: &Envelope) -> Span {
     )
 }
 
-async fn within(limit: Option<Duration>, handler: HandlerFuture) -> Result<(), JobError> {
-    let Some(limit) = limit else { return handler.await };
-    let result = tokio::time::timeout(limit, handler).await;
-    result.unwrap_or_else(|_| Err(JobError::retryable(format!("the attempt took longer than {limit:?}"))))
-}
-
-async fn without_panic(handler: impl Future<Output = Result<(), JobError>>) -> Result<(), JobError> {
-    AssertUnwindSafe(handler).catch_unwind().await.unwrap_or_else(|panic| Err(Panic::new(panic).into()))
+/// What has become of the transaction of `once` holds, whatever the hooks around the attempt return.
+fn settlement_of_once(context: &Context) -> Option<Settlement> {
+    let once = context.once()?;
+    Some(match once.ending.get()? {
+        Ending::Committed => Settlement::Committed,
+        Ending::GivenBack => Settlement::GIVEN_BACK,
+        Ending::CommittedEarly if context.message().others().is_empty() => Settlement::committed_early(Vec::new()),
+        Ending::CommittedEarly => Settlement::committed_early(once.only_new(context.first_ids())),
+    })
 }

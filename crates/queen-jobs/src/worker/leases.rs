@@ -58,7 +58,8 @@ impl Held {
     }
 
     fn is_stuck(&self, timeout: Option<Duration>) -> bool {
-        let is_overdue = timeout.is_some_and(|limit| self.started.elapsed() >= limit.saturating_add(STUCK_AFTER));
+        let used = self.key.progress.time_used(self.started);
+        let is_overdue = timeout.is_some_and(|limit| used >= limit.saturating_add(STUCK_AFTER));
         (is_overdue || self.cancelled.is_some_and(|time| time.elapsed() >= STUCK_AFTER))
             && !self.task.is_finished()
             && !self.key.progress.has_returned()

@@ -56,7 +56,9 @@ impl<'a> Report<'a> {
 
     pub fn end(mut self, settlement: &Settlement) {
         let (result, error) = match settlement {
-            Settlement::Completed | Settlement::CompletedByHandler => (AttemptResult::Done, None),
+            Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => {
+                (AttemptResult::Done, None)
+            }
             Settlement::Retried { error, .. } | Settlement::Split { error } => {
                 (AttemptResult::Retried, Some(error.as_str()))
             }

@@ -88,7 +88,7 @@ pub(super) async fn run(
             leases: leases.clone(),
             is_divided: false,
         },
-        shared: Shared::new(worker, name, Some(database), is_stopping),
+        shared: Shared::new(worker, name, Some(database), None, is_stopping),
         broker,
         leases,
         jobs: JoinSet::new(),

@@ -7,20 +7,18 @@ use crate::attempt_result::Attempt;
 use crate::backend::{Backend, Delivered, Settling, Take};
 use crate::defaults::Defaults;
 use crate::error::Error;
+use crate::once::state::Loan;
+use crate::once::transaction::Query;
 use crate::policy::{Mode, Settlement};
 use crate::sql::{Borrowed, Driver, Line};
 use crate::statement::Connection;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 /// The number of jobs that one statement takes.
 const BATCH: usize = 1000;
-
-/// A refused call would abort the transaction of the test.
-const MAY_READ_DEFAULTS: &str =
-    "SELECT (has_function_privilege(to_regprocedure('queen.defaults(text)'), 'EXECUTE') IS TRUE)::text";
 
 /// Runs all jobs that are due, once each, and returns their attempts in order. Use it with a transaction that you roll
 /// back at the end of the test, so that tests can share a database:
@@ -44,7 +42,10 @@ const MAY_READ_DEFAULTS: &str =
 /// In an ordered partition, a job that is retried or deferred holds back the later ones. [`Worker::rate_limit`] has no
 /// effect, but a limit that is stored with the queue has.
 ///
-/// Handlers cannot use the transaction. Their calls of [`Context::complete`](crate::Context::complete) and
+/// A handler of [`once`](crate::once) gets a savepoint of the transaction instead of a connection of its pool, so the
+/// rollback also undoes its work. It does not see task-local values of [`hooks::around_attempt`](crate::hooks::around_attempt).
+///
+/// Other handlers cannot use the transaction. Their calls of [`Context::complete`](crate::Context::complete) and
 /// [`Context::first_time`](crate::Context::first_time) have no effect on the database, as with
 /// [`Context::for_test`](crate::Context::for_test).
 ///
@@ -54,7 +55,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
     let broker = Borrowed(tokio::sync::Mutex::new(connection));
     worker.check()?;
     crate::panic::remember_locations();
-    let may_read = broker.query(Line::Taking, MAY_READ_DEFAULTS, "").await? == ["true"];
+    let may_read = broker.may_try("queen.defaults(text)").await?;
     let defaults = if may_read { broker.defaults().await? } else { Defaults::default() };
     worker.take_defaults(&defaults);
     worker.unknown_jobs_wait = worker.unknown_jobs_wait.or(defaults.unknown_jobs_wait.map(Duration::from_secs));
@@ -65,7 +66,9 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
     let attempts = Arc::new(Mutex::new(Vec::new()));
     let log = attempts.clone();
     worker = worker.on_attempt(move |attempt| log.lock().unwrap_or_else(PoisonError::into_inner).push(attempt.clone()));
-    let shared = Shared::new(worker, String::new(), None, watch::channel(false).1);
+    let (lender, mut loans) = mpsc::unbounded_channel();
+    let lends = worker.uses_once() && has_savepoints(&mut *broker.0.lock().await).await;
+    let shared = Shared::new(worker, String::new(), None, lends.then_some(lender), watch::channel(false).1);
     let group = &shared.worker.group;
     // A job that is retried at once comes again. It stays leased until the end, so that it does not run twice.
     let (mut have_run, mut repeated) = (HashSet::new(), Vec::new());
@@ -77,8 +80,15 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
                 repeated.push((key, Settlement::GIVEN_BACK));
                 continue;
             }
-            let settlement = match shared.clone().attempt(job).await {
-                Settlement::CompletedByHandler => Settlement::Completed,
+            let mut attempt = std::pin::pin!(shared.clone().attempt(job));
+            let settlement = loop {
+                tokio::select! {
+                    settlement = &mut attempt => break settlement,
+                    Some(loan) = loans.recv() => lend(&mut *broker.0.lock().await, loan).await,
+                }
+            };
+            let settlement = match settlement {
+                Settlement::CompletedByHandler(_) => Settlement::Completed,
                 settlement => settlement.in_mode(mode),
             };
             if matches!(settlement, Settlement::Split { .. }) {
@@ -99,6 +109,19 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
     Ok(std::mem::take(&mut *attempts.lock().unwrap_or_else(PoisonError::into_inner)))
 }
 
+/// A pool has none, nor has a connection outside a transaction.
+async fn has_savepoints(connection: &mut impl Connection) -> bool {
+    let Some(mut transaction) = connection.lend_to_handler() else { return false };
+    transaction.run_query(&Query::plain("SAVEPOINT queen_once")).await.is_ok()
+        && transaction.run_query(&Query::plain("RELEASE queen_once")).await.is_ok()
+}
+
+async fn lend(connection: &mut impl Connection, loan: Loan) {
+    if let Some(mut transaction) = connection.lend_to_handler() {
+        loan(&mut *transaction).await;
+    }
+}
+
 async fn take_all(broker: &dyn Backend, worker: &Worker, queues: &[Queue]) -> Result<Vec<(Delivered, Mode)>, Error> {
     let mut jobs = Vec::new();
     for Queue { name, mode, settings } in queues {
@@ -107,7 +130,7 @@ async fn take_all(broker: &dyn Backend, worker: &Worker, queues: &[Queue]) -> Re
             group: &worker.group,
             places: BATCH,
             lease: worker.lease,
-            has_own_leases: false,
+            has_own_leases: worker.uses_once(),
             settings: settings.as_ref().filter(|_| worker.events.is_some()),
             reads_events: worker.events.is_some(),
         };

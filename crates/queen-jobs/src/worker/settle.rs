@@ -95,11 +95,12 @@ impl Settler {
             let message_id = key.message_id;
             match (settlement, refused.contains(&n)) {
                 (
-                    Settlement::CompletedByHandler | Settlement::Released { .. } | Settlement::LeftToOthers { .. },
+                    Settlement::CompletedByHandler(_) | Settlement::Released { .. } | Settlement::LeftToOthers { .. },
                     true,
                 ) => {}
-                (Settlement::CompletedByHandler, false) => {
-                    warn!(%message_id, "the transaction that completed the job was not committed, so the job runs again");
+                (Settlement::CompletedByHandler(if_undone), false) => {
+                    warn!(%message_id, "the transaction that completed the job was not committed, so the job is not done");
+                    if_undone.report.clone().await;
                 }
                 (_, true) if is_repeated => {
                     warn!(%message_id, "the job was settled by the call that failed, or its lease had ended and it runs again");

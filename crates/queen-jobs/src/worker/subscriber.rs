@@ -93,7 +93,8 @@ impl Subscriber {
         batch: Option<u32>,
         handler: impl Handler<E, Arguments>,
     ) -> Self {
-        let (handler, decode) = (Arc::new(handler), |event: &Envelope| serde_json::from_str::<E>(event.payload.get()));
+        let (handler, decode) =
+            (Arc::new(handler), |event: &Envelope| crate::decode::from_json::<E>(event.payload.get()));
         for name in types {
             self.worker.handlers.insert(name, JobType::new(None, self.retry, handler.clone(), decode));
         }

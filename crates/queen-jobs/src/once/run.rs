@@ -1,0 +1,248 @@
+//! One attempt under `once`: take a connection, ask what is new, call the handler, complete and commit.
+
+use super::state::{Ending, Lender, Loan, OnceState};
+use super::statements::{self, Begun};
+use super::transaction::{NoConnection, Query, Source, Transaction};
+use crate::backend::broken;
+use crate::context::Context;
+use crate::error::{Error, JobError};
+use crate::handler::{timed_out, within, without_panic};
+use crate::policy::COMMITTED_EARLY;
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+use tracing::{Instrument, Span, info, warn};
+
+const OTHER_TRANSACTION: &str = "QN032";
+const LEASE_ENDED: &str = "QN033";
+const MARKED_MEANWHILE: &str = "QN034";
+const ABORTED_TRANSACTION: &str = "25P02";
+
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+const POOL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the worker asks about a commit whose answer is lost, while that is in progress.
+const MAX_STATUS_POLLS: usize = 10;
+
+type Running<'c> = BoxFuture<'c, Result<(), JobError>>;
+
+/// Starts the handler with what is new.
+pub(super) type Work =
+    Box<dyn for<'c> FnMut(&'c mut dyn Transaction, &OnceState) -> Result<Running<'c>, JobError> + Send>;
+
+/// Why a transaction is not known to be committed.
+enum Failure {
+    BeforeFinish(JobError),
+    AtFinish(Error),
+}
+
+struct Attempt {
+    work: Work,
+    context: Context,
+    state: Arc<OnceState>,
+    /// The id of the transaction, once `queen.begin_once` has told it.
+    transaction_id: Option<String>,
+}
+
+pub(super) async fn run(
+    source: Arc<dyn Source>,
+    work: Work,
+    context: Context,
+    state: Arc<OnceState>,
+) -> Result<(), JobError> {
+    let mut attempt = Attempt { work, context, state, transaction_id: None };
+    if let Some(lender) = attempt.state.lender.clone() {
+        return attempt.run_in_test(lender).await;
+    }
+    loop {
+        let Some(mut transaction) = acquire(&*source, &attempt.context).await? else {
+            return attempt.end(Ending::GivenBack);
+        };
+        if attempt.context.sql_broker().is_none() {
+            return attempt.transact_without_broker(&mut *transaction).await;
+        }
+        let result = attempt.transact(&mut *transaction).await;
+        drop(transaction);
+        match result {
+            Err(Failure::AtFinish(error)) if error.sqlstate().as_deref() == Some(MARKED_MEANWHILE) => {
+                attempt.context.delivery().undo_completion();
+            }
+            result => return attempt.conclude(result).await,
+        }
+    }
+}
+
+/// Waits for a connection. Returns `None` if the worker stops before, or loses the job.
+async fn acquire(source: &dyn Source, context: &Context) -> Result<Option<Box<dyn Transaction>>, JobError> {
+    let acquiring = async {
+        let mut next_warning = Instant::now();
+        loop {
+            match source.acquire().await {
+                Ok(transaction) => return Ok(Some(transaction)),
+                Err(NoConnection::Failed(error)) => return Err(failed("cannot get a connection", &error)),
+                Err(NoConnection::Busy(error)) if Instant::now() >= next_warning => {
+                    warn!("the job still waits for a connection of its pool: {}", error.for_log());
+                    next_warning = Instant::now() + POOL_WARNING_INTERVAL;
+                }
+                Err(NoConnection::Busy(_)) => {}
+            }
+            sleep(POLL_PAUSE).await;
+        }
+    };
+    context.delivery().stop_clock();
+    let result = tokio::select! {
+        biased;
+        () = context.cancelled() => Ok(None),
+        result = acquiring => result,
+    };
+    context.delivery().restart_clock();
+    result
+}
+
+fn failed(step: &str, error: &Error) -> JobError {
+    JobError::retryable(format!("once {step}: {}", error.without_detail()))
+}
+
+fn cannot_begin(error: Error) -> JobError {
+    let step = match error.lacks_function() {
+        true => {
+            "needs a pool for the queue's own database (no router), with queen 0.5 or later and the role queen_consumer"
+        }
+        false => "cannot begin its transaction",
+    };
+    failed(step, &error)
+}
+
+impl Attempt {
+    async fn transact(&mut self, transaction: &mut dyn Transaction) -> Result<(), Failure> {
+        let limit = self.state.time_limit;
+        let started = Instant::now();
+        self.transaction_id = None;
+        let finish = within(limit, self.begin_and_work(transaction)).await.map_err(Failure::BeforeFinish)?;
+        // A handler that blocks its thread returns although its time or its lease is over.
+        if let Some(limit) = limit.filter(|limit| started.elapsed() > *limit) {
+            return Err(Failure::BeforeFinish(timed_out(limit)));
+        }
+        self.context.send_last_progress().await;
+        if self.context.delivery().is_lost() {
+            return Err(Failure::AtFinish(Error::LeaseLost));
+        }
+        // A renewal that misses the job from here on must not take it for cancelled.
+        self.context.delivery().complete();
+        match tokio::time::timeout(limit.unwrap_or(Duration::MAX), transaction.commit_with(&finish)).await {
+            Ok(result) => result.map(drop).map_err(Failure::AtFinish),
+            Err(_) => Err(Failure::AtFinish(Error::Database("no answer within the job's time limit".into()))),
+        }
+    }
+
+    /// Returns the statement that finishes the transaction.
+    async fn begin_and_work(&mut self, transaction: &mut dyn Transaction) -> Result<Query, JobError> {
+        let begun = transaction.open_with(&statements::begin(&self.context)).await.map_err(cannot_begin)?;
+        let begun: Begun = serde_json::from_str(&begun).map_err(broken)?;
+        self.transaction_id = Some(begun.transaction.clone());
+        self.state.set_new(begun.is_new);
+        let new_ids = self.state.only_new(self.context.first_ids());
+        if new_ids.is_empty() {
+            info!("job skipped: it was done before");
+        } else {
+            self.call_handler(transaction).await?;
+        }
+        Ok(statements::finish(&self.context, &begun.transaction, &new_ids)?)
+    }
+
+    async fn call_handler(&mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
+        let running = crate::panic::catch(|| (self.work)(transaction, &self.state))??;
+        without_panic(running).await
+    }
+
+    async fn conclude(self, result: Result<(), Failure>) -> Result<(), JobError> {
+        let error = match result {
+            Ok(()) => return self.end(Ending::Committed),
+            Err(Failure::BeforeFinish(error)) => return self.fail_unless_committed(error).await,
+            Err(Failure::AtFinish(error)) => error,
+        };
+        match (error.sqlstate().as_deref(), &error) {
+            (Some(OTHER_TRANSACTION), _) => self.end(Ending::CommittedEarly),
+            (Some(LEASE_ENDED), _) | (_, Error::LeaseLost) => {
+                warn!("the lease of the job has ended, or the job was cancelled, so its work is rolled back");
+                self.end(Ending::GivenBack)
+            }
+            (Some(ABORTED_TRANSACTION), _) => {
+                let error = failed("cannot commit, because the handler has ignored a failed statement", &error);
+                self.fail_unless_committed(error).await
+            }
+            _ => self.conclude_unconfirmed(failed("cannot commit", &error)).await,
+        }
+    }
+
+    async fn fail_unless_committed(mut self, error: JobError) -> Result<(), JobError> {
+        match self.status().await.as_deref() {
+            Some("committed") => self.end(Ending::CommittedEarly),
+            _ => Err(error),
+        }
+    }
+
+    /// The commit has failed, or its answer is lost. In both cases the worker settles the job, which the broker refuses
+    /// if the job is completed. The status decides only what hooks and the log say.
+    async fn conclude_unconfirmed(mut self, error: JobError) -> Result<(), JobError> {
+        for _ in 0..MAX_STATUS_POLLS {
+            match self.status().await.as_deref() {
+                Some("committed") => return Ok(()),
+                Some("aborted") => break,
+                _ => sleep(POLL_PAUSE).await,
+            }
+        }
+        Err(error)
+    }
+
+    async fn status(&mut self) -> Option<String> {
+        let (broker, id) = self.context.sql_broker().zip(self.transaction_id.as_deref())?;
+        // What has cut the handler's connection may have cut the worker's, which is new for the second call.
+        let status = match broker.transaction_status(id).await {
+            Err(_) => broker.transaction_status(id).await,
+            status => status,
+        };
+        status.inspect_err(|error| warn!("cannot ask whether the job has committed: {}", error.for_log())).ok()
+    }
+
+    /// Tells the worker the ending, and returns what the hooks around the attempt see.
+    fn end(self, ending: Ending) -> Result<(), JobError> {
+        self.state.ending.get_or_init(|| ending);
+        match ending {
+            Ending::Committed => Ok(()),
+            Ending::GivenBack => Err(JobError::deferred(Duration::ZERO, "the worker stops, or has lost the job")),
+            Ending::CommittedEarly => Err(JobError::fatal(COMMITTED_EARLY)),
+        }
+    }
+
+    /// For a test whose jobs are in memory. The last statement fails if the handler has ignored an error.
+    async fn transact_without_broker(mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
+        let nothing = Query::plain("SELECT $1::text");
+        transaction.open_with(&nothing).await.map_err(cannot_begin)?;
+        within(self.state.time_limit, self.call_handler(transaction)).await?;
+        transaction.commit_with(&nothing).await.map(drop).map_err(|error| failed("cannot commit", &error))
+    }
+
+    async fn run_in_test(self, lender: Lender) -> Result<(), JobError> {
+        let (sender, result) = oneshot::channel();
+        let span = Span::current();
+        let loan: Loan = Box::new(move |transaction| {
+            Box::pin(async move { _ = sender.send(self.run_in_savepoint(transaction).instrument(span).await) })
+        });
+        // If the test has ended, the loan is dropped with its sender.
+        _ = lender.send(loan);
+        result.await?
+    }
+
+    async fn run_in_savepoint(mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
+        transaction.run_query(&Query::plain("SAVEPOINT queen_once")).await?;
+        let result = self.transact(transaction).await;
+        // The savepoint is gone if the handler has ended the transaction.
+        if result.is_err() && transaction.run_query(&Query::plain("ROLLBACK TO queen_once")).await.is_err() {
+            return self.end(Ending::CommittedEarly);
+        }
+        transaction.run_query(&Query::plain("RELEASE queen_once")).await?;
+        self.conclude(result).await
+    }
+}

@@ -1,0 +1,89 @@
+//! The transactions of `once` with sqlx. It sends BEGIN and COMMIT itself, because only then does it turn a handler's
+//! `begin` into a savepoint.
+
+use super::with_literal;
+use crate::error::{Error, JobError};
+use crate::once::transaction::{NoConnection, Query, Source, Transaction};
+use crate::once::{Borrowing, LendsTo, OncePool};
+use futures_util::future::BoxFuture;
+use sqlx::{AssertSqlSafe, PgConnection, PgPool, PgTransaction, Row};
+use std::sync::Arc;
+
+impl OncePool for &PgPool {
+    type Connection = PgConnection;
+
+    fn into_source(self) -> Arc<dyn Source> {
+        Arc::new(self.clone())
+    }
+}
+
+impl<F, J, Arguments, Output> LendsTo<F, J, Arguments, Output> for PgConnection
+where
+    F: for<'c> Borrowing<'c, J, &'c mut PgConnection, Arguments, Output>,
+{
+    fn start<'c>(
+        handler: &F,
+        job: J,
+        transaction: &'c mut dyn Transaction,
+        arguments: Arguments,
+    ) -> Option<BoxFuture<'c, Result<Output, JobError>>> {
+        Some(handler.start(job, transaction.as_sqlx()?, arguments))
+    }
+}
+
+impl Source for PgPool {
+    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn Transaction>, NoConnection>> {
+        Box::pin(async {
+            match self.begin().await {
+                Ok(transaction) => Ok(Box::new(Pooled(Some(transaction))) as Box<dyn Transaction>),
+                Err(error @ sqlx::Error::PoolTimedOut) => Err(NoConnection::Busy(error.into())),
+                Err(error) => Err(NoConnection::Failed(error.into())),
+            }
+        })
+    }
+}
+
+/// A literal saves the round trip that prepares a statement.
+async fn run(connection: &mut PgConnection, query: &Query) -> Result<String, Error> {
+    let rows = match query.has_data {
+        true => sqlx::query(query.sql).bind(&query.argument).persistent(false).fetch_all(connection).await?,
+        false => sqlx::raw_sql(AssertSqlSafe(with_literal(query.sql, &query.argument))).fetch_all(connection).await?,
+    };
+    Ok(rows.first().map(|row| row.try_get(0)).transpose()?.unwrap_or_default())
+}
+
+/// `None` after the commit.
+struct Pooled(Option<PgTransaction<'static>>);
+
+fn ended() -> Error {
+    Error::Database("the transaction has ended".into())
+}
+
+impl Transaction for Pooled {
+    fn run_query<'a>(&'a mut self, query: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async { run(self.as_sqlx().ok_or_else(ended)?, query).await })
+    }
+
+    fn commit_with<'a>(&'a mut self, last: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async {
+            let mut transaction = self.0.take().ok_or_else(ended)?;
+            let result = run(&mut transaction, last).await?;
+            transaction.commit().await?;
+            Ok(result)
+        })
+    }
+
+    fn as_sqlx(&mut self) -> Option<&mut PgConnection> {
+        self.0.as_deref_mut()
+    }
+}
+
+impl Transaction for &mut PgConnection {
+    fn run_query<'a>(&'a mut self, query: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(run(self, query))
+    }
+
+    fn as_sqlx(&mut self) -> Option<&mut PgConnection> {
+        Some(self)
+    }
+}

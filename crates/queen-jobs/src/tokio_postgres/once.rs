@@ -1,0 +1,158 @@
+//! The transactions of `once` with tokio-postgres. BEGIN and COMMIT travel with queen's statements, which the driver's own
+//! `Transaction` would not allow.
+
+use crate::error::{BoxError, Error, JobError};
+use crate::once::transaction::{NoConnection, Query, Source, Transaction};
+use crate::once::{Borrowing, LendsTo, OncePool};
+use deadpool_postgres::{Object, Pool, PoolError, TimeoutType};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join};
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+
+impl<F, J, Arguments, Output> LendsTo<F, J, Arguments, Output> for Client
+where
+    F: for<'c> Borrowing<'c, J, &'c Client, Arguments, Output>,
+{
+    fn start<'c>(
+        handler: &F,
+        job: J,
+        transaction: &'c mut dyn Transaction,
+        arguments: Arguments,
+    ) -> Option<BoxFuture<'c, Result<Output, JobError>>> {
+        Some(handler.start(job, transaction.as_tokio_postgres()?, arguments))
+    }
+}
+
+impl OncePool for &Pool {
+    type Connection = Client;
+
+    fn into_source(self) -> Arc<dyn Source> {
+        Arc::new(self.clone())
+    }
+}
+
+impl Source for Pool {
+    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn Transaction>, NoConnection>> {
+        Box::pin(async {
+            match self.get().await {
+                Ok(object) => Ok(Pooled::boxed(DeadpoolClient(object))),
+                Err(error @ PoolError::Timeout(TimeoutType::Wait)) => Err(NoConnection::Busy(error.into())),
+                Err(error) => Err(NoConnection::Failed(error.into())),
+            }
+        })
+    }
+}
+
+struct DeadpoolClient(Object);
+
+impl Deref for DeadpoolClient {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.0
+    }
+}
+
+/// `DerefMut` rules out a connection that concurrent handlers share.
+impl<F, R, C, E> OncePool for F
+where
+    F: Fn() -> R + Send + Sync + 'static,
+    R: Future<Output = Result<C, E>> + Send + 'static,
+    C: DerefMut<Target = Client> + Send + Sync + 'static,
+    E: Into<BoxError> + 'static,
+{
+    type Connection = Client;
+
+    fn into_source(self) -> Arc<dyn Source> {
+        Arc::new(OtherPool(move || self().map(|client| client.map(Pooled::boxed).map_err(E::into)).boxed()))
+    }
+}
+
+struct OtherPool<F>(F);
+
+impl<F> Source for OtherPool<F>
+where
+    F: Fn() -> BoxFuture<'static, Result<Box<dyn Transaction>, BoxError>> + Send + Sync,
+{
+    /// Any error of an unknown pool may be its timeout.
+    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn Transaction>, NoConnection>> {
+        Box::pin(self.0().map(|result| result.map_err(|error| NoConnection::Busy(Error::Database(error)))))
+    }
+}
+
+async fn run(client: &Client, query: &Query) -> Result<String, Error> {
+    let rows = client.query_typed(query.sql, &[(&query.argument, Type::TEXT)]).await?;
+    Ok(rows.first().map(|row| row.try_get(0)).transpose()?.unwrap_or_default())
+}
+
+struct Pooled {
+    client: Arc<dyn Deref<Target = Client> + Send + Sync>,
+    is_open: bool,
+}
+
+impl Pooled {
+    fn boxed(client: impl Deref<Target = Client> + Send + Sync + 'static) -> Box<dyn Transaction> {
+        Box::new(Self { client: Arc::new(client), is_open: false })
+    }
+}
+
+/// The driver sends a statement when its future is first polled, and `join` polls in order.
+impl Transaction for Pooled {
+    fn run_query<'a>(&'a mut self, query: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(run(&self.client, query))
+    }
+
+    fn open_with<'a>(&'a mut self, first: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async {
+            self.is_open = true;
+            let (begun, result) = join(self.client.batch_execute("BEGIN"), run(&self.client, first)).await;
+            begun?;
+            result
+        })
+    }
+
+    /// After an error, COMMIT rolls back.
+    fn commit_with<'a>(&'a mut self, last: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async {
+            let (result, committed) = join(run(&self.client, last), self.client.batch_execute("COMMIT")).await;
+            self.is_open = committed.is_err();
+            let result = result?;
+            committed?;
+            Ok(result)
+        })
+    }
+
+    fn as_tokio_postgres(&self) -> Option<&Client> {
+        Some(&self.client)
+    }
+}
+
+impl Drop for Pooled {
+    /// Sends ROLLBACK at once. The pool gets the connection back after the answer, because a statement of a dropped
+    /// handler may still run.
+    fn drop(&mut self) {
+        if !self.is_open {
+            return;
+        }
+        let client = self.client.clone();
+        let mut rollback = Box::pin(async move { _ = client.batch_execute("ROLLBACK").await });
+        if rollback.as_mut().now_or_never().is_none()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(rollback);
+        }
+    }
+}
+
+impl Transaction for &Client {
+    fn run_query<'a>(&'a mut self, query: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(run(self, query))
+    }
+
+    fn as_tokio_postgres(&self) -> Option<&Client> {
+        Some(self)
+    }
+}
