@@ -7,7 +7,7 @@ import { welcome } from "./jobs.js";
 
 after(() => db.destroy());
 
-test("a new customer is welcomed, and gets a credit", async () => {
+test("a new customer is welcomed", async () => {
   const tx = await db.startTransaction().execute();
   try {
     const jobs = await capture(() => signUp(tx, "test@example.com"));
