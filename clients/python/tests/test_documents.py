@@ -69,6 +69,7 @@ def check_program(program: str, output: list[str]) -> None:
 
 async def test_example_functions_run(database: psycopg.Connection) -> None:
     names = await check_functions(database, examples(README))
+    names["pool"].close()
     await asyncio.to_thread(names["test_sign_up"], database)
     async with running(Worker(names["ship"])):
         names["ship_all"](database, [names["Address"]("Elm Street", "Bath")])
@@ -99,7 +100,6 @@ async def check_functions(database: psycopg.Connection, blocks: list[str]) -> di
     async with running(Worker(names["welcome"], names["book"])):
         await wait_until_settled(database, "emails")
         await wait_until_settled(database, "payments")
-    names["pool"].close()
     assert value(database, "SELECT cents FROM account") == 12
     assert value(database, f"SELECT count(*) {timers}") == 1
     return names

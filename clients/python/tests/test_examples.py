@@ -216,6 +216,7 @@ def test_the_django_project_works_and_reloads(copy: Callable[..., Project], logi
         shop.wait_for(lambda: value(shop.database, "SELECT bool_and(is_confirmed) FROM shop_order"))
     shop.check_defaults_of_commands("default")
     assert "a secret" not in shop.log
+    assert "commits on its own" not in shop.log
     assert "waits up to 25 s" in shop.log
 
 

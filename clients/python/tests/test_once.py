@@ -355,6 +355,17 @@ async def test_a_database_without_the_functions_is_explained(database: psycopg.C
     assert "with queen 0.5 or later" in dead_letters(database, queue)[0]
 
 
+async def test_a_router_is_explained(router: psycopg.Connection, attempts: list[hooks.Attempt]) -> None:
+    url = make_conninfo(URL, dbname=router.info.dbname)
+    async with open_source("psycopg pool", url) as source:
+        task = job("q", retry=NO_RETRY)(source.once(book))
+        # For this id, the worker also asks whether the job is a replay.
+        task.with_options(transaction_id="dlq:1").enqueue(router, "a")
+        async with running(Worker(task), url):
+            await wait_for(lambda: attempts)
+    assert "does not work through a router" in attempts[0].reason
+
+
 async def test_wrong_uses_are_explained(database: psycopg.Connection) -> None:
     async with open_source("psycopg pool") as source:
         for use, advice in [

@@ -1,4 +1,3 @@
-from django.db import transaction
 from django_tasks import task  # From Django 6 on: django.tasks
 from queen_jobs import FlowCounts, current_job
 from queen_jobs.django import once
@@ -10,9 +9,9 @@ from .models import Order
 @once
 def confirm(order_id: int) -> None:
     order = Order.objects.get(pk=order_id)
+    print(f"Thank you, {order.email}!", flush=True)
     order.is_confirmed = True
     order.save()
-    transaction.on_commit(lambda: print(f"Thank you, {order.email}!", flush=True))
 
 
 @task

@@ -57,7 +57,7 @@ def _may_convert(fields: str, kind: type) -> bool:
     """Return whether the defaults allow a conversion, and warn if not. A program may rely on the plain JSON."""
     if not _all_annotations.get():
         warn_once(
-            "the %s of %s are not converted; in arguments, a worker converts them after SELECT queen.use_defaults('0.5')",
+            "the %s of %s are not converted; in arguments, a worker converts them after queen.use_defaults('0.5')",
             fields,
             kind.__qualname__,
         )
