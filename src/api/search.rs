@@ -17,7 +17,7 @@ use crate::tables::job_alias;
 use crate::tables::{partition, queue};
 use pgrx::pg_sys::Datum;
 use queen_core::input;
-use queen_core::seen_transactions::SeenTransactions;
+use queen_core::tail_position::TailPosition;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
@@ -155,10 +155,10 @@ pub fn tail_messages(call: &Call, args: TailArguments<'_>) -> Result<Datum> {
             "the argument after must be a value that an earlier call has returned in the column next",
         )
     };
-    let before = args.after.map(|text| SeenTransactions::parse(text).ok_or_else(invalid)).transpose()?;
+    let before = args.after.map(|text| TailPosition::parse(text).ok_or_else(invalid)).transpose()?;
     let tables = Tables::default();
     let queue = arguments::existing_queue(&tables, args.queue)?;
     let new = tail::committed_since(&tables, &queue, args.partition, before.as_ref(), max_rows);
     let [ids, offsets] = address_columns(&new.addresses);
-    Ok(call.row(&[ids, offsets, Value::Int8(new.skipped), Value::Text(&new.seen.to_text())]))
+    Ok(call.row(&[ids, offsets, Value::Int8(new.skipped), Value::Text(&new.next.to_text())]))
 }

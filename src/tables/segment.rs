@@ -380,11 +380,12 @@ pub fn heads(tables: &Tables, pid: i64, from: i64, upto: i64, mut visit: impl Fn
 
 /// Calls `visit` with the segments (rows with messages) of a partition, newest first, until `visit` returns `false`.
 /// The second argument of `visit` is the XID of the transaction that has stored the visited row of the table `segment`.
-pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, u32) -> bool) {
+/// Also visits the segments of open appends, without an XID.
+pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, Option<u32>) -> bool) {
     let segments = open(tables);
-    let mut scan = segments.scan(pid, 0, i64::MAX, Visibility::CommittedNow);
+    let mut scan = segments.scan(pid, 0, i64::MAX, Visibility::IncludingUncommitted);
     while let Some(head) = scan.backward().map(|row| segments.head(&row))
-        && visit(head, scan.inserted_by().unwrap_or_default())
+        && visit(head, scan.inserted_by().filter(|_| scan.open_writer().is_none()))
     {}
 }
 

@@ -146,21 +146,58 @@ async fn verify_excuses_only_the_offsets_that_were_open() {
     );
 }
 
+/// Returns the new offsets, newest first, and moves `position` behind them.
+async fn follow(scene: &Scene, position: &mut String, max_rows: u32) -> String {
+    let sql = format!("SELECT to_json(queen.tail_messages('q', NULL, nullif('{position}', ''), {max_rows}))");
+    let answer: serde_json::Value = serde_json::from_str(&scene.observer.one(&sql).await).unwrap();
+    assert_eq!(answer["skipped"], 0);
+    answer["next"].as_str().unwrap().clone_into(position);
+    answer["offsets"].to_string()
+}
+
 #[queen_tests::on_both_engines]
 async fn following_a_queue_shows_a_message_that_commits_after_a_later_one() {
+    for (commits, expected) in [(true, "[3,2,1]"), (false, "[3,2]")] {
+        let scene = Scene::new().await;
+        let [mut early, mut late, mut only_new] = [const { String::new() }; 3];
+        assert_eq!(follow(&scene, &mut early, 10).await, "[0]");
+        let predecessor = scene.stop(&push("p")).await;
+        for key in ["s", "t"] {
+            commit_behind(&scene.successor, &push(key)).await;
+            assert_eq!(follow(&scene, &mut early, 10).await, "[]");
+        }
+        assert_eq!(follow(&scene, &mut late, 1).await, "[0]");
+        assert_eq!(follow(&scene, &mut only_new, 0).await, "[]");
+        scene.observer.append("q", "other", &["o"]).await;
+        let mut positions = [early, late, only_new];
+        for position in &mut positions {
+            assert_eq!(follow(&scene, position, 10).await, "[0]", "other partitions do not wait");
+        }
+        if commits {
+            predecessor.succeed().await;
+        } else {
+            predecessor.fail().await;
+        }
+        for position in &mut positions {
+            assert_eq!(follow(&scene, position, 10).await, expected);
+            assert_eq!(follow(&scene, position, 10).await, "[]");
+        }
+    }
+}
+
+/// Beside more than 64 subtransactions, only older transactions are known to have ended.
+#[tokio::test]
+async fn following_a_queue_misses_nothing_before_the_push_of_an_older_transaction() {
     let scene = Scene::new().await;
-    let follow = async |after: &str| {
-        let sql = format!("SELECT to_json(queen.tail_messages('q', after => nullif('{after}', '')))");
-        let answer: serde_json::Value = serde_json::from_str(&scene.observer.one(&sql).await).unwrap();
-        (answer["offsets"].to_string(), answer["next"].as_str().unwrap().to_owned())
-    };
-    let (_, next) = follow("").await;
-    let predecessor = scene.stop(&push("p")).await;
-    commit_behind(&scene.successor, &push("s")).await;
-    let (offsets, next) = follow(&next).await;
-    assert_eq!(offsets, "[2]");
-    predecessor.succeed().await;
-    assert_eq!(follow(&next).await.0, "[1]");
+    let mut position = String::new();
+    follow(&scene, &mut position, 10).await;
+    scene.successor.run("BEGIN; SELECT pg_current_xact_id()").await;
+    scene.others[0].run(&format!("BEGIN; {} CREATE TEMP TABLE t ()", "SAVEPOINT s;".repeat(80))).await;
+    scene.observer.run(&push("p")).await;
+    scene.successor.run(&format!("{}; COMMIT", push("s"))).await;
+    assert_eq!(follow(&scene, &mut position, 10).await, "[]");
+    scene.others[0].run("COMMIT").await;
+    assert_eq!(follow(&scene, &mut position, 10).await, "[2,1]");
 }
 
 #[queen_tests::on_both_engines]

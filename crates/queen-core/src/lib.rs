@@ -36,6 +36,7 @@ pub mod secrets;
 pub mod seen_transactions;
 pub mod segment;
 pub mod similar_names;
+pub mod tail_position;
 pub mod version;
 
 pub use error::{Error, ErrorKind};
