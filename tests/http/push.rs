@@ -54,7 +54,8 @@ async fn one_invalid_item_rejects_the_whole_request_and_is_named() {
             json!({"queue": q, "data": 1}),
             "payload is missing (the key data, which pops return, is called payload here)",
         ),
-        (json!({"queue": q, "payload": 1, "partition": 5}), "partition must be a string"),
+        (json!({"queue": q, "payload": 1, "partition": 5.5}), "partition must be a string or an integer"),
+        (json!({"queue": q, "payload": 1, "partition": true}), "partition must be a string or an integer"),
         (json!({"queue": q, "payload": 1, "transactionId": 5}), "transactionId must be a string"),
         (json!({"queue": q, "payload": 1, "transactionId": ""}), "transaction id is empty"),
         // Queen MQ accepts an empty queue name. Queen does not.
@@ -67,6 +68,33 @@ async fn one_invalid_item_rejects_the_whole_request_and_is_named() {
         assert!(error.starts_with("bad body: item 1: ") && error.contains(words), "{bad}: {error}");
     }
     assert_eq!(count_stored(http, &q).await, 0);
+}
+
+#[tokio::test]
+async fn an_integer_names_the_same_partition_as_its_text() {
+    let http = shared_sidecar();
+    let large = "18446744073709551617";
+    for (key, name) in [("7", "7"), ("7.0", "7"), ("\"7.0\"", "7.0"), ("-7", "-7"), (large, large)] {
+        let q = unique_queue();
+        let target = format!(r#""queue": "{q}", "partition": {key}"#);
+        let items = format!(r#""items": [{{{target}, "payload": 1}}]"#);
+        http.post_text("/api/v1/push", &format!("{{{items}}}")).await.expect(201);
+        let transaction = format!(r#"{{"operations": [{{"type": "push", {items}}}]}}"#);
+        http.post_text("/api/v1/transaction", &transaction).await.expect(200);
+        let sql = "SELECT array_agg(partition) FROM queen.messages($1)";
+        assert_eq!(http.sql().await.query_one(sql, &[&q]).await.unwrap().get::<_, Vec<String>>(0), [name, name]);
+
+        let timer = r#""op": "schedule", "timerKey": "t", "txn": "t", "delayMs": 3600000, "payload": "MQ==""#;
+        http.post_text("/api/v1/timers", &format!(r#"{{"operations": [{{{target}, {timer}}}]}}"#)).await.expect(200);
+        assert_eq!(http.get(&format!("/api/v1/timers/{q}/t")).await.expect(200)["partition"], name);
+
+        let schedule = format!(r#"{{"cron": "@yearly", "payload": 1, "partition": {key}}}"#);
+        http.send(http.request(Method::PUT, &format!("/api/v1/schedules/{q}/s")).body(schedule)).await.expect(200);
+        assert_eq!(
+            http.get(&format!("/api/v1/schedules?queue={q}")).await.expect(200)["schedules"][0]["partition"],
+            name
+        );
+    }
 }
 
 #[tokio::test]

@@ -126,6 +126,13 @@ pub fn string(raw: Option<&str>, name: &str) -> Result<Option<String>, Problem> 
     Ok(Some(text.into_owned()))
 }
 
+/// Reads the optional name of a partition, and returns 400 unless it is a string or an integer.
+pub fn partition(raw: Option<&str>) -> Result<Option<String>, Problem> {
+    let Some(raw) = raw else { return Ok(None) };
+    let name = payload::partition_name(raw).ok_or_else(|| Problem::bad_body(payload::NO_PARTITION_NAME))?;
+    Ok(Some(name.into_owned()))
+}
+
 /// Reads a string like [`string`], and takes another value as its JSON text: a ticket's number is a good reason.
 pub fn any_text(raw: Option<&str>, name: &str) -> Result<Option<String>, Problem> {
     if raw.is_some_and(|raw| raw.starts_with('"')) { string(raw, name) } else { Ok(raw.map(str::to_owned)) }

@@ -54,8 +54,8 @@ pub async fn replay(context: Context, Path(id): Path<String>, body: Bytes) -> Ha
 /// replayed to its original queue and partition.
 fn destination(context: &Context, body: &Bytes) -> Result<[Option<String>; 2], String> {
     let fields = context.members(body, &["queue", "partition"]).map_err(|p| p.text().to_owned())?;
-    let name = |field, name| json_body::string(field, name).map_err(|p| p.text().to_owned());
-    let [queue, partition] = [name(fields[0], "queue")?, name(fields[1], "partition")?];
+    let queue = json_body::string(fields[0], "queue").map_err(|p| p.text().to_owned())?;
+    let partition = json_body::partition(fields[1]).map_err(|p| p.text().to_owned())?;
     // The database trims the names, unless the spaces belong to the name of a queue.
     queue.as_deref().map(str::trim).map_or(Ok(()), names::check_queue).map_err(|e| e.to_string())?;
     partition.as_deref().map(str::trim).map_or(Ok(()), names::check_partition).map_err(|e| e.to_string())?;

@@ -38,7 +38,7 @@ pub async fn declare(context: Context, Path((queue, name)): Key, body: Bytes) ->
     let skips = json_body::flag(skips, "skipIfUnfinished")?;
     let cron = json_body::string(cron, "cron")?.ok_or_else(|| Problem::bad_request("cron is required"))?;
     let payload = payload.ok_or_else(|| Problem::bad_request("payload is required, and must not be null"))?;
-    let (partition, runs) = (json_body::string(partition, "partition")?, inputs::integer::<i32>(runs, "runs")?);
+    let (partition, runs) = (json_body::partition(partition)?, inputs::integer::<i32>(runs, "runs")?);
     Ok(ok(&context.change(DECLARE, &[&queue, &name, &cron, &payload, &partition, &headers, &runs, &skips]).await?))
 }
 

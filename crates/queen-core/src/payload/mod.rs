@@ -7,7 +7,7 @@ mod indent;
 pub(crate) mod raw;
 
 pub use indent::indent;
-pub use raw::{not_null, read_object, text};
+pub use raw::{NO_PARTITION_NAME, not_null, partition_name, read_object, text};
 
 use crate::error::{ErrorKind, into_error};
 use serde_json::value::RawValue;

@@ -189,6 +189,24 @@ pub fn text(raw: &str) -> Option<Cow<'_, str>> {
     }
 }
 
+/// The problem of a value that [`partition_name`] refuses.
+pub const NO_PARTITION_NAME: &str = "partition must be a string or an integer";
+
+/// Returns the text of a JSON string, or all digits of an integer. So `7`, `7.0` and `"7"` name the same partition.
+pub fn partition_name(raw: &str) -> Option<Cow<'_, str>> {
+    text(raw).or_else(|| {
+        let integer = raw.strip_suffix(".0").unwrap_or(raw);
+        let digits = integer.strip_prefix('-').unwrap_or(integer);
+        digits.bytes().all(|byte| byte.is_ascii_digit()).then_some(Cow::Borrowed(integer))
+    })
+}
+
+/// Reads the optional member `partition` of a push like [`partition_name`].
+pub(crate) fn partition_or_default(raw: Option<&str>) -> Result<Cow<'_, str>, &'static str> {
+    let Some(raw) = not_null(raw) else { return Ok(Cow::Borrowed(crate::names::DEFAULT_PARTITION)) };
+    partition_name(raw).ok_or(NO_PARTITION_NAME)
+}
+
 /// Reads the member `transaction_id` of a push, which stands in for `transactionId`. Programs may use this name for data
 /// of their own, so only a text or a number counts, and nothing is refused.
 pub(crate) fn snake_case_id(raw: Option<&str>) -> Option<Cow<'_, str>> {

@@ -3,7 +3,6 @@
 use super::acks::{self, AckItem};
 use super::items::PushItem;
 use super::timers::{TimerOperation, parse_timers};
-use crate::names::DEFAULT_PARTITION;
 use crate::payload::{PayloadError, raw};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -187,7 +186,11 @@ fn push<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<Operation<'a>,
     }
     Ok(Operation::Push(PushItem {
         queue,
-        partition: text(partition, "partition must be a string")?.unwrap_or(Cow::Borrowed(DEFAULT_PARTITION)),
+        partition: raw::partition_or_default(partition).map_err(|problem| PayloadError::Item {
+            what: "push",
+            index,
+            problem,
+        })?,
         payload: payload.or(data).unwrap_or("{}"),
         transaction_id: text(transaction_id, "transactionId must be a string")?
             .or_else(|| raw::snake_case_id(snake_case_id)),

@@ -1,6 +1,6 @@
 //! Reads the timer operations of the Queen MQ API from JSON. A timer is a message that is stored later.
 
-use crate::names::{self, DEFAULT_PARTITION, MAX_SHOWN_CHARS};
+use crate::names::{self, MAX_SHOWN_CHARS};
 use crate::payload::{MAX_TIMER_PAYLOAD_BYTES, PayloadError, check_json, raw};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -120,7 +120,7 @@ fn operation(json: &str) -> Result<TimerOperation<'_>, PayloadError> {
         Some("cancel") => None,
         Some("schedule" | "reschedule") if transaction_id.is_none() => return Err(invalid("txn is missing")),
         Some("schedule" | "reschedule") => Some(TimerMessage {
-            partition: text(fields.partition, "partition must be a string")?.unwrap_or(DEFAULT_PARTITION.into()),
+            partition: raw::partition_or_default(fields.partition.map(RawValue::get)).map_err(invalid)?,
             payload: payload(fields.payload, fields.payload_zstd.is_some_and(|raw| raw.get() == "true"))?,
             delay: delay(fields.delay_ms)?,
         }),

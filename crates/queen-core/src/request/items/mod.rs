@@ -1,6 +1,6 @@
 //! Reads the messages of a push from JSON.
 
-use crate::names::{self, DEFAULT_PARTITION};
+use crate::names;
 use crate::payload::{PayloadError, raw};
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -211,7 +211,7 @@ fn item<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<PushItem<'a>, 
     let text = |raw, problem| optional_text(index, raw, problem);
     let queue = text(queue, "queue must be a string")?.ok_or(invalid("queue is missing"))?;
     let payload = payload.ok_or(PayloadError::NoPayload { index })?;
-    let partition = text(partition, "partition must be a string")?;
+    let partition = raw::partition_or_default(partition).map_err(invalid)?;
     let transaction_id =
         text(transaction_id, "transactionId must be a string")?.or_else(|| raw::snake_case_id(snake_case_id));
     let trace_id = match text(trace_id, "traceId must be a string")? {
@@ -230,7 +230,7 @@ fn item<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<PushItem<'a>, 
     }
     Ok(PushItem {
         queue,
-        partition: partition.unwrap_or(Cow::Borrowed(DEFAULT_PARTITION)),
+        partition,
         payload,
         transaction_id,
         trace_id,

@@ -105,7 +105,7 @@ fn errors_name_the_item() {
         (r#"{"queue":null,"payload":1}"#, ErrorKind::InvalidItems, "queue is missing"),
         (r#"{"queue":5,"payload":1}"#, ErrorKind::InvalidItems, "queue must be"),
         (r#"{"queue":"\ud800","payload":1}"#, ErrorKind::InvalidItems, "queue must be"),
-        (r#"{"queue":"q","payload":1,"partition":1}"#, ErrorKind::InvalidItems, "partition"),
+        (r#"{"queue":"q","payload":1,"partition":1.5}"#, ErrorKind::InvalidItems, "partition"),
         (r#"{"queue":"q","payload":1,"transactionId":1}"#, ErrorKind::InvalidItems, "transac"),
         (r#"{"queue":"q","payload":1,"traceId":"x"}"#, ErrorKind::InvalidId, "\"x\""),
         (r#"{"queue":"q","payload":1,"headers":[]}"#, ErrorKind::InvalidPayload, "headers"),
