@@ -27,7 +27,7 @@ enum Cli {
     /// List dead letters, plan and run replays
     #[command(arg_required_else_help = true)]
     Dlq(Box<Dlq>),
-    /// Store each line of a JSON Lines file as a message: all of them, or none
+    /// Store each JSON value of a file as a message: all of them, or none
     Push(Push),
     /// Print the newest messages of a queue as JSON Lines, without consuming them
     Tail(Tail),

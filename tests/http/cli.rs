@@ -72,6 +72,10 @@ impl DeadLetterDatabase {
     }
 
     pub fn start(&self, login: &str, arguments: &[&str]) -> std::process::Child {
+        self.command(login, arguments).spawn().unwrap()
+    }
+
+    pub fn command(&self, login: &str, arguments: &[&str]) -> Command {
         let cluster = shared_cluster();
         let url = format!(
             "host={} port={} user={login} dbname={}",
@@ -79,15 +83,15 @@ impl DeadLetterDatabase {
             cluster.port(),
             self.database
         );
-        Command::new(program())
+        let mut command = Command::new(program());
+        command
             .args(arguments)
             .env_clear()
             .env("DATABASE_URL", url)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap()
+            .stderr(Stdio::piped());
+        command
     }
 
     pub fn run(&self, login: &str, arguments: &[&str], input: &[u8]) -> CommandResult {

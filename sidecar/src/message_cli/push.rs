@@ -1,12 +1,12 @@
+use super::interrupt::Interrupt;
+use super::member::name_at;
+use super::warnings::Warnings;
 use crate::database::errors::lacks_grant;
 use crate::dlq_cli::{Failure, Outcome, Session};
 use clap::Args;
-use queen_core::input::lines::Lines;
-use queen_core::input::text;
+use queen_core::input::json_values::{BadValue, JsonValue, JsonValues};
 use queen_core::names;
 use serde_json::json;
-use serde_json::value::RawValue;
-use std::collections::HashMap;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -14,8 +14,9 @@ use std::path::PathBuf;
 use tokio_postgres::types::Type;
 
 /// The default of `queen.max_payload_bytes`.
-const MAX_LINE_BYTES: usize = 64 << 20;
+const MAX_VALUE_BYTES: usize = 64 << 20;
 const STATEMENT_BYTES: usize = 1 << 20;
+const ARRAY_ADVICE: &str = "an array becomes one message; for one of each element, use: jq -c '.[]'";
 
 /// Options of `queen push`.
 #[derive(Args)]
@@ -23,18 +24,22 @@ const STATEMENT_BYTES: usize = 1 << 20;
 Examples:
   queen push shop events.jsonl --key-from order
   echo '{\"type\": \"OrderPlaced\", \"order\": 7}' | queen push shop --key 7
-Each line is a payload, and is stored as it is written. Blank lines are left out. A bad line gives the exit status 2.")]
+  queen push changes debezium.json --key-from after.id --key-from before.id --key other
+  psql -XAt -c 'SELECT to_json(o) FROM orders o' | queen push shop --key-from id
+Each JSON value, on one line or indented, is a payload, and is stored as it is written.
+Nothing is stored before the input ends. A bad value gives the exit status 2.
+Do not export with psql's \\copy, which doubles backslashes.")]
 pub struct Push {
     /// Name of the queue; a missing one is created
     queue: String,
     /// File to read [default: standard input]
     file: Option<PathBuf>,
-    /// Put all messages into this partition [default: Default]
-    #[arg(long, visible_alias = "partition", conflicts_with = "key_from")]
+    /// Put messages into this partition, unless --key-from finds one [default: Default]
+    #[arg(long, visible_alias = "partition")]
     key: Option<String>,
-    /// Take each partition from this member of the payload, such as order or data.order
+    /// Take each partition from this member of the payload, such as order, data.order or resources.0; if repeated, from the first that is a text or number
     #[arg(long, value_name = "MEMBER")]
-    key_from: Option<String>,
+    key_from: Vec<String>,
     /// Take each transaction id from this member, so that a repeated push stores no duplicates
     #[arg(long, value_name = "MEMBER")]
     id_from: Option<String>,
@@ -46,19 +51,22 @@ pub struct Push {
 impl Push {
     pub async fn run(self) -> Outcome {
         names::check_queue(&self.queue).map_err(|error| Failure::usage(error.to_string()))?;
-        let mut lines = Lines::new(BufReader::new(self.open()?), MAX_LINE_BYTES).map_err(|error| bad_line(1, error))?;
+        let interrupt =
+            Interrupt::watch().map_err(|error| Failure::failed(format!("cannot watch for Ctrl-C: {error}")))?;
+        let mut values = JsonValues::new(BufReader::new(self.open()?), MAX_VALUE_BYTES)?;
         let db = Session::open("queen push", self.database_url.as_deref(), false).await?;
         // A router refuses `flush`, and must: it would commit each statement by itself.
         let begin = format!("{}; SELECT queen.flush()", db.client.begin_statement());
         db.client.batch_execute(&begin).await.map_err(|error| refused(error, &[]))?;
-        let (mut batch, mut total, mut is_one_array) = (Batch::default(), 0, false);
-        for number in 1.. {
-            let Some(line) = lines.read().map_err(|error| bad_line(number, error))? else { break };
-            let payload = text::trim(&line);
-            if !payload.is_empty() {
-                batch.add(number, &self.item(payload).map_err(|problem| bad_line(number, problem))?);
-                (total, is_one_array) = (total + 1, total == 0 && payload.starts_with('['));
-            }
+        let mut batch = Batch::default();
+        let mut warnings = Warnings::default();
+        let mut total = 0;
+        let mut is_one_array = false;
+        while let Some(value) = values.read()? {
+            warnings.review(&value);
+            batch.add(value.line, &self.item(&value, &mut warnings)?);
+            total += 1;
+            is_one_array = total == 1 && value.text.starts_with('[');
             if batch.items.len() >= STATEMENT_BYTES {
                 batch.send(&db).await?;
             }
@@ -66,6 +74,7 @@ impl Push {
         batch.send(&db).await?;
         let flushed = db.client.query_typed_one("SELECT queen.flush()", &[]).await;
         let stored: i64 = flushed.map_err(|error| refused(error, &[]))?.try_get(0)?;
+        interrupt.begin_commit();
         db.client.batch_execute("COMMIT").await.map_err(|error| {
             Failure::failed(format!(
                 "{}\nthe commit has stored either all messages or none",
@@ -73,7 +82,7 @@ impl Push {
             ))
         })?;
         if is_one_array {
-            Failure::failed("the array has become one message; for one of each element, use: jq -c '.[]'").warn();
+            Failure::failed(ARRAY_ADVICE).warn();
         }
         let duplicates = if stored < total { format!("; duplicates: {}", total - stored) } else { String::new() };
         db.print_exactly(&format!("messages stored: {stored}{duplicates}"))
@@ -89,40 +98,53 @@ impl Push {
     }
 
     /// Returns the element for `queen.push_items`.
-    fn item(&self, payload: &str) -> Result<String, String> {
-        if let Err(error) = serde_json::from_str::<&RawValue>(payload) {
-            let advice = if error.is_eof() { "; each message must be on one line, as jq -c writes it" } else { "" };
-            return Err(format!("it is not JSON: {}{advice}", error.to_string().replace("line 1 ", "")));
-        }
-        let named = |path: &Option<String>| path.as_deref().map(|path| name_at(payload, path)).transpose();
-        let (key, id) = (named(&self.key_from)?.or_else(|| self.key.clone()), named(&self.id_from)?);
+    fn item(&self, value: &JsonValue, warnings: &mut Warnings) -> Result<String, Failure> {
+        let payload = &value.text;
+        let key = self.key_of(value, warnings)?;
+        let id_at =
+            |path| name_at(payload, path).ok_or_else(|| no_member(value, path, "--id-from needs it in each value"));
+        let id = self.id_from.as_deref().map(id_at).transpose()?;
         let [queue, key, id] = [json!(self.queue), json!(key), json!(id)];
         Ok(format!(r#"{{"queue":{queue},"partition":{key},"transactionId":{id},"payload":{payload}}}"#))
     }
+
+    fn key_of(&self, value: &JsonValue, warnings: &mut Warnings) -> Result<Option<String>, Failure> {
+        let found = self.key_from.iter().find_map(|path| name_at(&value.text, path));
+        if found.is_none() && !self.key_from.is_empty() {
+            if self.key.is_none() {
+                let advice = "repeat --key-from for other members, or add --key for values without any";
+                return Err(no_member(value, &self.key_from.join("` or `"), advice));
+            }
+            // A misspelled member would otherwise put everything into one partition unnoticed.
+            warnings.warn(value.line, "--key-from finds no text or number, so --key applies");
+        }
+        Ok(found.or_else(|| self.key.clone()))
+    }
 }
 
-/// Returns a text, or a number with all its digits.
-fn name_at(payload: &str, path: &str) -> Result<String, String> {
-    let member =
-        |json, name: &str| Some(serde_json::from_str::<HashMap<String, &RawValue>>(json).ok()?.remove(name)?.get());
-    let found = member(payload, path).or_else(|| path.split('.').try_fold(payload, member)).unwrap_or_default();
-    if found.starts_with(|c: char| c == '-' || c.is_ascii_digit()) {
-        // Some programs write the id 7 as 7.0.
-        return Ok(found.strip_suffix(".0").unwrap_or(found).to_owned());
+fn no_member(value: &JsonValue, path: &str, advice: &str) -> Failure {
+    let advice = if value.text.starts_with('[') { ARRAY_ADVICE } else { advice };
+    bad_line(
+        value.line,
+        format!("it needs a number or a text that is not empty in the member `{path}`\nhint: {advice}"),
+    )
+}
+
+impl From<BadValue> for Failure {
+    fn from(bad: BadValue) -> Failure {
+        bad_line(bad.line, bad.problem)
     }
-    let name = serde_json::from_str::<String>(found).ok().filter(|name| !name.is_empty());
-    name.ok_or_else(|| format!("it needs a number or a text that is not empty in the member `{path}`"))
 }
 
 /// The items of one statement, and the number of each one's line.
 #[derive(Default)]
 struct Batch {
     items: String,
-    lines: Vec<u64>,
+    lines: Vec<usize>,
 }
 
 impl Batch {
-    fn add(&mut self, line: u64, item: &str) {
+    fn add(&mut self, line: usize, item: &str) {
         self.items.extend([if self.lines.is_empty() { "" } else { "," }, item]);
         self.lines.push(line);
     }
@@ -138,11 +160,11 @@ impl Batch {
     }
 }
 
-fn bad_line(number: u64, problem: impl Display) -> Failure {
+fn bad_line(number: usize, problem: impl Display) -> Failure {
     Failure::usage(format!("line {number}: {problem}\nnothing was stored"))
 }
 
-fn refused(error: tokio_postgres::Error, lines: &[u64]) -> Failure {
+fn refused(error: tokio_postgres::Error, lines: &[usize]) -> Failure {
     if error.as_db_error().is_some_and(lacks_grant) {
         return Failure::failed("the login has no role for this: GRANT queen_producer TO the login");
     }

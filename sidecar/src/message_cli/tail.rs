@@ -3,7 +3,10 @@ use crate::database::Statement;
 use crate::dlq_cli::{Failure, Outcome, Session};
 use clap::Args;
 use queen_core::input::text::is_invisible;
+use queen_core::replay::replay_headers::has_replay_prefix;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::collections::HashSet;
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
@@ -13,10 +16,25 @@ const FIND: Statement =
 
 /// Returns the messages in the reverse order of the arguments.
 const READ: Statement = "SELECT coalesce(json_agg(json_build_array( \
-         row_to_json(about)::text, m.payload_text, m.is_redacted OR m.is_encrypted) ORDER BY w.n DESC), '[]')::text \
+         row_to_json(about)::text, m.payload_text, m.is_redacted OR m.is_encrypted, \
+         m.transaction_id, m.headers -> 'x-replay-hops' IS NOT NULL) ORDER BY w.n DESC), '[]')::text \
      FROM queen.messages_at($1, $2, redacted => true, jsonb_payload => false) m \
      JOIN unnest($1::uuid[], $2::bigint[]) WITH ORDINALITY w (partition_id, \"offset\", n) USING (partition_id, \"offset\"), \
      LATERAL (SELECT m.created_at AS \"createdAt\", m.partition, m.\"offset\", m.message_id AS id, m.headers) about";
+
+/// An element of the result of [`READ`].
+#[derive(Deserialize)]
+struct Message {
+    about: String,
+    payload: String,
+    is_hidden: bool,
+    transaction_id: String,
+    has_replay_header: bool,
+}
+
+const HIDDEN: &str = "some payloads are redacted or encrypted, and not what was pushed";
+const REPLAYED: &str = "some payloads are replays of dead letters, so an event can appear twice; \
+                        without --payloads, replays show the header x-replay-hops";
 
 /// The most messages of one look.
 const MAX_MESSAGES: i32 = 100_000;
@@ -53,7 +71,8 @@ pub struct Tail {
 impl Tail {
     pub async fn run(self) -> Outcome {
         let db = Session::open("queen tail", self.database_url.as_deref(), false).await?;
-        let (mut after, mut has_warned) = (None::<String>, false);
+        let mut after = None::<String>;
+        let mut printed_warnings = HashSet::new();
         loop {
             let (limit, began) = (if after.is_some() { MAX_MESSAGES } else { self.lines }, Instant::now());
             let (partitions, offsets, skipped, next): (Vec<Uuid>, Vec<i64>, usize, String) =
@@ -62,13 +81,15 @@ impl Tail {
             let pause = MIN_PAUSE.max(4 * began.elapsed());
             let mut missed = offsets.len() + after.replace(next).map_or(0, |_| skipped);
             for (partitions, offsets) in partitions.rchunks(MESSAGES_PER_READ).zip(offsets.rchunks(MESSAGES_PER_READ)) {
-                let messages: Vec<(String, String, bool)> =
+                let messages: Vec<Message> =
                     parse(db.call_for_text(READ, &[&partitions.to_vec(), &offsets.to_vec()]).await?)?;
                 missed = missed.saturating_sub(messages.len());
-                if messages.iter().any(|(.., is_hidden)| *is_hidden) && !std::mem::replace(&mut has_warned, true) {
-                    Failure::failed("some payloads are redacted or encrypted, and not what was pushed").warn();
+                for warning in messages.iter().flat_map(|message| self.warnings(message)) {
+                    if printed_warnings.insert(warning) {
+                        Failure::failed(warning).warn();
+                    }
                 }
-                let lines: String = messages.iter().map(|(about, payload, _)| self.line(about, payload)).collect();
+                let lines: String = messages.iter().map(|message| self.line(message)).collect();
                 match std::io::stdout().write_all(lines.as_bytes()) {
                     Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
                     written => written.map_err(|error| Failure::failed(format!("cannot print: {error}")))?,
@@ -85,7 +106,12 @@ impl Tail {
         }
     }
 
-    fn line(&self, about: &str, payload: &str) -> String {
+    fn warnings(&self, message: &Message) -> impl Iterator<Item = &'static str> {
+        let is_replay = message.has_replay_header && has_replay_prefix(&message.transaction_id);
+        [message.is_hidden.then_some(HIDDEN), (is_replay && self.payloads).then_some(REPLAYED)].into_iter().flatten()
+    }
+
+    fn line(&self, Message { about, payload, .. }: &Message) -> String {
         match about.strip_suffix('}').filter(|_| !self.payloads) {
             Some(members) => harmless_line(&format!("{members},\"payload\":{payload}}}")),
             None => harmless_line(payload),

@@ -6,6 +6,7 @@
 pub mod duration;
 pub mod flag;
 pub mod id;
+pub mod json_values;
 pub mod lines;
 pub mod number;
 pub mod subscription_mode;
