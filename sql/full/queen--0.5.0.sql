@@ -9091,7 +9091,8 @@ REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 -- Result: partition_ids and offsets of the messages, newest first, for queen.messages_at. skipped is the number of new
 --         messages that max_rows has left out. No message is returned twice, and a message is never missed because its
 --         transaction took long, up to one day. While a transaction with more than 64 subtransactions (savepoints) runs, new
---         messages are returned only after its end.
+--         messages are returned only after its end. Successive calls keep the order of each partition: where pushes
+--         overlap, a message is returned when those before it have committed or failed.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
 -- Example: SELECT m.* FROM queen.tail_messages('orders') t, queen.messages_at(t.partition_ids, t.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.segment (read).

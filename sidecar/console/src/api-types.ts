@@ -11,7 +11,7 @@ export type TimerOperations = {
     txn?: string
     payload?: string
     payloadZstd?: boolean
-    partition?: string
+    partition?: string | number
 }[]
 export type Headers = {
     [k: string]: unknown
@@ -390,7 +390,7 @@ export interface Api {
         retryMessage: unknown
         replayDeadLetter: {
             queue?: string
-            partition?: string
+            partition?: string | number
         }
         noteFailure: {
             queue: string
@@ -402,7 +402,7 @@ export interface Api {
             payload: unknown
             reason: string
             queue?: string | null
-            partition?: string | null
+            partition?: string | number | null
         }
         discardDeadLetters: {
             /**
@@ -539,7 +539,7 @@ export interface Api {
         declareSchedule: {
             cron: string
             payload: unknown
-            partition?: string
+            partition?: string | number
             headers?: Headers
             runs?: number | null
             skipIfUnfinished?: boolean
@@ -1333,7 +1333,7 @@ export interface JobSelection {
 }
 export interface PushItem {
     queue: string
-    partition?: string | null
+    partition?: string | number | null
     payload: unknown
     transactionId?: string | null
     headers?: {
@@ -1381,7 +1381,7 @@ export interface Transaction {
               type: "push"
               items: {
                   queue: string
-                  partition?: string | null
+                  partition?: string | number | null
                   payload?: unknown
                   data?: unknown
                   transactionId?: string | null

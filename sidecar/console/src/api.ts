@@ -52,7 +52,7 @@ export type Life = With<ParsedLife, {
     traces: With<ParsedLife["traces"][number], { data: JsonText }>[]
 }>
 export type GroupState = Life["groups"][number]["state"]
-export type Push = With<Given<Requests["push"]["items"][number]>, { payload: JsonText; headers?: JsonText }>
+export type Push = With<Given<Requests["push"]["items"][number]>, { partition?: string; payload: JsonText; headers?: JsonText }>
 export type Job = Responses["listJobs"]["jobs"][number]
 export type JobAddress = Pick<Job, "queue" | "messageId" | "group">
 export type WorkerFilter = { queue?: string; group?: string }
