@@ -84,6 +84,11 @@ where
 }
 
 async fn run(client: &Client, query: &Query) -> Result<String, Error> {
+    // An aborted transaction accepts ROLLBACK TO only without arguments.
+    if !query.sql.contains("$1") {
+        client.batch_execute(query.sql).await?;
+        return Ok(String::new());
+    }
     let rows = client.query_typed(query.sql, &[(&query.argument, Type::TEXT)]).await?;
     Ok(rows.first().map(|row| row.try_get(0)).transpose()?.unwrap_or_default())
 }
