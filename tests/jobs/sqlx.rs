@@ -6,6 +6,9 @@ use queen_tests::session::WAIT_TIMEOUT;
 use sqlx::PgPool;
 use std::path::Path;
 
+#[path = "../../examples/rust/src/billing.rs"]
+mod billing;
+
 /// Connects sqlx to the database of a connection string for tokio-postgres.
 pub async fn pool(url: &str) -> PgPool {
     let option = |name: &str| url.split(' ').find_map(|one| one.strip_prefix(name)?.strip_prefix('=')).unwrap();
@@ -63,4 +66,41 @@ async fn both_drivers_work_on_one_queue() {
         worker.stop().await;
     }
     assert_eq!(log.sorted(), (1..=50).map(|n| (n, 1)).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn the_example_books_each_payment_and_sends_its_receipt() {
+    let db = Database::new().await;
+    let admin = pool(&db.url).await;
+    billing::deploy(&admin).await.unwrap();
+    for cents in [2000, 500] {
+        billing::pay(&admin, "ada", cents).await.unwrap();
+    }
+    let sent =
+        "SELECT count(*) = 2 FROM queen.messages('receipts') WHERE queen.job_state('receipts', message_id) = 'done'";
+    billing::work(&admin, || db.session.wait_for(sent)).await.unwrap();
+    assert_eq!(db.session.number("SELECT cents FROM account WHERE name = 'ada'").await, 2500);
+}
+
+#[tokio::test]
+async fn a_worker_connects_beside_a_full_pool_with_its_hooks_and_logs_no_slow_wait() {
+    crate::log::start();
+    let (db, log) = (Database::new().await, Log::default());
+    let options = (*pool(&db.url).await.connect_options()).clone();
+    let options = sqlx::ConnectOptions::log_slow_statements(options, "warn".parse().unwrap(), Default::default());
+    let sqlx = sqlx::postgres::PgPoolOptions::new().max_connections(1).after_connect(|connection, _| {
+        Box::pin(async { sqlx::raw_sql("SET application_name = hooked").execute(connection).await.map(drop) })
+    });
+    let sqlx = sqlx.connect_lazy_with(options);
+    let deadpool = crate::support::connect(&db.url).await;
+    deadpool.resize(1);
+    let _in_use = (sqlx.acquire().await.unwrap(), deadpool.get().await.unwrap());
+
+    let worker = |group| Worker::new().group(group).state(log.clone()).handle(log_job);
+    let _workers = [Running::start(worker("a"), sqlx.clone()), Running::start(worker("b"), deadpool.clone())];
+    let waits = "SELECT count(*) > 0 FROM pg_stat_activity WHERE application_name = 'hooked' AND query LIKE 'CALL%'";
+    db.session.wait_for(waits).await;
+    enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+    wait_for("both groups", async || log.len() == 2).await;
+    assert_eq!(crate::log::lines_with("slow statement").len(), 1, "only the hook of the pool's own connection");
 }

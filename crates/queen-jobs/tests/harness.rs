@@ -113,3 +113,24 @@ async fn a_schedule_can_skip_its_times_while_its_last_run_is_unfinished() {
     let misspelled = worker().skip_if_unfinished("back up").run_until(queen_jobs::MemoryBackend::new(), async {}).await;
     assert!(misspelled.unwrap_err().to_string().contains("`back up`"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_gets_batches_and_keeps_the_order_of_a_key_after_a_failure() {
+    let (sender, calls) = std::sync::mpsc::channel();
+    let handler = move |_: Vec<serde_json::Value>, context: queen_jobs::Context| {
+        let types: String = context.batch().into_iter().filter_map(|event| event.event_type).collect();
+        let fails = types.contains('a') && context.attempt() == 1;
+        sender.send(types).unwrap();
+        std::future::ready(if fails { Err(JobError::retryable("once")) } else { Ok(()) })
+    };
+    let h = Harness::start(queen_jobs::Subscriber::new("shop", "g").on_batch(["a", "b", "é"], 2, handler).worker());
+    for event in [r#"{"type": "a"}"#, r#"{"type": "other"}"#, r#"{"type": "b"}"#, "{}"] {
+        h.backend.publish_raw("shop", event).unwrap();
+    }
+    let options = queen_jobs::PublishOptions::default().header("Ce-Type", "%C3%A9");
+    queen_jobs::publish_with(&h.backend, "shop", &7, options).await.unwrap();
+    h.wait_for("the events", || h.backend.acked("shop").len() == 3).await;
+    assert_eq!(Vec::from_iter(calls.try_iter()), ["ab", "a", "a", "b", "é"]);
+    assert_eq!(h.backend.ignored("shop").len(), 1);
+    assert_eq!(h.backend.dead_letters("shop")[0].1, "the event has no type");
+}

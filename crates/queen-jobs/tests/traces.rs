@@ -8,7 +8,7 @@ use opentelemetry::trace::{
 };
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
 use queen_jobs::testing::Harness;
-use queen_jobs::{Context, Job, JobError, Worker, enqueue};
+use queen_jobs::{Context, Job, JobError, PublishOptions, Subscriber, Worker, enqueue, publish_with};
 use serde::{Deserialize, Serialize};
 use tracing::Instrument;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -75,4 +75,25 @@ async fn the_first_attempt_continues_the_trace_and_later_ones_link_to_it() {
     let names = ["messaging.consumer.group.name", "queen.job.attempt", "error.type"];
     assert_eq!(names.map(|name| attribute(first, name)), ["__QUEUE_MODE__", "1", "retryable"]);
     assert!(matches!(first.status, Status::Error { .. }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_links_to_each_event_and_has_no_parent() {
+    let exporter = InMemorySpanExporter::default();
+    let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+    let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
+    let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
+
+    let h = Harness::start(Subscriber::new("shop", "g").on_batch("*", 9, async |_: Vec<Greet>| Ok(())).worker());
+    let traces = [1, 2, 3].map(TraceId::from);
+    for trace in traces {
+        let options = PublishOptions::default().header("traceparent", format!("00-{trace}-{}-01", SpanId::from(9)));
+        publish_with(&h.backend, "shop", &Greet {}, options).await.unwrap();
+    }
+    h.wait_for("the batch", || h.backend.acked("shop").len() == 3).await;
+
+    let batch = exporter.get_finished_spans().unwrap().into_iter().find(|span| span.name == "process shop").unwrap();
+    assert_eq!(batch.parent_span_id, SpanId::INVALID);
+    assert_eq!(Vec::from_iter(batch.links.iter().map(|link| link.span_context.trace_id())), traces);
+    assert!(batch.attributes.contains(&opentelemetry::KeyValue::new("messaging.batch.message_count", 3)));
 }

@@ -1,0 +1,4 @@
+CREATE EXTENSION IF NOT EXISTS queen;
+SELECT queen.use_defaults('0.5');
+
+CREATE TABLE IF NOT EXISTS account (name text PRIMARY KEY, cents bigint NOT NULL);
