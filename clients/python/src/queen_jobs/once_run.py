@@ -144,7 +144,7 @@ class OnceRun:
             "transaction": self.transaction_id,
             "ids": self._held.handled_ids,
             "lease_id": message.lease_id,
-            "messages": len(self._ids),
+            "messages": 1 + len(context.events.others) if context.events else 1,
         }
         # A job may share its lease with others.
         if context.kept_result or not context.events:
