@@ -6,8 +6,10 @@ mod deployments;
 mod failures;
 mod flows;
 mod languages;
+mod ledger;
 mod lost_shards;
 mod messages;
+mod once;
 mod order;
 mod process;
 mod queues;
@@ -15,6 +17,8 @@ mod random_faults;
 mod router;
 #[path = "programs/flow.rs"]
 mod rust_flow_worker;
+#[path = "programs/ledger.rs"]
+mod rust_ledger;
 #[path = "programs/subscriber.rs"]
 mod rust_subscriber;
 #[path = "programs/telemetry.rs"]
@@ -42,6 +46,8 @@ pub struct Language {
     command: &'static [&'static str],
     /// The argument with which the same program runs a subscriber.
     subscriber: &'static str,
+    /// The argument with which it runs handlers under `once`.
+    ledger: &'static str,
     /// Its file in `programs/deploy/`.
     main_file: &'static str,
     /// What the traceback of a failed job contains, if ordinary errors of the language have one.
@@ -56,6 +62,7 @@ const LANGUAGES: &[Language] = &[
         name: "python",
         main_file: "main.py",
         subscriber: "tests/workers/programs/subscriber.py",
+        ledger: "tests/workers/programs/ledger.py",
         command: &[PYTHON, "tests/workers/programs/worker.py"],
         traceback: Some("worker.py\", line "),
         has_defaults_of_0_1_0: true,
@@ -65,6 +72,7 @@ const LANGUAGES: &[Language] = &[
         name: "rust",
         main_file: "main.rs",
         subscriber: RUST_SUBSCRIBER,
+        ledger: RUST_LEDGER,
         command: &["/proc/self/exe", RUST_WORKER],
         traceback: None,
         has_defaults_of_0_1_0: true,
@@ -74,6 +82,7 @@ const LANGUAGES: &[Language] = &[
         name: "typescript",
         main_file: "main.ts",
         subscriber: "clients/typescript/build/suite-subscriber.js",
+        ledger: "clients/typescript/build/suite-ledger.js",
         command: &[NODE, "clients/typescript/build/suite-worker.js"],
         traceback: Some("suite-worker.js:"),
         has_defaults_of_0_1_0: false,
@@ -90,6 +99,7 @@ const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/node/bin/node
 /// With this argument, this program is the worker in Rust.
 const RUST_WORKER: &str = "--rust-worker";
 const RUST_SUBSCRIBER: &str = "--rust-subscriber";
+const RUST_LEDGER: &str = "--rust-ledger";
 const RUST_FLOW_WORKER: &str = "--rust-flow-worker";
 
 fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send + 'static) -> Trial {
@@ -125,6 +135,10 @@ fn main() -> ExitCode {
             rust_subscriber::main();
             return ExitCode::SUCCESS;
         }
+        Some(RUST_LEDGER) => {
+            rust_ledger::main();
+            return ExitCode::SUCCESS;
+        }
         _ => {}
     }
     let outages = trials![Route::Router; lost_shards::{
@@ -133,7 +147,7 @@ fn main() -> ExitCode {
         unsettled_jobs_of_a_lost_shard_leave_room_for_others,
         a_worker_waits_for_a_shard_to_start_but_not_to_stop,
     }];
-    let all = [typescript::trials(), suite(Route::Direct), outages, router::select(suite(Route::Router))];
+    let all = [typescript::trials(), suite(Route::Direct), once::trials(), outages, router::select(suite(Route::Router))];
     let mut all: Vec<_> = all.into_iter().flatten().collect();
     // These run for minutes, so they begin together.
     all.sort_by_key(|trial| !trial.name().contains("random_faults::"));
