@@ -1,8 +1,6 @@
 """What the services in Python share."""
 
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 from psycopg import Connection
 from psycopg_pool import ConnectionPool
@@ -15,11 +13,7 @@ pool = ConnectionPool(
 )
 
 
-@contextmanager
-def handling() -> Iterator[Connection]:
-    """Open a transaction that also completes the handler's event, so that its changes happen exactly once."""
+def note_handled(tx: Connection) -> None:
+    """Note the handler's event, so that the story can check the order of each key."""
     event = current_job()
-    with pool.connection() as connection:
-        connection.execute("INSERT INTO handled VALUES (%s, %s)", [event.group, event.job_id])
-        yield connection
-        event.complete(connection)
+    tx.execute("INSERT INTO handled VALUES (%s, %s)", [event.group, event.job_id])

@@ -3,8 +3,9 @@
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from database import QUEUE, handling
-from queen_jobs import Fatal, Subscriber, current_job, publish
+from database import QUEUE, note_handled, pool
+from psycopg import Connection
+from queen_jobs import Fatal, Subscriber, once, publish
 
 inventory = Subscriber(QUEUE, "inventory")
 
@@ -20,19 +21,19 @@ class OrderPlaced:
 
 
 @inventory.on("OrderPlaced")
-def reserve(event: OrderPlaced) -> None:
+@once(pool)
+def reserve(event: OrderPlaced, tx: Connection) -> None:
     """Commit the reservation, the next event and the end of this one together."""
-    with handling() as connection:
-        if not connection.execute("SELECT 1 FROM shelf WHERE sku = %s", [event.sku]).fetchone():
-            raise Fatal("unknown article")  # needs a person; any other error is retried for an hour
-        if current_job().first_time(connection):
-            connection.execute("INSERT INTO reservation VALUES (%s, %s)", [event.order, event.sku])
-            publish(connection, QUEUE, {"type": "InventoryReserved", **asdict(event)}, key=event.order)
+    note_handled(tx)
+    if not tx.execute("SELECT 1 FROM shelf WHERE sku = %s", [event.sku]).fetchone():
+        raise Fatal("unknown article")  # needs a person; any other error is retried for an hour
+    tx.execute("INSERT INTO reservation VALUES (%s, %s)", [event.order, event.sku])
+    publish(tx, QUEUE, {"type": "InventoryReserved", **asdict(event)}, key=event.order)
 
 
 @inventory.on("AddressChanged")
-def print_label(event: dict[str, Any]) -> None:
+@once(pool)
+def print_label(event: dict[str, Any], tx: Connection) -> None:
     """Come after `reserve`, because both events have the order as their key."""
-    with handling() as connection:
-        if current_job().first_time(connection):
-            connection.execute("INSERT INTO label VALUES (%s, %s)", [event["order"], event["address"]])
+    note_handled(tx)
+    tx.execute("INSERT INTO label VALUES (%s, %s)", [event["order"], event["address"]])

@@ -2,16 +2,17 @@
 
 from typing import Any
 
-from database import QUEUE, handling
-from queen_jobs import Subscriber, current_job
+from database import QUEUE, note_handled, pool
+from psycopg import Connection
+from queen_jobs import Subscriber, once
 
 # The limit of the mail server slows no other service.
 notification = Subscriber(QUEUE, "notification", rate=(200, 1))
 
 
 @notification.on("PaymentAuthorized")
-def thank(event: dict[str, Any]) -> None:
-    """Store the mail."""
-    with handling() as connection:
-        if current_job().first_time(connection):
-            connection.execute("INSERT INTO mail VALUES (%s)", [event["order"]])
+@once(pool)
+def thank(event: dict[str, Any], tx: Connection) -> None:
+    """Store the mail. A call to a mail service would pass `current_job().idempotency_key`, because it can repeat."""
+    note_handled(tx)
+    tx.execute("INSERT INTO mail VALUES (%s)", [event["order"]])

@@ -147,7 +147,8 @@ fn main() -> ExitCode {
         unsettled_jobs_of_a_lost_shard_leave_room_for_others,
         a_worker_waits_for_a_shard_to_start_but_not_to_stop,
     }];
-    let all = [typescript::trials(), suite(Route::Direct), once::trials(), outages, router::select(suite(Route::Router))];
+    let all =
+        [typescript::trials(), suite(Route::Direct), once::trials(), outages, router::select(suite(Route::Router))];
     let mut all: Vec<_> = all.into_iter().flatten().collect();
     // These run for minutes, so they begin together.
     all.sort_by_key(|trial| !trial.name().contains("random_faults::"));

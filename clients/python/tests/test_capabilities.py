@@ -15,6 +15,8 @@ from queen_jobs.command import _parser
 from queen_jobs.enqueue import Options
 
 ROOT = Path(__file__).parents[3]
+# The sections that list functions instead of options.
+FUNCTIONS = ("Results and flows", "Exactly once")
 
 # In a process of its own, because Django's settings are global.
 DJANGO = """
@@ -100,6 +102,8 @@ def listed() -> dict[str, dict[str, set[str]]]:
     """Return the names in the first table of each section, by column."""
     tables = {}
     for section in (ROOT / "docs/reference/libraries.md").read_text().split("\n## ")[1:]:
+        if section.startswith("Values and keys"):  # has rules instead of names
+            continue
         lines = re.search(r"(^\|.*\n)+", section, re.MULTILINE)[0].splitlines()
         head, _, *rows = ([cell.strip() for cell in line.split("|")[2:-1]] for line in lines)
         tables[section.partition("\n")[0]] = {
@@ -118,17 +122,18 @@ def names_in(cell: str) -> list[str]:
 
 
 def test_the_tables_have_exactly_the_options_of_each_entry_point() -> None:
-    assert {title: table for title, table in listed().items() if title != "Results and flows"} == offered()
+    assert {title: table for title, table in listed().items() if title not in FUNCTIONS} == offered()
 
 
 @pytest.mark.parametrize(
     ("language", "files", "definition"),
     [
         ("Rust", "crates/queen-jobs/src/*.rs", r"^ *(?:pub )?(?:async )?fn (\w+)"),
-        ("Python", "clients/python/src/queen_jobs/*.py", r"^ *def (\w+)"),
-        ("TypeScript", "clients/typescript/src/*.ts", r"^(?:export async function|  async|  readonly) (\w+)"),
+        ("Python", "clients/python/src/queen_jobs/*.py", r"^ *(?:def |(?=\w+: .* = field\())(\w+)"),
+        ("TypeScript", "clients/typescript/src/*.ts", r"^(?:export (?:async )?function|  async|  readonly) (\w+)"),
     ],
 )
-def test_each_library_defines_its_names_for_results_and_flows(language: str, files: str, definition: str) -> None:
+def test_each_library_defines_the_listed_functions(language: str, files: str, definition: str) -> None:
     defined = {name for file in ROOT.glob(files) for name in found(definition, str(file))}
-    assert listed()["Results and flows"][language] <= defined
+    for title in FUNCTIONS:
+        assert listed()[title][language] <= defined

@@ -117,7 +117,8 @@ def test_all_packages_have_the_same_version() -> None:
     assert version("queen-jobs") == cargo["workspace"]["package"]["version"]
 
 
-def test_the_subscribers_of_the_documents_run() -> None:
+def test_the_subscribers_of_the_documents_run(database: psycopg.Connection) -> None:
+    database.execute("CREATE TABLE shop_fact (key text, type text, cents int)")
     _, second = examples("README.md")
     readme = second.replace("run(database)", "run(database, until_empty=True)")
     guide = "".join(examples("docs/guides/events.md"))
@@ -128,3 +129,18 @@ def test_the_subscribers_of_the_documents_run() -> None:
     ):
         result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120)
         assert (result.returncode, result.stdout) == (0, output), result.stderr
+    assert database.execute("TABLE billing_account").fetchall() == [("ada@example.com",)]
+    assert set(database.execute("TABLE shop_fact")) == {("7", "OrderPlaced", 450), ("7", "InventoryReserved", 450)}
+
+
+async def test_the_exactly_once_jobs_of_the_manual_run(database: psycopg.Connection) -> None:
+    database.execute("CREATE TABLE ledger_entry (account text, cents int); CREATE TABLE statement (a text, b text)")
+    names: dict[str, Any] = {"__name__": __name__, "render": str.upper}
+    exec("".join(examples("docs/guides/jobs.md") + examples("docs/reference/libraries.md")), names)
+    names["book"].enqueue(database, "ada", 450)
+    names["store_statement"].enqueue(database, "ada")
+    with names["pool"]:
+        async with running(Worker(names["book"], names["store_statement"])):
+            await wait_until_settled(database, "ledger")
+            await wait_until_settled(database, "statements")
+    assert database.execute("SELECT * FROM ledger_entry, statement").fetchall() == [("ada", 450, "ada", "ADA")]

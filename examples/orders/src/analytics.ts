@@ -1,22 +1,24 @@
 // Stores every event, in batches and in any order.
 
 import pg from "pg";
-import { Fatal, Subscriber } from "queen-jobs";
-import { pool, queue, transaction, url } from "./database.js";
+import { Fatal, once, Subscriber } from "queen-jobs";
+import { pool, queue, url } from "./database.js";
 
 const FOREIGN_KEY_VIOLATION = "23503";
 
 const analytics = new Subscriber({ queue, group: "analytics", ordered: false, concurrency: 2 });
 
-analytics.onBatch({ type: "*", size: 100 }, (events, { firstTime, complete }) =>
-  transaction(async (client) => {
+analytics.onBatch(
+  { type: "*", size: 100 },
+  once(pool, async (events, tx) => {
     const insert = "INSERT INTO fact SELECT * FROM json_populate_recordset(NULL::fact, $1)";
-    if (await firstTime(client)) await client.query(insert, [JSON.stringify(events)]);
-    await complete(client);
-  }).catch((error) => {
-    // This needs a person. Any other error is retried for an hour.
-    const isUnknown = error instanceof pg.DatabaseError && error.code === FOREIGN_KEY_VIOLATION;
-    throw isUnknown ? new Fatal("unknown currency") : error;
+    try {
+      await tx.query(insert, [JSON.stringify(events)]);
+    } catch (error) {
+      // This needs a person. Any other error is retried for an hour.
+      const isUnknown = error instanceof pg.DatabaseError && error.code === FOREIGN_KEY_VIOLATION;
+      throw isUnknown ? new Fatal("unknown currency") : error;
+    }
   }),
 );
 
