@@ -201,12 +201,14 @@ export class OnceRun {
   async #finish({ query, commitWith }: Session, returned: Returned | undefined): Promise<void> {
     const { control, message, leaseSize } = this.held;
     const { partitionId, transactionId, leaseId } = message;
-    const { consumer, ids } = this.#marks;
+    const { consumer } = this.#marks;
     await control.beforeComplete?.();
     this.context.signal.throwIfAborted();
     const acks = returned || leaseSize > 1 ? JSON.stringify([{ partitionId, transactionId, leaseId, ...returned }]) : "";
     const newIds = `{${this.newIds}}`;
-    const values = [this.#transaction as string, consumer, newIds, this.context.group, leaseId, `${ids.length}`, acks];
+    // The lease of a batch also holds the ignored events between its own.
+    const messages = 1 + (message.event?.others.length ?? 0);
+    const values = [this.#transaction as string, consumer, newIds, this.context.group, leaseId, `${messages}`, acks];
     // A result or a transaction id must not become a part of the statement's text, which servers log.
     const send = commitWith && !acks ? commitWith : query;
     // From here on, a renewal would wait for this transaction, and then take the completion for a lost lease.
