@@ -42,6 +42,9 @@ export interface HandlerOptions<Event> extends Pick<JobOptions, "retry" | "timeo
   schema?: Schema<unknown, Event> | undefined;
 }
 
+/** These options have overloads of their own, because the default of a type parameter does not reach into `once`. */
+type WithoutSchema = HandlerOptions<unknown> & { schema?: undefined };
+
 export type EventHandler<Event, Given = EventContext> = (event: Event, context: Given) => unknown;
 
 /** Handles the events of a queue for one consumer group, and passes those of other types. */
@@ -73,6 +76,15 @@ export class Subscriber {
   }
 
   /** Adds the handler of one or several types. */
+  on(
+    type: string | readonly string[] | WithoutSchema,
+    handler: EventHandler<Record<string, unknown>, RunningEvent>,
+  ): this;
+  /** Adds a handler whose events have the type of its schema, or of its parameter. */
+  on<Event = Record<string, unknown>>(
+    type: string | readonly string[] | HandlerOptions<Event>,
+    handler: EventHandler<Event, RunningEvent>,
+  ): this;
   on<Event = Record<string, unknown>>(
     type: string | readonly string[] | HandlerOptions<Event>,
     handler: EventHandler<Event, RunningEvent>,
@@ -83,6 +95,15 @@ export class Subscriber {
   }
 
   /** Adds a handler that gets at most `size` events at once. If it fails, they come again in arrays of one. */
+  onBatch(
+    options: WithoutSchema & { size: number },
+    handler: EventHandler<Record<string, unknown>[], RunningBatch>,
+  ): this;
+  /** Adds a handler of batches whose events have the type of its schema, or of its parameter. */
+  onBatch<Event = Record<string, unknown>>(
+    options: HandlerOptions<Event> & { size: number },
+    handler: EventHandler<Event[], RunningBatch>,
+  ): this;
   onBatch<Event = Record<string, unknown>>(
     options: HandlerOptions<Event> & { size: number },
     handler: EventHandler<Event[], RunningBatch>,

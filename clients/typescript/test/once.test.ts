@@ -50,6 +50,14 @@ describe("once", { concurrency: 3 }, () => {
     assert.deepEqual([outcomes, await booked(task.queue)], [["done"], []]);
   });
 
+  test("types the events of a handler without a schema", () => {
+    new Subscriber({ queue: newQueue(), group: "ledger" })
+      .on("A", once(pool, (event, tx, { key }) => tx.query(BOOK, [key, event.n])))
+      .on("B", once(pool, (event: { n: number }, tx, { key }) => tx.query(BOOK, [key, event.n + 1])))
+      .on({ type: "C", schema: z.object({ n: z.number() }) }, ({ n }) => n + 1)
+      .onBatch({ type: "D", size: 9 }, once(pool, (events, tx, { batch }) => tx.query(BOOK, [batch, events[0]?.n])));
+  });
+
   for (const commitsEarly of [false, true]) {
     test(`gives a batch only its new events${commitsEarly ? ", which an early commit makes dead letters" : ""}`, async () => {
       const queue = newQueue();
