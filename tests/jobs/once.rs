@@ -101,7 +101,7 @@ async fn work_and_result_are_committed_only_with_the_completion_also_behind_pgbo
     let (db, cluster) = (database().await, shared_cluster());
     let pgbouncer = PgBouncer::start(cluster, cluster.port(), "ignore_startup_parameters = extra_float_digits").await;
     let url = format!("{} user=postgres dbname={}", pgbouncer.address, db.url.rsplit('=').next().unwrap());
-    let cases: [(&str, &str, &[AttemptResult], &str); 12] = [
+    let cases: [(&str, &str, &[AttemptResult], &str); 13] = [
         ("", "", &[Done], "1"),
         ("", "fail", &[Retried, Done], "2"),
         ("", "panic", &[Retried, Done], "2"),
@@ -109,6 +109,7 @@ async fn work_and_result_are_committed_only_with_the_completion_also_behind_pgbo
         ("SELECT 1 / 0", "", &[Retried, Done], "2"),
         ("INSERT INTO booking VALUES (1)", "", &[Retried, Done], "2"),
         ("SELECT pg_terminate_backend(pg_backend_pid())", "", &[Retried, Done], "2"),
+        ("SELECT set_config('queen.tenant', gen_random_uuid()::text, true)", "", &[Retried, Done], "2"),
         ("ROLLBACK", "fail", &[Retried, Done], "2"),
         ("COMMIT", "", &[Dead], "1"),
         ("COMMIT", "fail", &[Dead], "1"),

@@ -170,6 +170,24 @@ async def test_an_ended_attempt_commits_nothing(
     assert ([one.outcome for one in attempts], booked(database)) == ([outcome], [])
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT set_config('queen.tenant', gen_random_uuid()::text, true)",
+        "SELECT queen.erase('{queue}', 'customer', 'on request', dry_run => false)",
+    ],
+)
+async def test_a_transaction_that_misses_a_lasting_lease_uses_an_attempt(
+    statement: str, database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt]
+) -> None:
+    async with open_source("psycopg pool") as source:
+        task = job(queue, retry=NO_RETRY)(source.once(lambda sql, tx: execute(tx, sql)))
+        task.with_options(key="customer").enqueue(database, statement.format(queue=queue))
+        async with running(Worker(task)):
+            await wait_for(lambda: attempts)
+    assert ["although its lease lasts" in error for error in dead_letters(database, queue)] == [True]
+
+
 @pytest.mark.parametrize("level", ["REPEATABLE_READ", "SERIALIZABLE"])
 async def test_a_stricter_transaction_outlasts_a_renewal(level: str, database: psycopg.Connection, queue: str) -> None:
     def connect() -> psycopg.Connection:

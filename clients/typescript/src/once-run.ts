@@ -9,7 +9,7 @@ import type { Logger } from "./log.js";
 import { type Marks, marksOf } from "./message.js";
 import { COMMITTED_EARLY, summary } from "./policy.js";
 import { type Returned, returnedOf } from "./returned.js";
-import { TRANSACTION_STATUS } from "./statements.js";
+import { RENEW, TRANSACTION_STATUS } from "./statements.js";
 import { isPoolTimeout, type Transactions } from "./transactions.js";
 import { aborted, now, Stopwatch, sleep } from "./waiting.js";
 
@@ -34,6 +34,10 @@ const POLL_PAUSE = 0.05;
 
 const NO_OWN_TRANSACTION =
   "the function given to `once` must open a transaction on a connection of its own for each call; use a pool";
+
+const LEASE_NOT_FOUND =
+  "`once` cannot complete the job, although its lease lasts: its connection has another database or tenant than the " +
+  "worker, or the handler has acknowledged, cancelled or erased its own message";
 
 /** The ends of the running transactions that functions of the user have opened, by their ids. */
 const openTransactions = new WeakMap<Connection, Map<string, Promise<unknown>>>();
@@ -228,6 +232,7 @@ export class OnceRun {
     const code = control.isCompleted ? codeOf(error) : undefined;
     if (code === MARKED_MEANWHILE) return;
     if (code === LEASE_ENDED) {
+      if (await this.#isLeased()) throw new Error(LEASE_NOT_FOUND);
       control.end(new LeaseLostError("the lease of the job has ended, so its transaction was rolled back"));
       throw control.ending.reason;
     }
@@ -235,6 +240,13 @@ export class OnceRun {
     this.outcome = this.#mayHaveSentCommit ? "unconfirmed" : "committed early";
     if (this.outcome === "committed early") throw new Error(COMMITTED_EARLY.error, { cause: error });
     this.logger.info(`job ${this.context.id} is committed, although the answer was lost: ${summary(error)}`);
+  }
+
+  /** Asks with a renewal for a second, which changes no lease that lasts longer. */
+  async #isLeased(): Promise<boolean> {
+    const { leaseId, partitionId, offset } = this.held.message;
+    const { rows } = await this.connection.fetch(RENEW, [[leaseId], 1]).catch(() => ({ rows: [] }));
+    return rows.some(([, id, first, last]) => id === partitionId && Number(first) <= offset && offset <= Number(last));
   }
 
   /** If the worker cannot tell, it reports a failed attempt, which the broker refuses for a completed job. */

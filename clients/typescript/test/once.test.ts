@@ -58,6 +58,16 @@ describe("once", { concurrency: 3 }, () => {
       .onBatch({ type: "D", size: 9 }, once(pool, (events, tx, { batch }) => tx.query(BOOK, [batch, events[0]?.n])));
   });
 
+  test("uses an attempt if its transaction misses a lease that lasts", async (t) => {
+    const handler = once(pool, (_, tx) => tx.query("SELECT set_config('queen.tenant', gen_random_uuid()::text, true)"));
+    const task = job(options(), handler);
+    const outcomes = outcomesOf(t, task.queue);
+    await task.enqueue(pool, undefined);
+    const log = await withWorker({ jobs: [task] }, () => until("two attempts", () => outcomes.length > 1));
+    assert.deepEqual(outcomes, ["retry", "dead"]);
+    assert.match(log, /although its lease lasts/);
+  });
+
   for (const commitsEarly of [false, true]) {
     test(`gives a batch only its new events${commitsEarly ? ", which an early commit makes dead letters" : ""}`, async () => {
       const queue = newQueue();

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import psycopg
 
-from .database import TRANSACTION_STATUS
+from .database import RENEW, TRANSACTION_STATUS, Message
 from .once_run import OnceRun
 from .policy import COMMITTED, LEASE_LOST, SKIPPED, CommittedEarlyError, JobError, Settlement, hide_parameters
 from .worker_connection import WorkerConnection
@@ -16,12 +16,20 @@ logger = logging.getLogger("queen_jobs")
 STATUS_PAUSES = (0, 0.05, 0.25, 1)
 """The pauses before each question about a transaction whose end is not known, in seconds."""
 
+LEASE_NOT_FOUND = (
+    "`once` cannot complete the job, although its lease lasts: its connection has another database or tenant than the "
+    "worker, or the handler has acknowledged, cancelled or erased its own message"
+)
+
 
 async def outcome_of(run: OnceRun, error: BaseException | None, connection: WorkerConnection) -> Settlement | None:
     """Return the result, or `None` if the usual rules apply. An exception replaces that of the handler."""
     if run.transaction_id is None:
         return None
     if run.has_lost_lease:
+        if run.context.message and await _is_leased(run.context.message, connection):
+            run.context.is_completed = False
+            raise JobError(LEASE_NOT_FOUND) from None
         return LEASE_LOST
     if isinstance(error, CommittedEarlyError):
         raise error
@@ -36,6 +44,16 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
     if error is None:
         raise JobError("the transaction of `once` did not commit: its source or a decorator has hidden the cause")
     return None
+
+
+async def _is_leased(message: Message, connection: WorkerConnection) -> bool:
+    """Ask with a renewal for a second, which changes no lease that lasts longer."""
+    with suppress(psycopg.Error):
+        rows = await asyncio.shield(connection.fetch(RENEW, {"leases": [message.lease_id], "lease": 1}))
+        return any(
+            partition == message.partition_id and first <= message.offset <= last for _, partition, first, last in rows
+        )
+    return False
 
 
 async def _has_committed(run: OnceRun, connection: WorkerConnection) -> bool:

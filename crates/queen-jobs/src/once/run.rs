@@ -20,6 +20,9 @@ const LEASE_ENDED: &str = "QN033";
 const MARKED_MEANWHILE: &str = "QN034";
 const ABORTED_TRANSACTION: &str = "25P02";
 
+const LEASE_NOT_FOUND: &str = "once cannot complete the job, although its lease lasts: its connection has another \
+    database or tenant than the worker, or the handler has acknowledged, cancelled or erased its own message";
+
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 const POOL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the worker asks about a commit whose answer is lost, while that is in progress.
@@ -100,6 +103,13 @@ async fn acquire(source: &dyn Source, context: &Context) -> Result<Option<Box<dy
     result
 }
 
+/// Asks with a renewal for a second, which changes no lease that lasts longer. The job shares its lease with no other.
+async fn is_leased(context: &Context) -> bool {
+    let Some(broker) = context.sql_broker() else { return false };
+    let leases = [context.message().lease];
+    broker.renew(&leases, Duration::from_secs(1)).await.is_ok_and(|leased| !leased.is_empty())
+}
+
 fn failed(step: &str, error: &Error) -> JobError {
     JobError::retryable(format!("once {step}: {}", error.without_detail()))
 }
@@ -164,6 +174,7 @@ impl Attempt {
         };
         match (error.sqlstate().as_deref(), &error) {
             (Some(OTHER_TRANSACTION), _) => self.end(Ending::CommittedEarly),
+            (Some(LEASE_ENDED), _) if is_leased(&self.context).await => Err(JobError::retryable(LEASE_NOT_FOUND)),
             (Some(LEASE_ENDED), _) | (_, Error::LeaseLost) => {
                 warn!("the lease of the job has ended, or the job was cancelled, so its work is rolled back");
                 self.end(Ending::GivenBack)
