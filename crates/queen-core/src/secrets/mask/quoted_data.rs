@@ -20,13 +20,16 @@ pub(super) static PARAMETERS: LazyLock<[Pattern; 3]> = LazyLock::new(|| {
     .map(Pattern::new)
 });
 
-pub(super) static VALUES: LazyLock<[Pattern; 6]> = LazyLock::new(|| {
+pub(super) static VALUES: LazyLock<[Pattern; 8]> = LazyLock::new(|| {
     [
         // PostgreSQL, which does not escape the line breaks in a value.
         r"(?s)(\b[Kk]ey \([^\n]*?\)=\().*?(\) (?:already exists|is not present|is still referenced|is duplicated|conflicts with)|\)\.\n|\z)",
         r"(?s)(Failing row contains \().*?(\)\.\n|\z)",
         r#"(?s)((?:invalid input (?:syntax|value) for|malformed \w+ literal|field value out of range)[^:\n]*: \\?").*?("\n|"?\z)"#,
         r#"(\bvalue \\?").*(" is out of range)"#,
+        r"(\bJSON data, line [0-9]+: ).*()",
+        // libpq shows the place of an error in the statement, into which psycopg2 and Django write the parameters.
+        r"(\bLINE [0-9]+: ).*()",
         // serde
         r#"(?m)((?:invalid (?:type|value): (?:string|integer|floating point|character|boolean)|unknown variant) )(?:"(?:[^"\\\n]|\\.)*"?|`[^`\n]*`?)()"#,
         // pydantic
@@ -84,6 +87,8 @@ mod tests {
             ("invalid input syntax for type integer: \"", "Ada \"L\" x", "\""),
             ("value \"", "123456789012", "\" is out of range for type integer"),
             ("invalid type: string ", r#""Ada \"L\"""#, ", expected i64"),
+            ("CONTEXT:  JSON data, line 1: ", r#"{"name": Ada..."#, "\nnext"),
+            ("column \"b\" does not exist\nLINE 1: ", "...INTO t (a, b) VALUES ('Ada', 1)", "\n        ^"),
             ("unknown variant ", "`Ada`", ", expected `A` or `B`"),
             ("[type=int_parsing, input_value=", "'Ada'", ", input_type=str]"),
         ] {
