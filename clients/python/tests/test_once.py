@@ -19,11 +19,13 @@ from conftest import URL, drain, running, value, wait_for
 from once_sources import KINDS, execute, open_source
 from queen_jobs import Deferred, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
 from queen_jobs.connections import is_sqlalchemy
+from queen_jobs.database import TRANSACTION_STATUS
 from queen_jobs.settler import Settler
 from queen_jobs.sources import borrow
 from queen_jobs.testing import adeliver, capture, use_transaction
 from queen_jobs.threads import job_threads
 from queen_jobs.transactions import NO_OPERATION, resolved
+from queen_jobs.worker_connection import WorkerConnection
 
 TWICE = Retry(attempts=2, first_pause=0)
 NO_RETRY = Retry(attempts=1)
@@ -186,6 +188,47 @@ async def test_a_transaction_that_misses_a_lasting_lease_uses_an_attempt(
         async with running(Worker(task)):
             await wait_for(lambda: attempts)
     assert ["although its lease lasts" in error for error in dead_letters(database, queue)] == [True]
+
+
+@pytest.mark.parametrize("kind", SYNC_AND_ASYNC)
+async def test_an_early_commit_is_filed_although_the_handler_ignores_its_time_limit(
+    kind: str, database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def body(_: None, tx: Any) -> None:
+        await resolved(tx.commit())
+        while not attempts:
+            with suppress(asyncio.CancelledError):
+                await resolved((asyncio.sleep if source.is_async else time.sleep)(0.01))
+
+    monkeypatch.setattr("queen_jobs.attempt.ABANDON_TIME", 0.01)
+    async with open_source(kind) as source:
+        task = job(queue, retry=NO_RETRY, timeout=2)(source.once(body))
+        task.enqueue(database, None)
+        await drain(database, Worker(task))
+    assert "committed early" in dead_letters(database, queue)[0]
+
+
+async def test_an_early_commit_is_filed_after_an_outage(
+    database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def body(entry: str, tx: Any) -> None:
+        await book(entry, tx)
+        tx.commit()
+        raise ValueError
+
+    async def fetch(connection: WorkerConnection, sql: Any, *arguments: Any, **options: Any) -> Any:
+        if sql == TRANSACTION_STATUS and failures:
+            raise failures.pop()
+        return await send(connection, sql, *arguments, **options)
+
+    send, failures = WorkerConnection.fetch, [psycopg.OperationalError] * 5
+    monkeypatch.setattr(WorkerConnection, "fetch", fetch)
+    async with open_source("psycopg pool") as source:
+        task = job(queue, retry=TWICE)(source.once(body))
+        task.enqueue(database, "a")
+        await drain(database, Worker(task))
+    assert booked(database) == ["a"]
+    assert "committed early" in dead_letters(database, queue)[0]
 
 
 @pytest.mark.parametrize("level", ["REPEATABLE_READ", "SERIALIZABLE"])

@@ -21,7 +21,7 @@ from .job import Job
 from .kept_value import KeptResult, call_into
 from .leases import Held, IfUndone, Leases
 from .log import printable, warn_once
-from .once_outcome import outcome_of
+from .once_outcome import has_committed, outcome_of
 from .once_run import OnceRun, current_run
 from .policy import (
     COMPLETED_BY_FUNCTION,
@@ -209,9 +209,13 @@ class Attempts:
             return
         context.should_stop = context.has_timed_out = True
         failure = job.settle_failure(context, error)
-        held.verdict = verdict = failure.for_batch() if context.is_batch else failure
+        held.verdict = timed_out = failure.for_batch() if context.is_batch else failure
+        run = next((one for one in self._open_transactions.values() if one.context is context), None)
 
         async def announce() -> None:
+            verdict = timed_out
+            if run and await has_committed(run, self._host.leases.connection):
+                held.verdict = verdict = job.settle_failure(context, CommittedEarlyError())
             is_announced = await self._announce(held, job, verdict, error, held.overdue_at - limit)
             if is_announced and context.queue not in self._host.ordered:
                 self._host.settle(held, verdict)

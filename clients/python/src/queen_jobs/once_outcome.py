@@ -9,12 +9,14 @@ import psycopg
 from .database import RENEW, TRANSACTION_STATUS, Message
 from .once_run import OnceRun
 from .policy import COMMITTED, LEASE_LOST, SKIPPED, CommittedEarlyError, JobError, Settlement, hide_parameters
-from .worker_connection import WorkerConnection
+from .worker_connection import WorkerConnection, is_lasting
 
 logger = logging.getLogger("queen_jobs")
 
 STATUS_PAUSES = (0, 0.05, 0.25, 1)
 """The pauses before each question about a transaction whose end is not known, in seconds."""
+
+OUTAGE_PAUSE = 0.25
 
 LEASE_NOT_FOUND = (
     "`once` cannot complete the job, although its lease lasts: its connection has another database or tenant than the "
@@ -33,7 +35,7 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
         return LEASE_LOST
     if isinstance(error, CommittedEarlyError):
         raise error
-    if run.is_committed or await _has_committed(run, connection):
+    if run.is_committed or await has_committed(run, connection):
         if not run.is_commit_sent:
             raise CommittedEarlyError from error
         if isinstance(error, Exception):
@@ -56,13 +58,25 @@ async def _is_leased(message: Message, connection: WorkerConnection) -> bool:
     return False
 
 
-async def _has_committed(run: OnceRun, connection: WorkerConnection) -> bool:
+async def has_committed(run: OnceRun, connection: WorkerConnection) -> bool:
     """Return false if that stays unknown. The broker refuses the failure of a job that is completed."""
     for pause in STATUS_PAUSES:
         await asyncio.sleep(pause)
         with suppress(psycopg.Error):
+            status = await _status(run, connection)
+            if status != "in progress" or not run.is_commit_sent:
+                return status == "committed"
+    return False
+
+
+async def _status(run: OnceRun, connection: WorkerConnection) -> object:
+    """Only this can show an early commit, so it waits for the end of an outage, as the settlement would have to."""
+    while True:
+        try:
             # A cancelled statement would hold up the settlements.
             [(status,)] = await asyncio.shield(connection.fetch(TRANSACTION_STATUS, {"id": run.transaction_id}))
-            if status != "in progress" or not run.is_commit_sent:
-                return bool(status == "committed")
-    return False
+            return status
+        except psycopg.Error as error:
+            if is_lasting(error) or run.is_commit_sent or run.is_interrupted:
+                raise
+        await asyncio.sleep(OUTAGE_PAUSE)

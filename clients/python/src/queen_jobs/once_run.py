@@ -76,6 +76,11 @@ class OnceRun:
         """Whether a commit of the transaction includes the completion."""
         return self._transaction is not None and self._transaction.is_commit_sent
 
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the worker has lost the job, or gives it back."""
+        return self._held.is_interrupted
+
     def check_may_go_on(self) -> None:
         """Raise an exception if the worker has ended the attempt. A thread would not notice otherwise."""
         if self._held.is_interrupted:
