@@ -183,7 +183,7 @@ export class OnceRun {
     const abort = () => session.abort();
     signal.addEventListener("abort", abort);
     try {
-      this.#value = await handle(this.#isNew.includes(false) ? this.#newEventsOf(payload) : payload, session.tx);
+      this.#value = await handle(this.#isNew.length > 1 ? this.#newEventsOf(payload) : payload, session.tx);
     } finally {
       signal.removeEventListener("abort", abort);
     }
@@ -193,8 +193,9 @@ export class OnceRun {
 
   #newEventsOf(events: unknown): unknown[] {
     if (!Array.isArray(events) || events.length !== this.#isNew.length) {
-      throw new TypeError("`once` needs the whole batch, to leave out the events that were done before");
+      throw new TypeError("`once` needs the whole batch, because it completes all its events");
     }
+    if (!this.#isNew.includes(false)) return events;
     for (const id of this.#marks.ids.filter((_, index) => !this.#isNew[index])) {
       this.logger.info(`event ${id} in ${this.context.queue} is skipped: it was done before`);
     }

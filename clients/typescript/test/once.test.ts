@@ -68,6 +68,18 @@ describe("once", { concurrency: 3 }, () => {
     assert.match(log, /although its lease lasts/);
   });
 
+  test("does not complete a batch of which it has got only a part", async () => {
+    const queue = newQueue();
+    for (const n of [0, 1, 2]) await publish(pool, queue, { type: "Paid", n }, { key: 7 });
+    const bookOne = once(pool, ({ n }: { n: number }, tx) => tx.query(BOOK, [queue, n]));
+    const subscriber = new Subscriber({ queue, group: "ledger" });
+    subscriber.onBatch({ type: "Paid", size: 9, schema: z.object({ n: z.number() }) }, async (events, context) => {
+      for (const event of events) await bookOne(event, context);
+    });
+    await subscribeUntil(subscriber, () => settled(queue).then(() => true));
+    assert.deepEqual(await booked(queue), [0, 1, 2]);
+  });
+
   for (const commitsEarly of [false, true]) {
     test(`gives a batch only its new events${commitsEarly ? ", which an early commit makes dead letters" : ""}`, async () => {
       const queue = newQueue();
