@@ -46,8 +46,21 @@ function endOfString(json: string, start: number): number {
 export function* bigIntegersOf(json: string): Generator<Token> {
   if (!LONG_NUMBER.test(json)) return;
   for (const token of tokensOf(json)) {
-    if (/^-?\d+$/.test(token.text) && !Number.isSafeInteger(Number(token.text))) yield token;
+    const { text } = token;
+    if (/^-?\d+$/.test(text) && !Number.isSafeInteger(Number(text)) && !isWholeDouble(text)) yield token;
   }
+}
+
+/**
+ * `jsonb` writes 6.02e23 with all its zeros. Some ids and times in nanoseconds are also the text of a double, and must
+ * keep the type of their neighbours. So where integers are common, only a round number counts.
+ */
+function isWholeDouble(integer: string): boolean {
+  const digits = integer.replace("-", "");
+  const value = Number(digits);
+  if (value < 1e21) return /^\d{3}0+$/.test(digits);
+  const shortest = value.toExponential().replace(/\.|e.*/g, "");
+  return shortest.padEnd(digits.length, "0") === digits;
 }
 
 /** Returns the text of each member of an object, or of each element of an array. */

@@ -28,6 +28,13 @@ for (const { title, payload, path, digits, safe = true } of values.integers.conc
   });
 }
 
+test("a large double stays a number through jsonb, unlike an id or a time that ends in zeros", async () => {
+  const doubles = [1e18, -2.5e16, 1e21, 6.02e23, 2 ** 80, -Number.MAX_VALUE];
+  const integers = ["1234567890123456800", "1767225600000000000", `${2n ** 127n}`, "9".repeat(30), `${10n ** 400n}`];
+  const [stored] = await column("SELECT $1::jsonb::text", `[${doubles},${integers}]`);
+  assert.deepEqual(new JsonReader({ bigIntegersAsStrings: true }).parse(String(stored)), [...doubles, ...integers]);
+});
+
 const DIGITS = "1234567890123456789";
 const BIG = `{"id": ${DIGITS}}`;
 
