@@ -1,6 +1,7 @@
 """`once` commits a handler's work with its completion, with each driver and ORM."""
 
 import asyncio
+import functools
 import logging
 import tempfile
 import threading
@@ -229,6 +230,23 @@ async def test_an_early_commit_is_filed_after_an_outage(
         await drain(database, Worker(task))
     assert booked(database) == ["a"]
     assert "committed early" in dead_letters(database, queue)[0]
+
+
+async def test_a_part_of_a_batch_does_not_complete_the_rest(database: psycopg.Connection, queue: str) -> None:
+    for n in range(3):
+        publish(database, queue, {"type": "A", "n": n}, key=7)
+    async with open_source("psycopg pool") as source:
+        handler = source.once(lambda events, tx: book(events[0]["n"], tx))
+        subscriber = Subscriber(queue, "ledger", until_empty=True)
+
+        @subscriber.on("A", batch=10)
+        @functools.wraps(handler)
+        def in_parts(event: list[Any]) -> None:
+            for one in event:
+                handler([one])
+
+        await subscriber.run_until(URL, asyncio.sleep(60))
+    assert booked(database) == ["0", "1", "2"]
 
 
 @pytest.mark.parametrize("level", ["REPEATABLE_READ", "SERIALIZABLE"])

@@ -118,6 +118,7 @@ class _Handler:
             return await self._run_in_savepoint(surrounding.transaction, arguments)
         run = current_run.get()
         if run and run.handler is self:
+            run.check_whole_batch(arguments)
             while True:
                 with suppress(DoneMeanwhileError):
                     return await self._run_in_worker(run, arguments)

@@ -88,6 +88,12 @@ class OnceRun:
         if self.context.has_timed_out or time.monotonic() > self._held.overdue_at:
             raise TimeLimitError(self.limit.seconds or 0)
 
+    def check_whole_batch(self, arguments: dict[str, Any]) -> None:
+        """Raise `TypeError` if a decorator has divided the batch, because the first part would complete it all."""
+        lengths = [len(value) for value in arguments.values() if isinstance(value, list | tuple)]
+        if self.context.is_batch and lengths and len(self._ids) not in lengths:
+            raise TypeError("`once` needs the whole batch, because it completes all its events")
+
     async def begin(self, transaction: Transaction) -> None:
         """Begin the transaction, and learn which messages are new."""
         self._transaction, self.transaction_id = transaction, None
