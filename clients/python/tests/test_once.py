@@ -232,6 +232,22 @@ async def test_an_early_commit_is_filed_after_an_outage(
     assert "committed early" in dead_letters(database, queue)[0]
 
 
+async def test_a_batch_goes_on_without_its_erased_first_event(database: psycopg.Connection, queue: str) -> None:
+    async def body(events: list[Any], tx: Any) -> None:
+        for event in events:
+            await book(event["n"], tx)
+        if len(events) == 3:
+            database.execute("SELECT queen.erase(%s, %s, 'on request', dry_run => false)", [queue, current_job().key])
+
+    for n in range(3):
+        publish(database, queue, {"type": "A", "n": n}, key=n)
+    async with open_source("psycopg pool") as source:
+        subscriber = Subscriber(queue, "ledger", until_empty=True)
+        subscriber.on("A", batch=10)(source.once(body))
+        await subscriber.run_until(URL, asyncio.sleep(60))
+    assert booked(database) == ["1", "2"]
+
+
 async def test_a_part_of_a_batch_does_not_complete_the_rest(database: psycopg.Connection, queue: str) -> None:
     for n in range(3):
         publish(database, queue, {"type": "A", "n": n}, key=7)

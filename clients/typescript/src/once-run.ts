@@ -37,7 +37,7 @@ const NO_OWN_TRANSACTION =
 
 const LEASE_NOT_FOUND =
   "`once` cannot complete the job, although its lease lasts: its connection has another database or tenant than the " +
-  "worker, or the handler has acknowledged, cancelled or erased its own message";
+  "worker, the handler has settled or erased its own message, or an event of its batch was cancelled or erased";
 
 /** The ends of the running transactions that functions of the user have opened, by their ids. */
 const openTransactions = new WeakMap<Connection, Map<string, Promise<unknown>>>();

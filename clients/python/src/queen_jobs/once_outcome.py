@@ -20,7 +20,7 @@ OUTAGE_PAUSE = 0.25
 
 LEASE_NOT_FOUND = (
     "`once` cannot complete the job, although its lease lasts: its connection has another database or tenant than the "
-    "worker, or the handler has acknowledged, cancelled or erased its own message"
+    "worker, the handler has settled or erased its own message, or an event of its batch was cancelled or erased"
 )
 
 
@@ -29,7 +29,7 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
     if run.transaction_id is None:
         return None
     if run.has_lost_lease:
-        if run.context.message and await _is_leased(run.context.message, connection):
+        if run.context.message and await _is_leased(run.context.message, connection, is_batch=run.context.is_batch):
             run.context.is_completed = False
             raise JobError(LEASE_NOT_FOUND) from None
         return LEASE_LOST
@@ -48,10 +48,13 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
     return None
 
 
-async def _is_leased(message: Message, connection: WorkerConnection) -> bool:
+async def _is_leased(message: Message, connection: WorkerConnection, *, is_batch: bool) -> bool:
     """Ask with a renewal for a second, which changes no lease that lasts longer."""
     with suppress(psycopg.Error):
         rows = await asyncio.shield(connection.fetch(RENEW, {"leases": [message.lease_id], "lease": 1}))
+        if is_batch:
+            return bool(rows)
+        # A job may share its lease with others.
         return any(
             partition == message.partition_id and first <= message.offset <= last for _, partition, first, last in rows
         )

@@ -21,7 +21,8 @@ const MARKED_MEANWHILE: &str = "QN034";
 const ABORTED_TRANSACTION: &str = "25P02";
 
 const LEASE_NOT_FOUND: &str = "once cannot complete the job, although its lease lasts: its connection has another \
-    database or tenant than the worker, or the handler has acknowledged, cancelled or erased its own message";
+    database or tenant than the worker, the handler has settled or erased its own message, or an event of its batch \
+    was cancelled or erased";
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 const POOL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
