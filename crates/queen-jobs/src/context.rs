@@ -7,7 +7,7 @@ use crate::flow_counts::FlowCounts;
 use crate::headers::{COUNTS_HEADER, Headers, ID_HEADER};
 use crate::job::{Job, Retry};
 use crate::log::Warned;
-use crate::once::state::OnceState;
+use crate::once_state::OnceState;
 use crate::progress::ProgressSender;
 use crate::returned::{Returned, storable};
 use crate::statement::{Connection, Statement};

@@ -28,6 +28,8 @@ mod job_state;
 mod log;
 mod memory;
 mod once;
+mod once_state;
+mod once_transaction;
 mod panic;
 mod policy;
 mod progress;

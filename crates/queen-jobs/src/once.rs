@@ -1,19 +1,17 @@
 //! Handlers whose work is committed together with the completion of their job.
 
 mod run;
-pub(crate) mod state;
 mod statements;
-pub(crate) mod transaction;
 
 use crate::context::Context;
 use crate::error::JobError;
 use crate::handler::{Argument, Handler, States};
+use crate::once_transaction::{Source, Transaction};
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use transaction::{Source, Transaction};
 
 /// Runs a handler in a transaction that also completes its job or event, so that its changes are stored exactly once.
 ///

@@ -5,7 +5,7 @@ mod once;
 use crate::backend::Database;
 use crate::connections;
 use crate::error::Error;
-use crate::once::transaction::Transaction;
+use crate::once_transaction::Transaction;
 use crate::statement::{Connection, OUTSIDE_TRANSACTION, Statement};
 use sqlx::{AssertSqlSafe, ConnectOptions, PgConnection, PgPool, Row};
 

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use crate::headers::Headers;
-use crate::once::transaction::Transaction;
+use crate::once_transaction::Transaction;
 use crate::returned::Returned;
 use serde::Serialize;
 use serde_json::value::RawValue;

@@ -6,7 +6,7 @@ use crate::backend::Database;
 use crate::connections::{self, CONNECT_TIMEOUT};
 use crate::error::Error;
 use crate::failover::is_without_primary;
-use crate::once::transaction;
+use crate::once_transaction;
 use crate::statement::{Connection, OUTSIDE_TRANSACTION, Statement};
 use deadpool_postgres::{ClientWrapper, Connect, Manager, ManagerConfig, Object, Pool, PoolError};
 use futures_util::future::{BoxFuture, join3};
@@ -149,7 +149,7 @@ macro_rules! implement_connection {
                 Ok(rows.first().and_then(|row| row.get(0)).unwrap_or_default())
             }
 
-            fn lend_to_handler(&mut self) -> Option<Box<dyn transaction::Transaction + '_>> {
+            fn lend_to_handler(&mut self) -> Option<Box<dyn once_transaction::Transaction + '_>> {
                 let client: &Client = self$(.$client())?;
                 Some(Box::new(client))
             }

@@ -1,12 +1,12 @@
 //! One attempt under `once`: take a connection, ask what is new, call the handler, complete and commit.
 
-use super::state::{Ending, Lender, Loan, OnceState};
 use super::statements::{self, Begun};
-use super::transaction::{NoConnection, Query, Source, Transaction};
 use crate::backend::broken;
 use crate::context::Context;
 use crate::error::{Error, JobError};
 use crate::handler::{timed_out, within, without_panic};
+use crate::once_state::{Ending, Lender, Loan, OnceState};
+use crate::once_transaction::{NoConnection, Query, Source, Transaction};
 use crate::policy::COMMITTED_EARLY;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The first and the last statement of the transaction of `once`.
 
-use super::transaction::Query;
 use crate::context::Context;
 use crate::error::Error;
+use crate::once_transaction::Query;
 use crate::returned::Returned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

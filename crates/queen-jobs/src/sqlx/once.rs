@@ -3,8 +3,8 @@
 
 use super::with_literal;
 use crate::error::{Error, JobError};
-use crate::once::transaction::{NoConnection, Query, Source, Transaction};
 use crate::once::{Borrowing, LendsTo, OncePool};
+use crate::once_transaction::{NoConnection, Query, Source, Transaction};
 use futures_util::future::BoxFuture;
 use sqlx::{AssertSqlSafe, PgConnection, PgPool, PgTransaction, Row};
 use std::sync::Arc;

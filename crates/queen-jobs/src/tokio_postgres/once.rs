@@ -2,8 +2,8 @@
 //! `Transaction` would not allow.
 
 use crate::error::{BoxError, Error, JobError};
-use crate::once::transaction::{NoConnection, Query, Source, Transaction};
 use crate::once::{Borrowing, LendsTo, OncePool};
+use crate::once_transaction::{NoConnection, Query, Source, Transaction};
 use deadpool_postgres::{Object, Pool, PoolError, TimeoutType};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};

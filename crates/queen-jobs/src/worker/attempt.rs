@@ -10,7 +10,7 @@ use crate::headers::COUNTS_HEADER;
 use crate::hooks;
 use crate::job::Retry;
 use crate::log::Escaped;
-use crate::once::state::{Ending, Lender, OnceState};
+use crate::once_state::{Ending, Lender, OnceState};
 use crate::panic::Panic;
 use crate::policy::{Death, IfUndone, Outcome, Settlement, settle};
 use crate::returned::Returned;

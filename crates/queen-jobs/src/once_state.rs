@@ -1,6 +1,6 @@
 //! What the worker and `once` tell each other about an attempt.
 
-use super::transaction::Transaction;
+use crate::once_transaction::Transaction;
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
