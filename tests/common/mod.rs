@@ -25,6 +25,7 @@
 //! [`defects`]. The logs of the shared clusters are checked when the test process exits.
 
 pub mod browser;
+pub mod client_host;
 pub mod clock;
 pub mod compare;
 pub mod contract;
