@@ -5,6 +5,7 @@
 services:
   postgres:
     build: { context: .., dockerfile: docker/Dockerfile, target: postgres }
+    restart: unless-stopped
     environment:
       POSTGRES_PASSWORD_FILE: /run/secrets/postgres
       QUEEN_HTTP_PASSWORD_FILE: /run/secrets/http
@@ -15,6 +16,7 @@ services:
     stop_grace_period: 1m
   sidecar:
     build: { context: .., dockerfile: docker/Dockerfile, target: sidecar }
+    restart: unless-stopped
     environment:
       DATABASE_URL: postgresql://queen_http@postgres:5432/queen
       PGPASSWORD_FILE: /run/secrets/http

@@ -39,10 +39,14 @@ jobs:
       image: rust:1.95-bookworm
       options: --init --shm-size=1g
     timeout-minutes: 120
+    outputs:
+      arm64_has_passed: ${{ steps.passed.outputs.ARM64 }}
     steps:
       - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$PWD"
       - run: make test-all
+      - id: passed
+        run: echo "$RUNNER_ARCH=true" >>"$GITHUB_OUTPUT"
 
   server:
     needs: version
@@ -128,6 +132,7 @@ jobs:
       - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
+          pattern: ${{ needs.test.outputs.arm64_has_passed == 'true' && '*' || '{libraries,*-amd64}' }}
       - env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
