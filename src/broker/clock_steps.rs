@@ -3,6 +3,7 @@
 
 use crate::broker::groups::activity;
 use crate::broker::position::Consumer;
+use crate::broker::produce::cron;
 use crate::broker::storage::delivery_hints;
 use crate::error::Result;
 use crate::pg::commit::advisory_lock::{Resource, lock};
@@ -14,8 +15,8 @@ use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
-    first_poll, flow_turn, hold, job_value, maintenance_progress, partition, replay_plan, stored_time, subscription,
-    timer,
+    first_poll, flow_turn, hold, job_value, maintenance_progress, partition, replay_plan, schedule_run, stored_time,
+    subscription, timer,
 };
 use queen_core::id;
 
@@ -57,6 +58,8 @@ fn adapt_to(tables: &Tables, step: i64, now: i64) {
         first_poll::date_back(step, now);
         flow_turn::make_due(now);
         job_value::date_back(now);
+        cron::forget_wrong_clock(now);
+        schedule_run::date_back(step, now);
         timer::make_late_ones_due(now);
         replay_plan::restart_paces(now);
         transaction::wake_worker();

@@ -175,3 +175,13 @@ pub fn encrypted(tenant: u128) -> Vec<(String, String, String)> {
         Ok((text(1)?, text(2)?, text(3)?))
     })
 }
+
+/// Returns tenant, queue and name of the schedules that have run or were changed after this time.
+pub fn used_after(time: i64) -> Vec<(u128, String, String)> {
+    let statement = "SELECT tenant, queue, substr(timer_key, 2) FROM queen.timer \
+         WHERE cron IS NOT NULL AND next_run_at > $1 AND greatest(last_run_at, updated_at) > $1";
+    spi::select("reading schedules", statement, &[spi::time(time)], |row| {
+        let text = |column: usize| row[column].value().map(Option::unwrap_or_default);
+        Ok((spi::read_id(&row[1])?.unwrap_or_default(), text(2)?, text(3)?))
+    })
+}

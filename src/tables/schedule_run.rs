@@ -66,3 +66,10 @@ fn deleting(condition: &str) -> String {
          DELETE FROM queen.schedule_run WHERE ctid = ANY (ARRAY(SELECT run FROM old))"
     )
 }
+
+/// Moves the runs that are dated ahead back with the clock, so that later runs count as newer.
+pub fn date_back(step: i64, now: i64) {
+    let statement = "UPDATE queen.schedule_run SET run_at = least($2, run_at + $1 * interval '1 microsecond') \
+        WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.schedule_run WHERE run_at > $2 FOR UPDATE SKIP LOCKED))";
+    spi::execute("dating the runs of schedules", statement, &[step.into(), spi::time(now)]);
+}

@@ -184,3 +184,28 @@ async fn a_late_ack_of_a_reused_key_is_not_taken_for_a_repeat() {
         assert_eq!(db.rows(&ack).await, "f", "{lease}");
     }
 }
+
+#[tokio::test]
+async fn schedules_go_on_after_a_clock_that_was_far_ahead_and_repeat_no_time_after_a_small_step() {
+    for (seconds, due_soon) in [(30 * 86_400, "2"), (7200, "0")] {
+        let (db, clock) = queue("{}").await;
+        db.run("SELECT queen.schedule('q', 'before', '* * * * *', '1')").await;
+        clock.step(seconds);
+        housekeeping_after(&db, 60).await;
+        db.run("CALL queen.run_timers(0)").await;
+        db.run("SELECT queen.schedule('q', 'meanwhile', '* * * * *', '2')").await;
+        clock.step(-seconds);
+        db.run("CALL queen.run_timers(0)").await;
+        db.run("SELECT pg_sleep(60)").await;
+        db.run("CALL queen.run_timers(0)").await;
+        db.pop_all(TAKE).await;
+        assert_eq!(
+            db.rows("SELECT count(*) FROM queen.schedules WHERE next_run_at <= now() + '1 min'").await,
+            due_soon
+        );
+        db.run("SELECT pg_sleep(60)").await;
+        db.run("CALL queen.run_timers(0)").await;
+        assert_eq!(db.rows(&format!("SELECT count(*) FROM queen.pop({TAKE})")).await, due_soon);
+        assert_eq!(db.rows("SELECT count(*) FROM queen.schedule_run WHERE run_at > now()").await, "0");
+    }
+}

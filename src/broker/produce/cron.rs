@@ -27,7 +27,7 @@ use serde_json::json;
 
 const SECOND: i64 = 1_000_000;
 /// How long an ended schedule remembers its last run. A last run that is further ahead than this was made by a wrong
-/// clock, and the next declaration forgets it.
+/// clock, and is forgotten.
 const MEMORY: i64 = 86_400 * SECOND;
 /// Pause before the next attempt of a schedule that cannot compute its next time.
 const BROKEN_PAUSE: i64 = 10 * SECOND;
@@ -130,7 +130,7 @@ fn declared(
     runs: Option<i32>,
 ) -> Result<(Status, Schedule)> {
     let now = clock::now();
-    let last_run_at = stored.and_then(|stored| stored.last_run_at).filter(|&last| last <= now + MEMORY);
+    let last_run_at = stored.and_then(|stored| credible_last_run(stored, now));
     let live = stored.filter(|stored| !stored.has_ended());
     let has_same_times = live.is_some_and(|live| {
         (&live.cron, &live.time_zone, live.last_run_at) == (&cron.fields, &cron.zone_name, last_run_at)
@@ -169,6 +169,32 @@ fn declared(
         skipped_runs: live.map_or(0, |live| live.skipped_runs),
     };
     Ok((status, schedule))
+}
+
+fn credible_last_run(schedule: &Schedule, now: i64) -> Option<i64> {
+    schedule.last_run_at.filter(|&last| last <= now + MEMORY)
+}
+
+/// Lets the schedules go on that have got their next time from a clock that was far ahead.
+pub fn forget_wrong_clock(now: i64) {
+    for (tenant, queue, name) in &table::used_after(now + MEMORY) {
+        let key = Key { tenant: *tenant, queue, name };
+        let Some(stored) = table::lock(key, IfLocked::Skip) else { continue };
+        let last_run_at = credible_last_run(&stored, now);
+        let after = now.max(last_run_at.unwrap_or(now));
+        let Ok(next_run_at) = Cron::new(&stored.cron, &stored.time_zone).and_then(|cron| next_time(&cron, after))
+        else {
+            continue;
+        };
+        let schedule = Schedule {
+            next_run_at,
+            last_run_at,
+            last_message_id: stored.last_message_id.filter(|_| last_run_at.is_some()),
+            updated_at: stored.updated_at.min(now),
+            ..stored
+        };
+        write(key, &schedule, IfExists::Replace);
+    }
 }
 
 pub fn next_time(cron: &Cron, after: i64) -> Result<i64> {
