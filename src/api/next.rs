@@ -6,6 +6,7 @@ use crate::broker::consume::next::Next;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Json, arguments};
 use crate::pg::calls::function_call::Call;
+use crate::pg::process::client::Client;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
@@ -37,6 +38,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
         lease_seconds: args.lease_seconds.map(arguments::lease_seconds).transpose()?,
         gather_ms: args.gather_ms.map(gather_ms).transpose()?,
         end: wait::end_after(args.timeout_ms)?,
+        client: Client::of_procedure(),
         start: pop::wish(None, None)?,
     };
     let render = |batches: &[Batch]| {

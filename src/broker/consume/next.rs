@@ -7,11 +7,12 @@ use crate::broker::groups::start::Wish;
 use crate::broker::settle::lease;
 use crate::error::Result;
 use crate::pg::calls::procedure;
+use crate::pg::process::client::Client;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::waiters;
 use crate::tables::group_replay;
-use crate::tables::queue::Queue;
+use crate::tables::queue::{self, Queue};
 use crate::tables::subscription;
 use queen_core::options::Interface;
 use std::cell::Cell;
@@ -46,6 +47,7 @@ pub struct Next {
     pub lease_seconds: Option<i32>,
     pub gather_ms: Option<i32>,
     pub end: i64,
+    pub client: Option<Client>,
 }
 
 impl Next {
@@ -84,10 +86,18 @@ impl Next {
             }
             wait.until_popped(commits, emptied.map(|last| last.queue.qid), |tables| {
                 complete(tables)?;
-                self.pop(tables, &render)
+                if self.client.is_some_and(Client::has_left) { self.leave(tables) } else { self.pop(tables, &render) }
             })
         })?;
         Ok((delivered, completed))
+    }
+
+    /// A push may have woken only this consumer, so another one must look in its place.
+    fn leave<T>(&self, tables: &Tables) -> Result<Popped<T>> {
+        if let Some(queue) = queue::find(tables, self.tenant, &self.queue)? {
+            waiters::wake_consumer(queue.qid, &self.group);
+        }
+        Ok(Popped::NoClient)
     }
 
     /// Pops one batch of messages, which may come from several partitions.

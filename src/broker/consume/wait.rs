@@ -51,6 +51,8 @@ pub enum Popped<T> {
     Nothing,
     /// Another transaction is creating or dropping the group or the queue.
     NoGroup,
+    /// The client has closed its connection, so messages would wait for the end of their lease.
+    NoClient,
 }
 
 impl Wait {
@@ -76,6 +78,7 @@ impl Wait {
             })?;
             match popped {
                 Popped::Messages(messages) => return Ok(Some(messages)),
+                Popped::NoClient => return Ok(None),
                 _ if clock::steady() >= self.end => return Ok(None),
                 _ => commits.commit(),
             }

@@ -1,6 +1,7 @@
 //! This process: its clock, settings, errors, memory and sleeps.
 
 pub mod cancel_timer;
+pub mod client;
 pub mod clock;
 pub mod database;
 pub mod error;
