@@ -16,6 +16,8 @@ spec:
         image:
           reference: REGISTRY/queen-files:0.5.0-pg18
     shared_preload_libraries: [queen]
+    # These end the transactions of a pod whose node has vanished.
+    parameters: { tcp_keepalives_idle: "30", tcp_keepalives_interval: "10", tcp_keepalives_count: "3" }
     # Without a synchronous standby, a failover can lose confirmed pushes and acks.
     synchronous: { method: any, number: 1 }
   managed:

@@ -36,6 +36,9 @@ if [ ! -s "$PGDATA/PG_VERSION" ]; then
     cat >>"$new/postgresql.conf" <<CONF
 listen_addresses = '*'
 shared_preload_libraries = 'queen'
+tcp_keepalives_idle = 30
+tcp_keepalives_interval = 10
+tcp_keepalives_count = 3
 CONF
     echo 'host all all all scram-sha-256' >>"$new/pg_hba.conf"
     pg_ctl -D "$new" -w -o "-c listen_addresses='' -c unix_socket_directories=/tmp" start

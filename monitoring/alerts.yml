@@ -104,6 +104,15 @@ groups:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}A {{ $labels.what }} has waited for 30 minutes for jobs of {{ $labels.queue }} that do not end"
           description: "queen.stalls() names the cause: a job runs without reporting progress, workers keep putting jobs off, or no such group reads them."
 
+      - alert: QueenBlockingTransaction
+        expr: max by (database) (queen_blocking_transactions) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.database }}{{ . }}: {{ end }}An open transaction holds up messages"
+          description: "Its client may have vanished. queen.blocking_transactions() names the session, and the statement that ends it."
+
       - alert: QueenTimersOverdue
         expr: min by (database) (queen_timers_overdue) > 0
         for: 5m

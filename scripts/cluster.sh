@@ -42,6 +42,7 @@ is_up() {
 # start_cluster FOLDER [NAME=VALUE...]: starts PostgreSQL with these settings.
 start_cluster() {
     local folder=$1 options="-c unix_socket_directories='$1' -c shared_preload_libraries=queen" option
+    options+=" -c tcp_keepalives_idle=30 -c tcp_keepalives_interval=10 -c tcp_keepalives_count=3"
     shift
     for option in "$@"; do options+=" -c '$option'"; done
     # PostgreSQL inherits stdout. If it were a pipe, reading it would last until PostgreSQL stops.

@@ -29,6 +29,8 @@ series(name, labels, value) AS MATERIALIZED (
     SELECT 'queen_stalled', json_build_array(json_build_array('queue', s.queue), json_build_array('what', s.what)), count(*)
       FROM queen.stalls() s GROUP BY s.queue, s.what
      UNION ALL
+    SELECT 'queen_blocking_transactions', '[]', count(DISTINCT b.statement) FROM queen.blocking_transactions() b
+     UNION ALL
     SELECT 'queen_timers_pending', '[]', count(*) FROM queen.timers
      UNION ALL
     SELECT 'queen_timers_overdue', '[]', count(*) + (SELECT count(*) FROM queen.schedules WHERE next_run_at < now() - interval '10 s')
@@ -100,6 +102,7 @@ SELECT json_agg(json_build_object(
        ('queen_retention_behind_seconds', 'For how long the current round of retention has been due.'),
        ('queen_retention_held_messages', 'Messages beyond completedRetentionSeconds that stay because of a group.'),
        ('queen_deleted_unread_total', 'Messages that retention has deleted before the group had settled them.'),
+       ('queen_blocking_transactions', 'Transactions that have been open for a minute, and hold up messages.'),
        ('queen_stalled', 'Groups, schedules or flows in which work is due, but nothing has ended for 30 minutes.'),
        ('queen_timers_pending', 'Messages that are scheduled for later.'),
        ('queen_timers_overdue', 'Scheduled messages and runs of schedules that are more than 10 seconds late.'),

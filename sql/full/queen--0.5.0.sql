@@ -3827,6 +3827,77 @@ COMMENT ON PROCEDURE queen.wait_job(text, uuid, int, text, text) IS
 Example: CALL queen.wait_job(''exports'', ''00000000-0000-0000-0000-000000000000'', 5000);';
 REVOKE ALL ON PROCEDURE queen.wait_job(text, uuid, int, text, text) FROM PUBLIC;
 
+-- functions/inspect/blocking_transactions.sql
+
+-- Lists the transactions that have been open for a minute and hold up messages, each with the statement that ends it.
+--
+-- The client of such a transaction has usually vanished or hangs. A transaction is listed if it holds messages whose
+-- lease has ended, or if it has used queen and another session that uses queen waits for its locks. Only the default
+-- tenant gets the second kind, which has no queue.
+--
+-- Result: The oldest first. pid is NULL for a prepared transaction. since is when it began or was prepared. waiting is the
+--         number of sessions that wait for it. statement rolls it back, and does nothing to a later transaction of the
+--         same session. It needs a superuser or the transaction's own login.
+-- Errors: None.
+-- Example: SELECT pid, login, since, queue, statement FROM queen.blocking_transactions();
+-- Tables: pg_stat_activity, pg_prepared_xacts and pg_locks; queen.ready, queen.cursor, queen.delivery (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
+-- Inherits: dlq_stats since 0.5.0
+CREATE FUNCTION queen.blocking_transactions()
+    RETURNS TABLE (pid int, login text, since timestamptz, queue text, consumer_group text, waiting bigint, statement text)
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER PARALLEL UNSAFE COST 1000 ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    long_ago constant timestamptz := clock_timestamp() - interval '1 minute';
+    is_default_tenant constant boolean := queen.current_tenant() = '00000000-0000-0000-0000-000000000001';
+BEGIN
+    RETURN QUERY
+    WITH old(pid, transaction, login, since, statement) AS MATERIALIZED (
+        SELECT a.pid, a.backend_xid, a.usename, a.xact_start,
+               format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = %s AND xact_start = %L;',
+                      a.pid, to_json(a.xact_start) #>> '{}')
+          FROM pg_stat_activity a
+         WHERE a.datname = current_database() AND a.backend_type = 'client backend' AND a.xact_start < long_ago
+           AND a.pid <> pg_backend_pid()
+         UNION ALL
+        SELECT NULL, p.transaction, p.owner, p.prepared, format('ROLLBACK PREPARED %L;', p.gid)
+          FROM pg_prepared_xacts p WHERE p.database = current_database() AND p.prepared < long_ago),
+    -- The rest is read only if there is an old transaction.
+    held AS MATERIALIZED (SELECT l.* FROM pg_locks l WHERE EXISTS (SELECT FROM old)),
+    -- A prepared transaction has no pid, so the lock on its own id tells which other locks it has.
+    user_of_queen AS MATERIALIZED (
+        SELECT l.virtualtransaction, l.pid, array_agg(l.transactionid::text) FILTER (WHERE l.granted) AS transactions,
+               bool_or(NOT l.granted) AS waits
+          FROM held l LEFT JOIN pg_class c
+            ON c.oid = l.relation AND l.database = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
+         GROUP BY 1, 2 HAVING bool_or(c.relnamespace = 'queen'::regnamespace)),
+    suspect AS MATERIALIZED (
+        SELECT o.*, u.waits,
+               (SELECT count(DISTINCT w.pid)
+                  FROM held w JOIN user_of_queen waiter ON waiter.pid = w.pid
+                  JOIN held h ON h.virtualtransaction = u.virtualtransaction AND h.granted
+                   AND (h.locktype, h.database, h.relation, h.transactionid, h.virtualxid, h.classid, h.objid)::text
+                     = (w.locktype, w.database, w.relation, w.transactionid, w.virtualxid, w.classid, w.objid)::text
+                 WHERE NOT w.granted AND coalesce(o.pid, 0) = ANY (pg_blocking_pids(w.pid))) AS waiting
+          FROM old o JOIN user_of_queen u ON u.pid = o.pid OR u.pid IS NULL AND o.transaction::text = ANY (u.transactions)),
+    overdue AS MATERIALIZED (SELECT l.* FROM queen.overdue_leases() l WHERE EXISTS (SELECT FROM suspect))
+    SELECT s.pid, s.login::text COLLATE "default", s.since, l.queue, l.consumer_group, s.waiting, s.statement
+      FROM suspect s LEFT JOIN overdue l ON l.transaction::text = s.transaction::text
+     WHERE l.queue IS NOT NULL OR is_default_tenant AND s.waiting > 0 AND NOT s.waits
+     ORDER BY s.since, s.pid, l.queue, l.consumer_group;
+END
+$$;
+
+COMMENT ON FUNCTION queen.blocking_transactions() IS
+'Lists the transactions that have been open for a minute and hold up messages, each with the statement that ends it.
+Example: SELECT pid, login, since, queue, statement FROM queen.blocking_transactions();';
+REVOKE ALL ON FUNCTION queen.blocking_transactions() FROM PUBLIC;
+
 -- functions/inspect/count_jobs.sql
 
 -- Counts the jobs that queen.list_jobs finds, by state.
@@ -4541,6 +4612,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
 --   lastCompletedAt.
 -- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
+-- - blocking_transaction: a row of queen.blocking_transactions, critical after 5 minutes; also pid and statement.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
 -- - discard_approval: a request to discard dead letters that another person than `by` must approve; also requestId and
@@ -4817,6 +4889,21 @@ BEGIN
                                    WHEN 'flow' THEN (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = s.flow_id)
                                    ELSE 1 END OFFSET 0) n(open)
           ORDER BY row_number() OVER (PARTITION BY s.what ORDER BY n.open DESC, s.since) LIMIT 10)
+         UNION ALL
+        (SELECT CASE WHEN b.since < now - interval '5 minutes' THEN critical ELSE warning END,
+                1 + b.waiting + coalesce((SELECT max(g.harm) FROM late g WHERE (g.queue, g.consumer_group) = (b.queue, b.consumer_group)), 0),
+                1, b.since, json_build_object(
+                    'kind', 'blocking_transaction', 'queue', b.queue, 'group', b.consumer_group, 'since', b.since,
+                    'pid', b.pid, 'statement', b.statement,
+                    'text', format(CASE WHEN b.pid IS NULL
+                                        THEN 'A prepared transaction of %2$s has been undecided for %3$s seconds, and %4$s. '
+                                             'Commit it if its transaction manager has decided so. Otherwise roll it back: %5$s'
+                                        ELSE 'Session %s of %s has had a transaction open for %s seconds, and %s. '
+                                             'If its client has vanished or hangs, roll it back: %s' END,
+                                   b.pid, b.login, round(extract(epoch FROM now - b.since)),
+                                   CASE WHEN b.queue IS NULL THEN 'other sessions wait for it' ELSE 'holds messages whose lease has ended' END,
+                                   b.statement))
+           FROM queen.blocking_transactions() b LIMIT 10)
          UNION ALL
         (SELECT warning, count(*), 7, min(f.created_at), json_build_object(
                     'kind', 'unsealed_flow', 'queue', f.queue, 'count', count(*), 'since', min(f.created_at),
@@ -7584,8 +7671,10 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 --   and only if the function or the trigger's arguments name the queue.
 -- - no_login: only superusers can push and pop.
 -- - no_lock_timeout: a login that may push has no lock_timeout.
+-- - no_keepalives: the database has no tcp_keepalives_idle.
+-- - no_send_timeout: a login that may push or pop, and that cannot dump queen's tables, has no tcp_user_timeout.
 -- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
--- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last three kinds, an explicit 0 counts as a decision.
+-- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last five kinds, an explicit 0 counts as a decision.
 --
 -- Kinds for the queues of the current tenant:
 --
@@ -7754,7 +7843,7 @@ BEGIN
                    'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give the new login '
                    'a password, and let the application use it.',
                    format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
-                          'ALTER ROLE %1$I SET lock_timeout = ''5s'';', free.name, db)
+                          'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)
               FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
              WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL
              ORDER BY n LIMIT 1)
@@ -7765,13 +7854,30 @@ BEGIN
                    format('ALTER ROLE %I IN DATABASE %I SET lock_timeout = ''5s'';', l.name, db)
               FROM login l WHERE l.may_push AND NOT EXISTS (SELECT FROM chosen c WHERE c.name = 'lock_timeout' AND c.login IN (0, l.oid))
             UNION ALL
+            SELECT 3, 'no_keepalives', 'tcp_keepalives_idle',
+                   'If a client''s machine vanishes, its transactions hold their messages and keys for two hours. After the '
+                   'statement, new sessions end a minute after that. PgBouncer needs keepalives of its own.',
+                   string_agg(format('ALTER DATABASE %I SET %s = %s;', db, w.name, w.value), ' ')
+              FROM (VALUES ('tcp_keepalives_idle', 30), ('tcp_keepalives_interval', 10), ('tcp_keepalives_count', 3)) w(name, value)
+             WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name IN (w.name, 'tcp_keepalives_idle') AND c.login = 0)
+            HAVING count(*) > 0
+            UNION ALL
+            SELECT 4, 'no_send_timeout', l.name,
+                   'If the machine of this login vanishes during a statement, keepalives do not help, and its transaction stays for '
+                   '15 minutes. The limit also ENDS a new session that stops reading a large result for a minute, so use another '
+                   'login for pg_dump and COPY.',
+                   format('ALTER ROLE %I IN DATABASE %I SET tcp_user_timeout = ''60s'';', l.name, db)
+              FROM login l
+             WHERE NOT has_table_privilege(l.oid, 'queen.segment', 'SELECT')
+               AND NOT EXISTS (SELECT FROM chosen c WHERE c.name = 'tcp_user_timeout' AND c.login IN (0, l.oid))
+            UNION ALL
             SELECT w.place, w.kind, w.name, w.harm, format('ALTER DATABASE %I SET %s = %L;', db, w.name, w.value)
               FROM (VALUES
-                   (3, 'no_idle_timeout', 'idle_in_transaction_session_timeout', '1h',
+                   (5, 'no_idle_timeout', 'idle_in_transaction_session_timeout', '1h',
                     'A forgotten transaction holds its partitions and keeps vacuum back for ever. The limit applies to new sessions.'),
-                   (4, 'kept_for_ever', 'queen.trace_days', '30',
+                   (6, 'kept_for_ever', 'queen.trace_days', '30',
                     'Traces and the notes of jobs pile up. The statement DELETES them after 30 days. Restart the sidecars after it.'),
-                   (4, 'kept_for_ever', 'queen.audit_log_days', '365',
+                   (6, 'kept_for_ever', 'queen.audit_log_days', '365',
                     'Routine entries of the audit log pile up. The statement DELETES them after a year; approvals, replays and '
                     'discards stay. Restart the sidecars after it.')) w(place, kind, name, value, harm)
              WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))
@@ -7986,7 +8092,7 @@ BEGIN
         (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule keep_schedule run_timers'),
         (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases begin_once finish_once fail_once process_once original_message declare_events has_handler has_work job_setup pop_each pop_events pop_jobs refuse_job report_worker'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
-        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at count_jobs list_jobs rate stalls'),
+        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group declare_jobs drop_consumer_group drop_queue erase keep_rate run_jobs_now run_now'),
         (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
@@ -10543,6 +10649,25 @@ COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
 Example: SELECT queen.offset_before(1, -1, 100, now());';
 REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
 
+-- functions/internal/overdue_leases.sql
+
+-- Part of blocking_transactions: lists the open transactions that hold messages whose lease has ended.
+--
+-- Result: transaction is an xid.
+-- Errors: None.
+-- Example: SELECT queen.overdue_leases();
+-- Tables: queen.ready, queen.cursor, queen.delivery (read).
+-- Locks: None.
+CREATE FUNCTION queen.overdue_leases()
+    RETURNS TABLE (transaction bigint, queue text, consumer_group text)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_overdue_leases';
+
+COMMENT ON FUNCTION queen.overdue_leases() IS
+'Part of blocking_transactions: lists the open transactions that hold messages whose lease has ended.
+Example: SELECT queen.overdue_leases();';
+REVOKE ALL ON FUNCTION queen.overdue_leases() FROM PUBLIC;
+
 -- functions/internal/payload_filter.sql
 
 -- Part of other functions: reads the JSON path by which a filter selects payloads.
@@ -12209,6 +12334,7 @@ GRANT EXECUTE ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid
 GRANT EXECUTE ON FUNCTION queen.seal_flow(uuid) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.set_progress(uuid, text, jsonb) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.wait_job(text, uuid, int, text, text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.blocking_transactions() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.count_jobs(jsonb, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;

@@ -79,3 +79,15 @@ pub fn queued_commits(call: &Call, _: NoArguments) -> Result<Datum> {
     }
     rows.done()
 }
+
+pub fn overdue_leases(call: &Call, _: NoArguments) -> Result<Datum> {
+    let (tables, mut rows) = (&Tables::default(), call.rows());
+    for queue in queue::of_tenant(tables, settings::tenant()?)? {
+        for group in subscription::one_per_name(tables, queue.qid) {
+            for transaction in stalls::transactions_with_overdue_leases(tables, &group) {
+                rows.put(&[Value::Int8(transaction.into()), Value::Text(&queue.name), Value::Text(&group.name)]);
+            }
+        }
+    }
+    rows.done()
+}

@@ -39,6 +39,7 @@ pub mod message_fate;
 pub mod missed_count;
 pub mod new_name;
 pub mod newest_row;
+pub mod open_lease;
 pub mod outcome;
 pub mod overlap;
 pub mod parallel_cursor;

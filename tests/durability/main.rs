@@ -19,3 +19,4 @@ mod schedules;
 mod standby;
 mod subscriber;
 mod timers;
+mod vanished_clients;

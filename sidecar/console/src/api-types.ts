@@ -2671,6 +2671,7 @@ export interface LiveStatus {
             | "stalled"
             | "undecrypted"
             | "deleted_unread"
+            | "blocking_transaction"
             | "dated_ahead"
             | "commits_queue_up"
             | "outside_namespace"
@@ -2691,6 +2692,8 @@ export interface LiveStatus {
         messageId?: string | null
         lastCompletedAt?: string | null
         flowId?: string | null
+        pid?: number | null
+        statement?: string
         what?: "group" | "schedule" | "flow"
         cause?: string
         shard?: number

@@ -33,6 +33,7 @@
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
 --   lastCompletedAt.
 -- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
+-- - blocking_transaction: a row of queen.blocking_transactions, critical after 5 minutes; also pid and statement.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
 -- - discard_approval: a request to discard dead letters that another person than `by` must approve; also requestId and
@@ -309,6 +310,21 @@ BEGIN
                                    WHEN 'flow' THEN (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = s.flow_id)
                                    ELSE 1 END OFFSET 0) n(open)
           ORDER BY row_number() OVER (PARTITION BY s.what ORDER BY n.open DESC, s.since) LIMIT 10)
+         UNION ALL
+        (SELECT CASE WHEN b.since < now - interval '5 minutes' THEN critical ELSE warning END,
+                1 + b.waiting + coalesce((SELECT max(g.harm) FROM late g WHERE (g.queue, g.consumer_group) = (b.queue, b.consumer_group)), 0),
+                1, b.since, json_build_object(
+                    'kind', 'blocking_transaction', 'queue', b.queue, 'group', b.consumer_group, 'since', b.since,
+                    'pid', b.pid, 'statement', b.statement,
+                    'text', format(CASE WHEN b.pid IS NULL
+                                        THEN 'A prepared transaction of %2$s has been undecided for %3$s seconds, and %4$s. '
+                                             'Commit it if its transaction manager has decided so. Otherwise roll it back: %5$s'
+                                        ELSE 'Session %s of %s has had a transaction open for %s seconds, and %s. '
+                                             'If its client has vanished or hangs, roll it back: %s' END,
+                                   b.pid, b.login, round(extract(epoch FROM now - b.since)),
+                                   CASE WHEN b.queue IS NULL THEN 'other sessions wait for it' ELSE 'holds messages whose lease has ended' END,
+                                   b.statement))
+           FROM queen.blocking_transactions() b LIMIT 10)
          UNION ALL
         (SELECT warning, count(*), 7, min(f.created_at), json_build_object(
                     'kind', 'unsealed_flow', 'queue', f.queue, 'count', count(*), 'since', min(f.created_at),

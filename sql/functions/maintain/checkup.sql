@@ -14,8 +14,10 @@
 --   and only if the function or the trigger's arguments name the queue.
 -- - no_login: only superusers can push and pop.
 -- - no_lock_timeout: a login that may push has no lock_timeout.
+-- - no_keepalives: the database has no tcp_keepalives_idle.
+-- - no_send_timeout: a login that may push or pop, and that cannot dump queen's tables, has no tcp_user_timeout.
 -- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
--- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last three kinds, an explicit 0 counts as a decision.
+-- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last five kinds, an explicit 0 counts as a decision.
 --
 -- Kinds for the queues of the current tenant:
 --
@@ -184,7 +186,7 @@ BEGIN
                    'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give the new login '
                    'a password, and let the application use it.',
                    format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
-                          'ALTER ROLE %1$I SET lock_timeout = ''5s'';', free.name, db)
+                          'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)
               FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
              WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL
              ORDER BY n LIMIT 1)
@@ -195,13 +197,30 @@ BEGIN
                    format('ALTER ROLE %I IN DATABASE %I SET lock_timeout = ''5s'';', l.name, db)
               FROM login l WHERE l.may_push AND NOT EXISTS (SELECT FROM chosen c WHERE c.name = 'lock_timeout' AND c.login IN (0, l.oid))
             UNION ALL
+            SELECT 3, 'no_keepalives', 'tcp_keepalives_idle',
+                   'If a client''s machine vanishes, its transactions hold their messages and keys for two hours. After the '
+                   'statement, new sessions end a minute after that. PgBouncer needs keepalives of its own.',
+                   string_agg(format('ALTER DATABASE %I SET %s = %s;', db, w.name, w.value), ' ')
+              FROM (VALUES ('tcp_keepalives_idle', 30), ('tcp_keepalives_interval', 10), ('tcp_keepalives_count', 3)) w(name, value)
+             WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name IN (w.name, 'tcp_keepalives_idle') AND c.login = 0)
+            HAVING count(*) > 0
+            UNION ALL
+            SELECT 4, 'no_send_timeout', l.name,
+                   'If the machine of this login vanishes during a statement, keepalives do not help, and its transaction stays for '
+                   '15 minutes. The limit also ENDS a new session that stops reading a large result for a minute, so use another '
+                   'login for pg_dump and COPY.',
+                   format('ALTER ROLE %I IN DATABASE %I SET tcp_user_timeout = ''60s'';', l.name, db)
+              FROM login l
+             WHERE NOT has_table_privilege(l.oid, 'queen.segment', 'SELECT')
+               AND NOT EXISTS (SELECT FROM chosen c WHERE c.name = 'tcp_user_timeout' AND c.login IN (0, l.oid))
+            UNION ALL
             SELECT w.place, w.kind, w.name, w.harm, format('ALTER DATABASE %I SET %s = %L;', db, w.name, w.value)
               FROM (VALUES
-                   (3, 'no_idle_timeout', 'idle_in_transaction_session_timeout', '1h',
+                   (5, 'no_idle_timeout', 'idle_in_transaction_session_timeout', '1h',
                     'A forgotten transaction holds its partitions and keeps vacuum back for ever. The limit applies to new sessions.'),
-                   (4, 'kept_for_ever', 'queen.trace_days', '30',
+                   (6, 'kept_for_ever', 'queen.trace_days', '30',
                     'Traces and the notes of jobs pile up. The statement DELETES them after 30 days. Restart the sidecars after it.'),
-                   (4, 'kept_for_ever', 'queen.audit_log_days', '365',
+                   (6, 'kept_for_ever', 'queen.audit_log_days', '365',
                     'Routine entries of the audit log pile up. The statement DELETES them after a year; approvals, replays and '
                     'discards stay. Restart the sidecars after it.')) w(place, kind, name, value, harm)
              WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))

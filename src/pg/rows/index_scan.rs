@@ -385,6 +385,13 @@ impl InProgress {
         let (InProgress::Insert(xid) | InProgress::Delete(xid)) = self;
         transaction::wait_for(xid);
     }
+
+    /// Returns the id of the whole transaction, also if it has written the row behind a savepoint.
+    pub fn top_transaction(self) -> u32 {
+        let (InProgress::Insert(xid) | InProgress::Delete(xid)) = self;
+        // SAFETY: a scan of this transaction has seen `xid` running, so `pg_subtrans` still has it.
+        unsafe { pg_sys::SubTransGetTopmostTransaction(xid) }.into_inner()
+    }
 }
 
 impl Drop for Scan<'_> {
