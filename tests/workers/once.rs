@@ -257,6 +257,7 @@ async fn check_early_commit(ledger: Ledger, fault: &str) {
     assert_eq!(ledger.booked("service").await, ENTRIES);
     assert_eq!(ledger.scene.dead_letters("transaction_id").await, ENTRIES);
     for error in ledger.scene.dead_letters("error").await {
+        assert!(error.contains("committed or rolled back"), "{error}");
         assert!(error.contains("committed early") && error.contains("runs the whole handler again"), "{error}");
     }
     let codes = format!("SELECT string_agg(DISTINCT error_code, ' ') FROM queen.dlq_list(queue => '{QUEUE}')");

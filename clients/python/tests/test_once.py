@@ -18,7 +18,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from conftest import URL, drain, running, value, wait_for
 from once_sources import KINDS, execute, open_source
-from queen_jobs import Deferred, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
+from queen_jobs import Deferred, JobError, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
 from queen_jobs.connections import is_sqlalchemy
 from queen_jobs.database import TRANSACTION_STATUS
 from queen_jobs.settler import Settler
@@ -101,7 +101,8 @@ async def test_each_way_to_end_books_once(
         await drain(database, Worker(task, concurrency=3))
     assert {case: [one.outcome for one in attempts if one.job.job_id == ids[case]] for case in ids} == expected
     assert booked(database) == sorted(stored)
-    assert ["committed early" in error for error in dead_letters(database, queue)] == [True, True]
+    assert ["early: it committed or rolled back" in error for error in dead_letters(database, queue)] == [True, True]
+    assert "run that statement in a savepoint" in caplog.text
     result = task.result(database, ids["returns"])
     assert (result.value, result.progress) == ("returns", 100)
     assert task.result(database, ids["takes the manual steps"]).value == "noted"
@@ -470,6 +471,8 @@ async def test_wrong_uses_are_explained(database: psycopg.Connection) -> None:
             (lambda: once(source.given)(book), "would block the event loop"),
             (lambda: once(source.given)(lambda session: None), "named `tx`"),
             (lambda: once(source.given)(job("q")(book)), "below `@job`"),
+            (lambda: once(source.given)(Subscriber("q", "g").on("A")(lambda event, tx: None)), "`@once`.* below"),
+            (lambda: once(source.given)(Subscriber("q", "g").on("A")(lambda event, tx=None: None)), "`@once`.* below"),
             (once(lambda: None)(lambda tx: None), "has returned NoneType"),
             (once(source.given)(lambda tx: asyncio.Future()), "needs `async def`"),
         ]:
@@ -507,3 +510,24 @@ async def test_the_test_helpers_use_the_source_or_a_savepoint(kind: str, databas
                 await execute(own.connection, "SELECT 1 / (count(*) = 4)::int FROM ledger")
                 raise InterruptedError
         assert booked(database) == ["event", "job"]
+
+
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "django"])
+async def test_use_transaction_explains_an_ended_or_aborted_transaction(kind: str) -> None:
+    async def body(case: str, tx: Any) -> None:
+        if case == "swallow":
+            with suppress(Exception):
+                await execute(tx, "SELECT 1 / 0")
+            return
+        command = case.split()[0]
+        await (resolved(getattr(tx, command)()) if is_sqlalchemy(tx) else execute(tx, command))
+        if case == "commit and go on":
+            await execute(tx, "SELECT 1")
+
+    for case in ["swallow", "commit", "commit and go on", "rollback"]:
+        async with open_source(kind) as source, AsyncExitStack() as stack:
+            own = await borrow(stack, source.given, is_async=source.is_async)
+            await own.begin(NO_OPERATION)
+            advice = "in a savepoint" if case == "swallow" else "committed early"
+            with use_transaction(own.connection), pytest.raises(JobError, match=advice):
+                await resolved(source.once(body)(case))

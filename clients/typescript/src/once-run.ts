@@ -1,13 +1,14 @@
 // Runs a handler of `once` in a worker, and finds out what has become of its transaction.
 
-import type { Connection } from "./connection.js";
+import { setTimeout as pause } from "node:timers/promises";
+import { type Connection, isLasting } from "./connection.js";
 import type { Attempt, OnceCall } from "./context.js";
 import { CURRENT_TRANSACTION, codeOf, fetchJson, fetchText, type Session } from "./database.js";
 import { LeaseLostError } from "./errors.js";
 import type { Held } from "./leases.js";
 import type { Logger } from "./log.js";
 import { type Marks, marksOf } from "./message.js";
-import { COMMITTED_EARLY, summary } from "./policy.js";
+import { COMMITTED_EARLY, explainAborted, summary } from "./policy.js";
 import { type Returned, returnedOf } from "./returned.js";
 import { RENEW, TRANSACTION_STATUS } from "./statements.js";
 import { isPoolTimeout, type Transactions } from "./transactions.js";
@@ -31,6 +32,7 @@ const REFUSAL = /^(?!08|57P|E)[\dA-Z]{5}$/;
 /** How long the worker waits for a commit whose answer is lost, and its pause before it asks again, in seconds. */
 const COMMIT_WAIT_TIME = 2;
 const POLL_PAUSE = 0.05;
+const OUTAGE_PAUSE = 0.25;
 
 const NO_OWN_TRANSACTION =
   "the function given to `once` must open a transaction on a connection of its own for each call; use a pool";
@@ -223,7 +225,7 @@ export class OnceRun {
       this.#mayHaveSentCommit = true;
     } catch (error) {
       this.#mayHaveSentCommit = send === commitWith && !REFUSAL.test(codeOf(error) ?? "");
-      throw error;
+      throw explainAborted(error);
     }
   }
 
@@ -255,11 +257,25 @@ export class OnceRun {
     if (this.#transaction === undefined) return false;
     const end = now() + COMMIT_WAIT_TIME;
     do {
-      const answer = await this.connection.fetch(TRANSACTION_STATUS, [this.#transaction]).catch(() => undefined);
+      const answer = await this.#fetchStatus([this.#transaction]).catch(() => undefined);
       const status = answer?.rows[0]?.[0];
       const mayChange = !answer || (status === "in progress" && this.#mayHaveSentCommit);
       if (!mayChange) return status === "committed";
     } while (now() < end && (await sleep(POLL_PAUSE, this.context.signal)));
     return false;
+  }
+
+  /** Only this can show an early commit, so it waits for the end of an outage while the lease lasts. */
+  async #fetchStatus(names: string[]): ReturnType<Connection["fetch"]> {
+    while (true) {
+      try {
+        return await this.connection.fetch(TRANSACTION_STATUS, names);
+      } catch (error) {
+        const { reason } = this.held.control.ending;
+        const isInterrupted = reason && reason.name !== "TimeoutError";
+        if (isLasting(error) || this.#mayHaveSentCommit || isInterrupted || now() >= this.held.expiresAt) throw error;
+      }
+      await pause(OUTAGE_PAUSE * 1000, undefined, { ref: false });
+    }
   }
 }

@@ -1,9 +1,16 @@
 // Wraps a handler, so that its work commits together with the completion of its job or event.
 
 import { type Context, type OnceCall, RUN_ONCE, type RunningAttempt, type RunOnce } from "./context.js";
+import { fetchText } from "./database.js";
+import { Fatal } from "./errors.js";
+import { refuseForgottenAwait } from "./forgotten-await.js";
 import { isPlainFunction } from "./input.js";
+import { COMMITTED_EARLY, explainAborted } from "./policy.js";
 import { shared } from "./shared.js";
 import { type TransactionOf, type TransactionSource, transactionsOf } from "./transactions.js";
+
+const ASSIGN_ID = "SELECT pg_current_xact_id()::text AS result";
+const STATUS = "SELECT pg_xact_status($1::text::xid8) AS result";
 
 /** The results of `once`. */
 export const onceHandlers = shared("once-handlers", () => new WeakSet<object>());
@@ -23,13 +30,17 @@ export function once<
   handler: (payload: Payload, tx: TransactionOf<Source>, context: Given) => Result | PromiseLike<Result>,
 ): (payload: Payload, context: Given) => Promise<Result> {
   const transactions = transactionsOf(source);
+  if (handler === undefined && transactions.needsCheck) {
+    throw new TypeError("the source of connections is missing: write `once(pool, handler)`");
+  }
   if (!isPlainFunction(handler)) {
     throw new TypeError("`once` needs a function (payload, tx, context) that is no generator");
   }
   const wrapped = (payload: Payload, context: Given) => {
     // The context leads to the worker, so other wrappers may stand between the two.
     const run: RunOnce = Object(context)[RUN_ONCE] ?? runWithoutBroker;
-    const handle = (part: unknown, tx: unknown) => handler(part as Payload, tx as TransactionOf<Source>, context);
+    const handle = (part: unknown, tx: unknown) =>
+      refuseForgottenAwait(tx, () => handler(part as Payload, tx as TransactionOf<Source>, context));
     return run({ transactions, payload, handle }) as Promise<Result>;
   };
   onceHandlers.add(wrapped);
@@ -40,10 +51,22 @@ export function once<
 export async function runWithoutBroker({ transactions, payload, handle }: OnceCall): Promise<unknown> {
   let value: unknown;
   await transactions.run(async ({ tx, query, beginWith }) => {
-    await beginWith?.("SELECT 1", []);
-    value = await handle(payload, tx);
-    // If the handler has swallowed an error, an ORM would take the rollback for a commit.
-    await query("SELECT 1", []);
+    const id = await fetchText(beginWith ?? query, ASSIGN_ID, []);
+    const status = () => fetchText(query, STATUS, [id]);
+    try {
+      value = await handle(payload, tx);
+    } catch (cause) {
+      if ((await status().catch(() => undefined)) !== "committed") throw cause;
+      throw Object.assign(committedEarly(), { cause });
+    }
+    try {
+      // Knex refuses statements after its own `commit` or `rollback`.
+      if (Object(tx).isCompleted?.() || (await status()) !== "in progress") throw committedEarly();
+    } catch (error) {
+      throw explainAborted(error);
+    }
   });
   return value;
 }
+
+const committedEarly = () => new Fatal(COMMITTED_EARLY.error as string);

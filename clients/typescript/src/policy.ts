@@ -1,5 +1,6 @@
 // Decides after an attempt whether the job is done, tried again, deferred, or a dead letter.
 
+import { codeOf } from "./database.js";
 import { Deferred, Fatal, JobError } from "./errors.js";
 import type { Outcome } from "./hooks.js";
 import { isObject } from "./input.js";
@@ -45,9 +46,20 @@ export const COMMITTED: Settlement = { status: "completed" };
 export const COMMITTED_EARLY = deadLetter(
   "permanent",
   "committed_early",
-  "the handler committed early: it ended the transaction of once itself, so a part of its work may be stored. " +
-    "A replay runs the whole handler again",
+  "the handler committed early: it committed or rolled back the transaction of once itself, so a part of its work " +
+    "may be stored. A replay runs the whole handler again",
 );
+
+const ABORTED_TRANSACTION = "25P02";
+
+/** Explains the error of a statement that `once` sends after its handler has returned. */
+export function explainAborted(error: unknown): unknown {
+  if (codeOf(error) !== ABORTED_TRANSACTION) return error;
+  return new JobError(
+    "the handler has caught the error of a statement, but PostgreSQL has aborted the transaction, so its work is " +
+      "rolled back. To go on after an error, run that statement in a savepoint",
+  );
+}
 
 export const MALFORMED = deadLetter("malformed", "malformed_envelope", "malformed envelope");
 

@@ -85,7 +85,8 @@ describe("once", { concurrency: 4 }, () => {
         }),
       );
       const ids = await task.enqueueMany(pool, [...MISHAPS.keys()]);
-      await withWorker({ jobs: [task] }, () => settled(task.queue));
+      const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
+      assert.match(log, /has caught the error of a statement.*savepoint/);
       assert.deepEqual(await booked(task.queue), [...MISHAPS.keys()]);
       for (const id of ids) assert.equal((await task.result(pool, id)).value.runs, 2);
     });
@@ -101,6 +102,42 @@ describe("once", { concurrency: 4 }, () => {
       await task.enqueueMany(pool, [1, 2]);
       await withWorker({ jobs: [task] }, () => settled(task.queue));
       assert.deepEqual(await deadCodes(task.queue), ["committed_early", "committed_early"]);
+    });
+
+    if (!driver.includes("postgres.js")) {
+      test(`${driver}: a forgotten await fails the attempt, and stores nothing`, async (t) => {
+        const { source } = await open(t);
+        const handler = once(source, async (starts: number[], tx, { queue }) => {
+          starts.forEach(async (start) => {
+            for (const n of [0, 1, 2]) await book(tx, queue, start + n);
+          });
+        });
+        const task = job(options(1), handler);
+        await task.enqueueMany(pool, [[10], [20, 30]]);
+        assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /Put `await`/);
+        await assert.rejects(runJob(task, [40]), /Put `await`/);
+        assert.deepEqual([await booked(task.queue), (await deadCodes(task.queue)).length], [[], 2]);
+      });
+    }
+
+    test(`${driver}: runJob explains an ended or aborted transaction`, async (t) => {
+      const { source } = await open(t);
+      const handler = once(source, async (text: string, tx) => {
+        await send(tx, text).catch(() => {});
+        if (text.endsWith("throws")) throw new Error("after the commit");
+      });
+      const task = job(options(), handler);
+      for (const text of ["COMMIT", "COMMIT AND CHAIN", "COMMIT -- throws", "ROLLBACK", "SELECT 1 / 0"]) {
+        const expected = text.startsWith("SELECT") ? /in a savepoint/ : /committed early: it committed or rolled back/;
+        let inTest: Promise<unknown> = Promise.resolve();
+        const surround = once(source, (_, transaction) => {
+          inTest = runJob(task, text, { transaction });
+          return inTest;
+        });
+        await assert.rejects(surround(undefined, undefined as never));
+        await assert.rejects(inTest, expected);
+        await assert.rejects(runJob(task, text), expected);
+      }
     });
 
     test(`${driver}: a cancelled handler loses its locks, and can write no more`, async (t) => {

@@ -10,6 +10,8 @@ import pg from "pg";
 import postgres from "postgres";
 import { Fatal, job, once, publish, Subscriber, type Transactional } from "queen-jobs";
 import { z } from "zod";
+import { Connection } from "../dist/connection.js";
+import { TRANSACTION_STATUS } from "../dist/statements.js";
 import { BOOK, booked, deadCodes, options, outcomesOf } from "./ledger.js";
 import { column, inTransaction, newQueue, pool, settled, subscribeUntil, until, url, withWorker } from "./support.js";
 
@@ -182,6 +184,26 @@ describe("once", { concurrency: 3 }, () => {
     }
     await client.end();
   });
+});
+
+test("once says which of its arguments is missing", () => {
+  assert.throws(() => once(async () => {}, undefined as never), /source of connections is missing/);
+  assert.throws(() => once(pool, undefined as never), /needs a function/);
+});
+
+test("an early commit is filed after an outage", async (t) => {
+  const { fetch } = Connection.prototype;
+  let failures = 3;
+  t.mock.method(Connection.prototype, "fetch", async function (this: Connection, ...values: Parameters<typeof fetch>) {
+    if (values[0] !== TRANSACTION_STATUS || failures-- <= 0) return fetch.apply(this, values);
+    await sleep(700);
+    throw new Error("no connection");
+  });
+  const handler = once(pool, (_: object, tx) => tx.query("COMMIT").then(() => assert.fail("after the commit")));
+  const task = job(options(1), handler);
+  await task.enqueue(pool, {});
+  await withWorker({ jobs: [task] }, () => settled(task.queue));
+  assert.deepEqual(await deadCodes(task.queue), ["committed_early"]);
 });
 
 test("the parameters of a failed statement reach neither the log nor the dead letter", async () => {

@@ -14,8 +14,8 @@ pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(315_360_000);
 /// The shortest pause after a completion that was not committed.
 const MIN_UNDONE_PAUSE: Duration = Duration::from_secs(1);
 
-pub(crate) const COMMITTED_EARLY: &str = "the handler committed early: it ended the transaction of once itself, so a \
-    part of its work may be stored. A replay runs the whole handler again";
+pub(crate) const COMMITTED_EARLY: &str = "the handler committed early: it committed or rolled back the transaction \
+    of once itself, so a part of its work may be stored. A replay runs the whole handler again";
 const UNDONE: &str = "the handler completed the job, but did not commit that transaction";
 
 /// How a worker treats the jobs of a queue.

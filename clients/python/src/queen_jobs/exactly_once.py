@@ -10,13 +10,15 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
+from .connections import is_instance
 from .context import current_job
 from .convert import Parameters
 from .job import ONCE_ATTRIBUTE, is_generator
 from .log import warn_once
-from .once_run import DoneMeanwhileError, OnceRun, current_run
+from .once_run import DoneMeanwhileError, OnceRun, current_run, explain_aborted
 from .policy import CommittedEarlyError
 from .sources import borrow, check_source, is_pool_exhausted
+from .subscriber import subscribed_functions
 from .transactions import NO_OPERATION, Transaction, resolved, transaction_on
 
 P = ParamSpec("P")
@@ -73,7 +75,8 @@ def once(source: object) -> _Decorator:
 
 def wrap(handler: Callable[..., Any], source: object, *, parameter: str | None) -> Callable[..., Any]:
     """Return the handler without the parameter that gets the transaction."""
-    if hasattr(handler, "enqueue") or hasattr(handler, ONCE_ATTRIBUTE):
+    is_subscribed = inspect.isfunction(handler) and handler in subscribed_functions
+    if is_subscribed or hasattr(handler, "enqueue") or hasattr(handler, ONCE_ATTRIBUTE):
         raise TypeError("write `@once` one time, below `@job`, `@task` or `@subscriber.on`")
     if is_generator(inspect.unwrap(handler)):
         raise TypeError("a handler under `once` cannot contain `yield`, because a call would not run it")
@@ -133,7 +136,7 @@ class _Handler:
             async with AsyncExitStack() as stack:
                 return await self._run_in_savepoint(await borrow(stack, self._source, is_async=False), arguments)
         if test_connections:
-            return await self._run_in_savepoint(transaction_on(test_connections[-1], is_async=self.is_async), arguments)
+            return await self._run_in_test(transaction_on(test_connections[-1], is_async=self.is_async), arguments)
         return await self._run_directly(arguments)
 
     async def _run_in_worker(self, run: OnceRun, arguments: dict[str, Any]) -> Any:
@@ -147,7 +150,8 @@ class _Handler:
             if any(run.is_new):
                 returned = await self._call(transaction, arguments | run.drop_done_events())
                 await _prepare_commit(transaction)
-            await run.commit(transaction, returned)
+            with explain_aborted():
+                await run.commit(transaction, returned)
             return returned
 
     async def _run_directly(self, arguments: dict[str, Any]) -> Any:
@@ -157,13 +161,34 @@ class _Handler:
             await transaction.begin(NO_OPERATION)
             returned = await self._call(transaction, arguments)
             await _prepare_commit(transaction)
-            await transaction.commit(NO_OPERATION)
+            with explain_aborted():
+                await transaction.commit(NO_OPERATION)
             return returned
 
     async def _run_in_savepoint(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
         async with AsyncExitStack() as stack:
             await transaction.savepoint(stack)
             return await self._call(transaction, arguments)
+
+    async def _run_in_test(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+        first_id, has_ended = "", False
+        try:
+            async with AsyncExitStack() as stack:
+                await transaction.savepoint(stack)
+                first_id = await transaction.join()
+                returned = await self._call(transaction, arguments)
+                with explain_aborted():
+                    has_ended = transaction.has_ended() or await transaction.status_of(first_id) != "in progress"
+                if has_ended:
+                    raise CommittedEarlyError
+                return returned
+        except CommittedEarlyError:
+            raise
+        except Exception as error:
+            # The savepoint has gone with the transaction, which drivers report in their own words.
+            if has_ended or (first_id and await _follows_commit(error, transaction, first_id)):
+                raise CommittedEarlyError from error
+            raise
 
     async def _wait_for_connection(self, stack: AsyncExitStack, run: OnceRun) -> Transaction:
         run.check_may_go_on()
@@ -209,7 +234,17 @@ class _Handler:
 async def _prepare_commit(transaction: Transaction) -> None:
     if transaction.has_ended():
         raise CommittedEarlyError
-    await transaction.flush()
+    with explain_aborted():
+        await transaction.flush()
+
+
+async def _follows_commit(error: Exception, transaction: Transaction, transaction_id: str) -> bool:
+    # SQLAlchemy refuses statements in the block of an ended transaction.
+    if is_instance(error, "sqlalchemy.exc", "InvalidRequestError") and transaction.has_ended():
+        return True
+    with suppress(Exception):
+        return await transaction.status_of(transaction_id) == "committed"
+    return False
 
 
 def _rollback_after_error(transaction: Transaction) -> Callable[..., Awaitable[None]]:

@@ -1,7 +1,8 @@
 """One attempt of a handler under `once`: the broker's statements, and what the handler and its worker share."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from itertools import compress
 from typing import Any
@@ -34,6 +35,7 @@ _LEASE_AFTER_PROGRESS = f"""
 CASE WHEN octet_length(o.progress::jsonb::text) > {MAX_BYTES} THEN o.lease_id
      WHEN queen.set_progress(o.lease_id, o.transaction_id, o.progress::jsonb) IS NOT NULL THEN o.lease_id END"""
 
+ABORTED_TRANSACTION = "25P02"
 OTHER_TRANSACTION = "QN032"
 LEASE_ENDED = "QN033"
 DONE_MEANWHILE = "QN034"
@@ -167,6 +169,20 @@ class OnceRun:
 
 
 current_run: ContextVar[OnceRun | None] = ContextVar("queen_jobs.current_run", default=None)
+
+
+@contextmanager
+def explain_aborted() -> Iterator[None]:
+    """Surround the statements that `once` sends after its handler has returned."""
+    try:
+        yield
+    except Exception as error:
+        if _sqlstate(error) != ABORTED_TRANSACTION:
+            raise
+        raise JobError(
+            "the handler has caught the error of a statement, but PostgreSQL has aborted the transaction, so its "
+            "work is rolled back. To go on after an error, run that statement in a savepoint"
+        ) from None
 
 
 def _sqlstate(error: BaseException) -> str | None:

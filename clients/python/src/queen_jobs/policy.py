@@ -25,8 +25,8 @@ MIN_UNDONE_PAUSE = 1.0
 
 COMMITTED_EARLY = ("permanent", "committed_early")
 COMMITTED_EARLY_TEXT = (
-    "the handler committed early: it ended the transaction of once itself, so a part of its work may be stored. "
-    "A replay runs the whole handler again"
+    "the handler committed early: it committed or rolled back the transaction of once itself, so a part of its work "
+    "may be stored. A replay runs the whole handler again"
 )
 
 

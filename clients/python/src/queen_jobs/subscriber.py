@@ -1,10 +1,12 @@
 """A service that reacts to the events of a queue. The broker selects them, and a `Worker` runs the handlers."""
 
+import inspect
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import is_dataclass
 from datetime import timedelta
 from typing import Any, TypedDict, TypeVar, Unpack, get_origin
+from weakref import WeakSet
 
 from .call import Around
 from .context import Context
@@ -17,6 +19,9 @@ from .worker import Worker
 F = TypeVar("F", bound=Callable[[Any], object])
 
 MAX_BATCH = 10_000
+
+subscribed_functions: WeakSet[Callable[..., Any]] = WeakSet()
+"""The functions that `on` has got. `once` refuses them, because the subscriber would not call its wrapper."""
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -44,6 +49,10 @@ class Handler(Job[..., Any]):
         try:
             self._parameters.signature.bind(None)
         except TypeError:
+            if "tx" in self._parameters.signature.parameters:
+                raise TypeError(
+                    f"the handler of `{self.name}` has a parameter `tx`, so write `@once` below `@subscriber.on`"
+                ) from None
             raise TypeError(f"the handler of `{self.name}` must have one parameter, for the event") from None
         annotation = next(iter(self._parameters.signature.parameters.values())).annotation
         if not self.batch and get_origin(annotation) is list and self.name != ALL_TYPES:
@@ -121,6 +130,8 @@ class Subscriber:
                 handler.check_parameters()
                 self.handlers[name] = handler
             self._declared.append({"types": types, "batch": batch})
+            if inspect.isfunction(function):
+                subscribed_functions.add(function)
             return function
 
         return add

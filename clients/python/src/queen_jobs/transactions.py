@@ -11,12 +11,14 @@ from typing import Any
 import psycopg
 from psycopg.rows import scalar_row
 
-from .connections import driver_of, for_cursor, is_django, is_idle, is_instance, is_sqlalchemy
+from .connections import driver_of, for_cursor, is_django, is_idle, is_instance, is_scoped_session, is_sqlalchemy
 
 Statement = tuple[str, str]
 """The SQL and the argument of `Driver.fetch`."""
 
 NO_OPERATION: Statement = ("SELECT CAST($1 AS text)", "null")
+ASSIGN_ID: Statement = ("SELECT to_json(pg_current_xact_id()::text || CAST($1 AS text))::text", "")
+STATUS = "SELECT to_json(pg_xact_status(CAST($1 AS text)::xid8))::text"
 
 
 async def resolved(value: Any) -> Any:
@@ -49,6 +51,14 @@ class Transaction:
         """Begin, and return the result of the first statement."""
         await self._begin()
         return await self._fetch(first)
+
+    async def join(self) -> str:
+        """Take the open transaction of a test instead of beginning one, and return its id."""
+        return str(await self._fetch(ASSIGN_ID))
+
+    async def status_of(self, transaction_id: str) -> str:
+        """Return the result of `pg_xact_status`."""
+        return str(await self._fetch((STATUS, transaction_id)))
 
     def has_ended(self) -> bool:
         """Return whether the driver knows that the handler has committed or rolled back."""
@@ -211,6 +221,12 @@ class _SqlAlchemy(Transaction):
 
     def has_ended(self) -> bool:
         return self._owner.get_transaction() is not self._root
+
+    async def join(self) -> str:
+        owner = self.connection() if is_scoped_session(self.connection) else self.connection
+        self._owner = getattr(owner, "sync_session", None) or getattr(owner, "sync_connection", owner)
+        self._root = self._owner.get_transaction()
+        return await super().join()
 
     async def flush(self) -> None:
         if hasattr(self.connection, "flush"):

@@ -20,6 +20,9 @@ const LEASE_ENDED: &str = "QN033";
 const MARKED_MEANWHILE: &str = "QN034";
 const ABORTED_TRANSACTION: &str = "25P02";
 
+const CAUGHT_ERROR: &str = "the handler has caught the error of a statement, but PostgreSQL has aborted the \
+    transaction, so its work is rolled back. To go on after an error, run that statement in a savepoint";
+
 const LEASE_NOT_FOUND: &str = "once cannot complete the job, although its lease lasts: its connection has another \
     database or tenant than the worker, the handler has settled or erased its own message, or an event of its batch \
     was cancelled or erased";
@@ -115,6 +118,11 @@ fn failed(step: &str, error: &Error) -> JobError {
     JobError::retryable(format!("once {step}: {}", error.without_detail()))
 }
 
+/// Returns whether the server is out of reach, has no free connection, or starts or stops.
+fn is_outage(error: &Error) -> bool {
+    error.sqlstate().is_none_or(|state| ["08", "53", "57"].iter().any(|class| state.starts_with(class)))
+}
+
 fn cannot_begin(error: Error) -> JobError {
     let step = match error.lacks_function() {
         true => {
@@ -180,10 +188,7 @@ impl Attempt {
                 warn!("the lease of the job has ended, or the job was cancelled, so its work is rolled back");
                 self.end(Ending::GivenBack)
             }
-            (Some(ABORTED_TRANSACTION), _) => {
-                let error = failed("cannot commit, because the handler has ignored a failed statement", &error);
-                self.fail_unless_committed(error).await
-            }
+            (Some(ABORTED_TRANSACTION), _) => self.fail_unless_committed(JobError::retryable(CAUGHT_ERROR)).await,
             _ => self.conclude_unconfirmed(failed("cannot commit", &error)).await,
         }
     }
@@ -211,10 +216,17 @@ impl Attempt {
     async fn status(&mut self) -> Option<String> {
         let (broker, id) = self.context.sql_broker().zip(self.transaction_id.as_deref())?;
         // What has cut the handler's connection may have cut the worker's, which is new for the second call.
-        let status = match broker.transaction_status(id).await {
+        let mut status = match broker.transaction_status(id).await {
             Err(_) => broker.transaction_status(id).await,
             status => status,
         };
+        // Only this can show an early commit, so it waits for the end of an outage while the lease lasts.
+        let delivery = self.context.delivery();
+        let may_wait = self.state.lender.is_none() && !delivery.is_completed();
+        while may_wait && status.as_ref().is_err_and(is_outage) && !delivery.is_lost() {
+            sleep(POLL_PAUSE).await;
+            status = broker.transaction_status(id).await;
+        }
         status.inspect_err(|error| warn!("cannot ask whether the job has committed: {}", error.for_log())).ok()
     }
 
@@ -233,7 +245,10 @@ impl Attempt {
         let nothing = Query::plain("SELECT $1::text");
         transaction.open_with(&nothing).await.map_err(cannot_begin)?;
         within(self.state.time_limit, self.call_handler(transaction)).await?;
-        transaction.commit_with(&nothing).await.map(drop).map_err(|error| failed("cannot commit", &error))
+        transaction.commit_with(&nothing).await.map(drop).map_err(|error| match error.sqlstate().as_deref() {
+            Some(ABORTED_TRANSACTION) => JobError::retryable(CAUGHT_ERROR),
+            _ => failed("cannot commit", &error),
+        })
     }
 
     async fn run_in_test(self, lender: Lender) -> Result<(), JobError> {
