@@ -342,6 +342,27 @@ CREATE TABLE queen.worker_claim (
 ) USING heap;
 ALTER TABLE queen.worker_claim SET (vacuum_truncate = off);
 
+-- The order, limits and types that each subscriber claims for its group. Of two rows with one owner, the newest is valid.
+-- Bounded by: housekeeping deletes those of subscribers that are gone
+-- Dumped: no
+CREATE TABLE queen.subscriber_claim (
+    gid         bigint NOT NULL,
+    version     bigint NOT NULL,            -- a hash of terms
+    since       timestamptz NOT NULL,       -- since when this version has had living subscribers
+    seen_at     timestamptz NOT NULL,
+    heard_since timestamptz NOT NULL,       -- the end of the last silence of all the group's subscribers
+    declared_at timestamptz,
+    declared_by integer,                    -- the process id of the session
+    is_stopped  boolean NOT NULL,
+    worker      text COLLATE "C" NOT NULL,  -- empty in the rows of declarations and pops
+    application text COLLATE "C" NOT NULL,
+    terms       text NOT NULL
+) USING heap;
+CREATE INDEX subscriber_claim_owner_idx ON queen.subscriber_claim (gid, worker, application, seen_at);
+CREATE INDEX subscriber_claim_seen_at_idx ON queen.subscriber_claim (gid, seen_at);
+ALTER TABLE queen.subscriber_claim SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.subscriber_claim REPLICA IDENTITY FULL;
+
 -- Delivery hints. A row means that the consumer group may find messages in the partition from due_at on. If a
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
 -- messages only through hints. An extra hint costs one lookup. A negative pid stands for all partitions above -pid - 1,

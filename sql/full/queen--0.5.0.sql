@@ -951,6 +951,27 @@ CREATE TABLE queen.worker_claim (
 ) USING heap;
 ALTER TABLE queen.worker_claim SET (vacuum_truncate = off);
 
+-- The order, limits and types that each subscriber claims for its group. Of two rows with one owner, the newest is valid.
+-- Bounded by: housekeeping deletes those of subscribers that are gone
+-- Dumped: no
+CREATE TABLE queen.subscriber_claim (
+    gid         bigint NOT NULL,
+    version     bigint NOT NULL,            -- a hash of terms
+    since       timestamptz NOT NULL,       -- since when this version has had living subscribers
+    seen_at     timestamptz NOT NULL,
+    heard_since timestamptz NOT NULL,       -- the end of the last silence of all the group's subscribers
+    declared_at timestamptz,
+    declared_by integer,                    -- the process id of the session
+    is_stopped  boolean NOT NULL,
+    worker      text COLLATE "C" NOT NULL,  -- empty in the rows of declarations and pops
+    application text COLLATE "C" NOT NULL,
+    terms       text NOT NULL
+) USING heap;
+CREATE INDEX subscriber_claim_owner_idx ON queen.subscriber_claim (gid, worker, application, seen_at);
+CREATE INDEX subscriber_claim_seen_at_idx ON queen.subscriber_claim (gid, seen_at);
+ALTER TABLE queen.subscriber_claim SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.subscriber_claim REPLICA IDENTITY FULL;
+
 -- Delivery hints. A row means that the consumer group may find messages in the partition from due_at on. If a
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
 -- messages only through hints. An extra hint costs one lookup. A negative pid stands for all partitions above -pid - 1,
@@ -2531,6 +2552,10 @@ REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
 -- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
 -- - The handlers' types are added to those of the group, and the ignored ones are removed.
+-- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
+--   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
+--   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
+-- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created, as by a push.
@@ -2547,10 +2572,10 @@ REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
 --                   - keyConcurrency: without order, the group's partitionConcurrency.
 --                   - rate: [events, seconds].
 --                   - attempts (5): the highest number of attempts among the handlers.
--- Result: {"mode", "notes"}, as in queen.declare_jobs.
+-- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 -- Errors: QN001 (invalid name); QN006 (invalid settings).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
--- Tables: queen.queue, queen.subscription, queen.event_type, queen.ready (written).
+-- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
@@ -3326,7 +3351,8 @@ REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 
 -- Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
 --
--- The report has no effect on pops. If the transaction does nothing else, its commit does not wait for the disk.
+-- It keeps a subscriber's claim alive (see queen.declare_events), and gives the group the order and limits that hold now.
+-- If the transaction changes nothing else, its commit does not wait for the disk.
 -- queen keeps the last report of a worker for an hour, and at most 5000 workers of a tenant.
 --
 -- Arguments:
@@ -3335,12 +3361,12 @@ REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 --   queues          The queues that it reads, at most 1000. They need not exist.
 --   details         An object with the optional keys library (a text), concurrency (an integer), leases (the ids of the
 --                   leases that it holds), stopped (true in its last call), jobTypes (up to 10,000 names, for
---                   queen.has_handler) and stuck (as in the view). Other keys are ignored, and so are the last two if
---                   they have another type.
+--                   queen.has_handler), stuck (as in the view) and subscriber (the settings of queen.declare_events).
+--                   Other keys are ignored, and so are the last three if they have another form.
 -- Errors: QN001 (invalid name); 22023 (too many queues, or a key of details has the wrong type).
 -- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
--- Tables: queen.worker_report (written).
--- Locks: The call never waits for a lock.
+-- Tables: queen.worker_report (written); for a subscriber, those of declare_events.
+-- Locks: Those of declare_events if it changes a subscriber's group. The call does not wait for them.
 -- Read-only: no
 -- Router: repeatable; coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), '{}'), '{0}')
 -- Inherits: pop since 0.2.0
@@ -5117,6 +5143,7 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 -- Gives a consumer group an order and limits of its own, whatever the queue's other groups have.
 --
 -- The value holds instead of the queue's, and instead of what the group's workers declare. It goes when the group is dropped.
+-- A call that reduces parallel visits each partition that the group has read in parallel. Pops skip those until it commits.
 --
 -- Arguments:
 --   queue              Queue name. A missing queue is created, as by a push.
@@ -5126,8 +5153,8 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 --                      is for one second unless you give the group another period.
 --   subscription_mode  Where a new group starts: all or new.
 -- Result: The values of these options that apply to the group.
--- Errors: QN001 (invalid name); QN006 (invalid value, or the group has read a partition in parallel that would be
---         ordered); QN007 (a group cannot have the option).
+-- Errors: QN001 (invalid name); QN006 (invalid value, or the group has unsettled messages in a parallel partition that
+--         would be ordered); QN007 (a group cannot have the option).
 -- Example: SELECT queen.configure_group('orders', 'mailer', '{"parallel": "none", "rateLimit": 14}');
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.dlq_event (written).
 -- Locks: The names of the queue and of the group, until the transaction ends. Pushes and pops do not wait for them.
@@ -5204,6 +5231,9 @@ REVOKE ALL ON FUNCTION queen.declare_jobs(text, text, jsonb) FROM PUBLIC;
 -- With delete_metadata, the call also deletes the subscription, so that the next pop treats the group as a new group.
 -- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
 -- are not deleted.
+--
+-- The call warns if workers of the group are running, because they handle the stored messages again. For a subscriber, it
+-- also warns that queen.process_once remembers the group's name, so a rebuild needs another name.
 --
 -- Arguments:
 --   consumer_group   Name of the consumer group.
@@ -11434,7 +11464,7 @@ BEGIN
     FROM pg_constraint c JOIN pg_class t ON t.oid = c.confrelid
    WHERE c.contype = 'f' AND t.relnamespace = 'queen'::regnamespace
      AND t.relname IN ('cursor', 'parallel_cursor', 'delivery', 'ready', 'trimmed', 'failed_attempt', 'first_wait',
-                       'group_activity', 'rate_window', 'worker_report')
+                       'group_activity', 'rate_window', 'worker_report', 'subscriber_claim')
    ORDER BY c.conname;
 
   -- Only dumps of 0.0.1 lack the table timer.

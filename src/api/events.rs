@@ -59,9 +59,9 @@ pub fn pop_events(call: &Call, args: PopArguments<'_>) -> Result<Datum> {
     names::check_group(group)?;
     let leases = arguments::at_least_one(args.leases, "leases", 1)?;
     let lease_seconds = args.lease_seconds.map(arguments::lease_seconds).transpose()?;
-    let (tables, tenant, subscriber) = (Tables::default(), settings::tenant()?, Subscriber::parse(args.settings)?);
+    let (tables, tenant, mut subscriber) = (Tables::default(), settings::tenant()?, Subscriber::parse(args.settings)?);
     let mut rows = call.rows();
-    let Some((gid, stored_types)) = subscribers::before_pop(&tables, tenant, queue, group, &subscriber)? else {
+    let Some((gid, stored_types)) = subscribers::before_pop(&tables, tenant, queue, group, &mut subscriber)? else {
         return rows.done();
     };
     let (interest, mut bytes) = (Rc::new(Interest { subscriber, stored_types, passed: 0.into() }), 0);

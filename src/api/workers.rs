@@ -3,6 +3,7 @@
 use crate::api::arguments;
 use crate::api::cron::read_schedule;
 use crate::broker::flows::counting;
+use crate::broker::groups::subscribers;
 use crate::broker::inspect::depth;
 use crate::broker::settle::lease;
 use crate::broker::settle::refusal::{self, Refusal};
@@ -44,7 +45,11 @@ pub fn report_worker(_: &Call, args: ReportArguments<'_>) -> Result<Datum> {
     queues.iter().try_for_each(|queue| names::check_queue(queue))?;
     let details = Details::parse(args.details.map_or("{}", |json| json.0));
     let details = details.map_err(|problem| error(ErrorKind::InvalidArgument, problem))?;
-    worker_report::replace(&Tables::default(), settings::tenant()?, args.worker, group, &queues, &details);
+    let (tables, tenant) = (Tables::default(), settings::tenant()?);
+    worker_report::replace(&tables, tenant, args.worker, group, &queues, &details);
+    for queue in queues {
+        subscribers::after_report(&tables, tenant, queue, group, args.worker, &details)?;
+    }
     Ok(Datum::null())
 }
 

@@ -212,6 +212,25 @@ pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     all(tables, BY_PARTITION, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
 }
 
+/// Returns whether the group has a committed delivery in the partition, even one that an open transaction is deleting.
+pub fn exists(tables: &Tables, gid: i64, pid: i64) -> bool {
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))];
+    tables.delivery().borrow().scan(BY_PARTITION, &keys, Visibility::LatestSnapshot).forward().is_some()
+}
+
+/// Like [`exists`], for a delivery that no other transaction is changing.
+pub fn exists_untouched(tables: &Tables, gid: i64, pid: i64) -> bool {
+    let table = tables.delivery().borrow();
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))];
+    let mut scan = table.scan(BY_PARTITION, &keys, Visibility::IncludingUncommitted);
+    while scan.forward().is_some() {
+        if scan.in_progress().is_none() {
+            return true;
+        }
+    }
+    false
+}
+
 /// Returns the committed delivery that contains the offset.
 pub fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Delivery> {
     let table = tables.delivery().borrow();

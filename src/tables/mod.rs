@@ -62,6 +62,7 @@ pub mod segment;
 pub mod start_offset;
 mod stored_record;
 pub mod stored_time;
+pub mod subscriber_claim;
 pub mod subscription;
 pub mod timer;
 pub mod timer_selection;

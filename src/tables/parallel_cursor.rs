@@ -22,6 +22,8 @@ pub struct Newest {
     pub writer: Writer,
     /// The other open transaction that has written the row, if any.
     pub other: Option<InProgress>,
+    /// Whether another open transaction has deleted or replaced the row.
+    pub is_being_deleted: bool,
     pub tid: Tid,
     pub origin: Origin,
 }
@@ -29,7 +31,8 @@ pub struct Newest {
 impl Newest {
     fn of(scan: &Scan<'_>, (received, tid, origin): (Received, Tid, Origin)) -> Newest {
         let other = scan.in_progress().filter(|other| matches!(other, InProgress::Insert(_)));
-        Newest { received, writer: scan.writer(), other, tid, origin }
+        let is_being_deleted = matches!(scan.in_progress(), Some(InProgress::Delete(_)));
+        Newest { received, writer: scan.writer(), other, is_being_deleted, tid, origin }
     }
 }
 
@@ -151,7 +154,8 @@ pub fn without_committed_pops(tables: &Tables, gid: i64, pid: i64, mut received:
 pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<bool> {
     let mut drained = None;
     each(tables, gid, pid, None, |row| {
-        drained = Some(drained == Some(true) || row.received.upto >= tail);
+        // If the newest row has no successor, the group goes on with an ordered cursor, which may be anywhere.
+        drained = Some(drained.unwrap_or(row.is_being_deleted) || row.received.upto >= tail);
         // Stop at the newest committed version of the consumer group's cursor, because it replaces all older versions.
         row.writer != Writer::Committed && drained != Some(true)
     });
@@ -231,6 +235,27 @@ pub fn remove(tables: &Tables, gid: i64, pid: i64) {
             table.delete(tid);
         }
     }
+}
+
+/// Locks all rows of a cursor without waiting. Returns `None` unless each is committed and free.
+pub fn lock_committed(tables: &Tables, gid: i64, pid: i64) -> Option<Vec<Tid>> {
+    let table = tables.parallel_cursor().borrow();
+    let mut scan = scan_from(&table, gid, pid, 0, Visibility::IncludingUncommitted);
+    let mut rows = Vec::new();
+    while let Some(tid) = scan.forward().map(|row| row.tid) {
+        if scan.writer() != Writer::Committed || scan.in_progress().is_some() {
+            return None;
+        }
+        rows.push(tid);
+    }
+    drop(scan);
+    // The newest row comes last, because pops replace it without expecting a lock.
+    rows.iter().all(|&tid| table.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held).then_some(rows)
+}
+
+/// Deletes the result of [`lock_committed`].
+pub fn delete_locked(tables: &Tables, rows: &[Tid]) {
+    rows.iter().for_each(|&tid| tables.parallel_cursor().borrow().delete(tid));
 }
 
 /// Blocks this group's pops in other transactions, in all partitions that are consumed in parallel, until this

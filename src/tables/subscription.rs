@@ -86,7 +86,16 @@ impl Subscription {
     }
 
     pub fn has_own(&self, option: &str) -> bool {
-        self.own.as_ref().is_some_and(|parsed| parsed.own.has(option))
+        self.has_options_with(|own| own.has(option))
+    }
+
+    /// Asks about the group's own options without copying them.
+    pub fn has_options_with(&self, property: impl FnOnce(&GroupOptions) -> bool) -> bool {
+        self.own.as_ref().is_some_and(|parsed| property(&parsed.own))
+    }
+
+    pub fn returns_to_order(&self) -> bool {
+        self.has_options_with(|own| own.returns_to_order)
     }
 }
 

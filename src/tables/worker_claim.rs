@@ -7,7 +7,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::claims::{Claim, RENEWAL};
 
 /// Time for which a claim that is not renewed is kept, in microseconds.
-const KEPT_FOR: i64 = 3_600_000_000;
+pub(super) const KEPT_FOR: i64 = 3_600_000_000;
 
 /// A worker, and what it declares.
 #[derive(Clone, Copy)]

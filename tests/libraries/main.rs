@@ -7,6 +7,7 @@
 //! - `enqueue` leaves jobs of all kinds, and `work` runs them.
 
 mod python_package;
+mod rollout;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use queen_tests::libraries::{CURRENT, Program};
@@ -135,6 +136,7 @@ fn main() -> ExitCode {
         let name = format!("{language}::the_program_for_the_next_release_works");
         trials.push(Trial::test(name, move || next_program_works(language, main)));
     }
+    trials.extend(rollout::trials());
     trials.extend(python_package::trials());
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

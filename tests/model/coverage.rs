@@ -22,10 +22,11 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
         "is a call that the histories make, in the format of the HTTP API, which the layer http tests",
     ),
     (
-        "delete_traces dlq_note process_once record_counts record_reveal record_trace report_worker set_actor_name",
+        "delete_traces dlq_note process_once record_counts record_reveal record_trace set_actor_name",
         "writes only a table of its own, which no delivery reads",
     ),
     ("declare_events dlq_plan_for fail_once pop_events", "is called and judged in neighbours.rs"),
+    ("report_worker", "is called and judged in deployments.rs"),
     ("cancel_after", "limits the logins of a router, and no role may call it"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
     ("dlq_record_reveal", "reads, and at most adds to the audit log"),

@@ -6,6 +6,7 @@ mod verdict;
 
 mod connection;
 mod coverage;
+mod deployments;
 mod history;
 mod neighbours;
 mod options;
@@ -106,4 +107,13 @@ fn groups_affect_each_other_without_either_of_the_options() {
         let found = (0..8).find_map(|seed| first_difference(&cluster, seed, protection)).expect("a difference");
         println!("{protection:?}: {}", found.rsplit("\n\n").next().unwrap_or_default());
     }
+}
+
+#[test]
+fn a_group_follows_its_living_subscribers() {
+    let cluster = start_cluster();
+    let fixed_seeds = if queen_tests::is_long() { 40 } else { 5 };
+    let seeds = selected_seeds().unwrap_or((0..fixed_seeds).collect()).into_iter().chain(fresh_seeds());
+    let back_in_order: usize = seeds.map(|seed| deployments::play(&cluster, seed)).sum();
+    assert!(back_in_order > 0 || selected_seeds().is_some(), "no history returns to order");
 }

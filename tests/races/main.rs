@@ -1,6 +1,7 @@
 //! Tests with several concurrent sessions. They watch PostgreSQL's locks to see which session waits, instead of
 //! sleeping.
 
+mod back_to_order;
 mod brief_locks;
 mod bulk_actions;
 mod cached_groups;

@@ -19,6 +19,7 @@ mod refusals;
 mod repeated_acks;
 mod retention_losses;
 mod stalls;
+mod subscriber_claims;
 mod subscribers;
 mod support;
 

@@ -57,6 +57,7 @@ def record_undumped(db, facts):
     """Writes the rows of each table that is not dumped into the facts, with deadlines that do not pass."""
     for table, column in [
         ("discard_request", "expires_at"),
+        ("subscriber_claim", "seen_at"),
         ("worker_claim", "seen_at"),
         ("worker_report", "seen_at"),
     ]:

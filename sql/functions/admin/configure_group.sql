@@ -1,6 +1,7 @@
 -- Gives a consumer group an order and limits of its own, whatever the queue's other groups have.
 --
 -- The value holds instead of the queue's, and instead of what the group's workers declare. It goes when the group is dropped.
+-- A call that reduces parallel visits each partition that the group has read in parallel. Pops skip those until it commits.
 --
 -- Arguments:
 --   queue              Queue name. A missing queue is created, as by a push.
@@ -10,8 +11,8 @@
 --                      is for one second unless you give the group another period.
 --   subscription_mode  Where a new group starts: all or new.
 -- Result: The values of these options that apply to the group.
--- Errors: QN001 (invalid name); QN006 (invalid value, or the group has read a partition in parallel that would be
---         ordered); QN007 (a group cannot have the option).
+-- Errors: QN001 (invalid name); QN006 (invalid value, or the group has unsettled messages in a parallel partition that
+--         would be ordered); QN007 (a group cannot have the option).
 -- Example: SELECT queen.configure_group('orders', 'mailer', '{"parallel": "none", "rateLimit": 14}');
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.dlq_event (written).
 -- Locks: The names of the queue and of the group, until the transaction ends. Pushes and pops do not wait for them.

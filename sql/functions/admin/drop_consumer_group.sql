@@ -4,6 +4,9 @@
 -- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
 -- are not deleted.
 --
+-- The call warns if workers of the group are running, because they handle the stored messages again. For a subscriber, it
+-- also warns that queen.process_once remembers the group's name, so a rebuild needs another name.
+--
 -- Arguments:
 --   consumer_group   Name of the consumer group.
 --   queue            Delete cursors and leases only in this queue. NULL means all queues of the tenant.

@@ -3,6 +3,10 @@
 -- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
 -- - The handlers' types are added to those of the group, and the ignored ones are removed.
+-- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
+--   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
+--   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
+-- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created, as by a push.
@@ -19,10 +23,10 @@
 --                   - keyConcurrency: without order, the group's partitionConcurrency.
 --                   - rate: [events, seconds].
 --                   - attempts (5): the highest number of attempts among the handlers.
--- Result: {"mode", "notes"}, as in queen.declare_jobs.
+-- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 -- Errors: QN001 (invalid name); QN006 (invalid settings).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
--- Tables: queen.queue, queen.subscription, queen.event_type, queen.ready (written).
+-- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})

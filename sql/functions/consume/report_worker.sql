@@ -1,6 +1,7 @@
 -- Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
 --
--- The report has no effect on pops. If the transaction does nothing else, its commit does not wait for the disk.
+-- It keeps a subscriber's claim alive (see queen.declare_events), and gives the group the order and limits that hold now.
+-- If the transaction changes nothing else, its commit does not wait for the disk.
 -- queen keeps the last report of a worker for an hour, and at most 5000 workers of a tenant.
 --
 -- Arguments:
@@ -9,12 +10,12 @@
 --   queues          The queues that it reads, at most 1000. They need not exist.
 --   details         An object with the optional keys library (a text), concurrency (an integer), leases (the ids of the
 --                   leases that it holds), stopped (true in its last call), jobTypes (up to 10,000 names, for
---                   queen.has_handler) and stuck (as in the view). Other keys are ignored, and so are the last two if
---                   they have another type.
+--                   queen.has_handler), stuck (as in the view) and subscriber (the settings of queen.declare_events).
+--                   Other keys are ignored, and so are the last three if they have another form.
 -- Errors: QN001 (invalid name); 22023 (too many queues, or a key of details has the wrong type).
 -- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
--- Tables: queen.worker_report (written).
--- Locks: The call never waits for a lock.
+-- Tables: queen.worker_report (written); for a subscriber, those of declare_events.
+-- Locks: Those of declare_events if it changes a subscriber's group. The call does not wait for them.
 -- Read-only: no
 -- Router: repeatable; coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), '{}'), '{0}')
 -- Inherits: pop since 0.2.0

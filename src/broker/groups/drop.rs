@@ -10,7 +10,7 @@ use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::subscription::{self, Subscription};
-use crate::tables::{dlq_event, first_wait, group_activity, group_offsets, queue, rate_window};
+use crate::tables::{dlq_event, first_wait, group_activity, group_offsets, queue, rate_window, worker_report};
 
 /// The part of a consumer group that is kept when the group is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,6 +47,7 @@ pub fn drop_group(
         queues.push(queue);
         groups.push(group);
     }
+    warn_of_surprises(tables, tenant, &queues, &groups);
     watch::before_group_drop(tables, &queues, &groups, IfLocked::Wait);
     let removed = drop_locked(tables, &groups, remains);
     match (remains, only_queue) {
@@ -57,6 +58,26 @@ pub fn drop_group(
         }
     }
     Ok(removed)
+}
+
+/// Says what a drop does not do: it stops no worker, and forgets no processed message.
+fn warn_of_surprises(tables: &Tables, tenant: u128, queues: &[queue::Queue], groups: &[Subscription]) {
+    let living = worker_report::living(tables, tenant);
+    for (queue, group) in queues.iter().zip(groups) {
+        let (queue, name) = (&queue.name, &group.name);
+        if let Some(workers) = living.get(&(queue.clone(), name.clone())) {
+            pgrx::warning!(
+                "{workers} running worker(s) will set up the group \"{name}\" again, and handle the stored messages of the \
+                 queue \"{queue}\" once more; to remove a group for good, stop its workers first"
+            );
+        }
+        if group.has_options_with(|own| own.is_of_subscriber()) {
+            pgrx::warning!(
+                "once and first_time still skip the events of the queue \"{queue}\" that the group \"{name}\" has processed; \
+                 to rebuild from them, use a group with another name"
+            );
+        }
+    }
 }
 
 /// Deletes the cursors, leases and other delivery state of `groups`, which have the same name but belong to different

@@ -1,7 +1,8 @@
 //! Changes the options in which a group differs from its queue.
 
 use crate::broker::groups::subscribe;
-use crate::broker::position::parallel::least_option;
+use crate::broker::position::back_to_order;
+use crate::broker::position::parallel::has_begun;
 use crate::broker::storage::delivery_hints;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -31,20 +32,25 @@ pub fn try_lock(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Resu
 pub fn configure(tables: &Tables, queue: &Queue, group: &Subscription, changes: &str) -> Result<GroupOptions> {
     let mut own = group.own_options();
     own.choose(changes)?;
-    let parallel = own.over(&queue.options).parallel;
-    if parallel < group.options(queue).parallel && parallel < least_option(tables, group) {
-        let message = "option parallel cannot be reduced: the group has already received messages of those partitions in any order";
-        return Err(error(ErrorKind::InvalidOption, message).with_hint("Configure a new group before its first pop."));
-    }
+    let is_reduced = own.over(&queue.options).parallel < group.options(queue).parallel;
+    own.returns_to_order |= is_reduced && has_begun(tables, group.gid);
     if own != group.own_options() {
         let detail = json!({"consumerGroup": group.name, "groupOptions": own.describe(&queue.options)});
         dlq_event::note("subscription_changed", None, Some(&queue.name), &detail);
     }
     store(tables, queue, group, &own);
+    let convert = |changed| back_to_order::convert_all(tables, queue, &changed);
+    if is_reduced && !subscription::by_gid(tables, group.gid).is_some_and(convert) {
+        let message =
+            "option parallel cannot be reduced: the group has unsettled messages that it has received in any order";
+        return Err(error(ErrorKind::InvalidOption, message)
+            .with_hint("Try again when none of the group's messages is running or waiting for a retry."));
+    }
     Ok(own)
 }
 
-/// Stores the options of a [locked](lock) group. Before it reduces `parallel`, the caller has asked [`least_option`].
+/// Stores the options of a [locked](lock) group. A caller that reduces `parallel` sets
+/// [`GroupOptions::returns_to_order`], unless no partition needs a conversion.
 pub fn store(tables: &Tables, queue: &Queue, group: &Subscription, own: &GroupOptions) {
     if *own != group.own_options() {
         subscription::set_options(tables, group.gid, own);

@@ -28,7 +28,7 @@ use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
     group_offsets, group_replay, missed_count, queue, rate_window, refused_job, restored_table, stored_time,
-    worker_claim, worker_report,
+    subscriber_claim, worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -304,6 +304,7 @@ const TIDY: [fn() -> i64; 7] = [
 fn tidy_without_queues() -> i64 {
     worker_report::remove_old();
     worker_claim::remove_old();
+    subscriber_claim::remove_old();
     reserve::refill();
     0
 }

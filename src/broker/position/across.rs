@@ -1,5 +1,6 @@
 //! Finds, moves and deletes positions of both kinds across the partitions of a lease or a group.
 
+use super::back_to_order;
 use crate::pg::commit::advisory_lock::Guard;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
@@ -91,6 +92,7 @@ fn in_lock_order<'a>(
 
 /// Takes the locks of [`remove_all`], so that the caller can read the positions that it is about to delete.
 pub fn lock_all(tables: &Tables, groups: &[Subscription]) {
+    back_to_order::forbid(groups);
     for (_, pid, gid) in in_lock_order(tables, groups, cursor::of_group) {
         cursor::lock_unless(tables, gid, pid, IfLocked::Wait, |_| false);
     }
@@ -113,6 +115,7 @@ pub fn lock_one(tables: &Tables, group: &Subscription, pid: i64) -> Option<Guard
 /// Deletes the positions and leases of `groups`, and returns the number of positions. Waits for the transactions that
 /// use them, in the order of [`move_all`].
 pub fn remove_all(tables: &Tables, groups: &[Subscription]) -> i64 {
+    back_to_order::forbid(groups);
     let sorted = |of_group| in_lock_order(tables, groups, of_group);
     let mut removed = 0;
     // Repeat, because pops may create cursors meanwhile.

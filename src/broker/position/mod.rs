@@ -5,6 +5,7 @@
 //! table a search begins.
 
 mod across;
+pub mod back_to_order;
 mod busy;
 pub mod ordered;
 pub mod parallel;
@@ -122,6 +123,11 @@ impl<'a> Consumer<'a> {
         self.options().parallel.includes(&self.partition.name) && !self.group.conflation
     }
 
+    /// Returns whether a parallel position must go [back to order](back_to_order), if the partition has one.
+    pub fn must_drain(&self) -> bool {
+        self.group.returns_to_order() && !self.may_share()
+    }
+
     /// Returns the limits on leases that can stop this partition while others go on. Each comes with the partition in
     /// which it counts, or `None` for all.
     pub fn limits(&self) -> impl Iterator<Item = (Option<i64>, i32)> {
@@ -152,15 +158,21 @@ impl<'a> Consumer<'a> {
     pub fn position(&self) -> Position {
         let (gid, pid) = self.ids();
         let parallel = || parallel_cursor::committed(self.tables, gid, pid).map(Position::Parallel);
+        let ordered = || cursor::newest(self.tables, gid, pid).map(Position::Ordered);
         (self.may_share().then(parallel).flatten())
-            .or_else(|| cursor::newest(self.tables, gid, pid).map(Position::Ordered))
+            .or_else(ordered)
             // The first parallel pop may have replaced the cursor just now.
             .or_else(parallel)
+            .or_else(|| self.must_drain().then(ordered).flatten())
             .unwrap_or(Position::Unread)
     }
 
-    /// Returns whether the next pop treats the partition as parallel.
+    /// Returns whether the next pop may take new messages in parallel.
     pub fn is_parallel(&self) -> bool {
+        !self.must_drain() && self.has_parallel_engine()
+    }
+
+    fn has_parallel_engine(&self) -> bool {
         self.may_share() || matches!(self.position(), Position::Parallel(_))
     }
 
@@ -177,7 +189,13 @@ impl<'a> Consumer<'a> {
                 Some(_) => {}
             }
         }
-        HeldReceived::lock(self, IfLocked::Skip).map(Locked::Parallel)
+        let parallel = HeldReceived::lock(self, IfLocked::Skip)?;
+        if parallel.is_first() || !self.must_drain() || !back_to_order::convert_for_pop(self, &parallel) {
+            return Some(Locked::Parallel(parallel));
+        }
+        let mut held = HeldCursor::lock(self, IfLocked::Skip, |_| false)?;
+        held.cursor.origin = parallel.moved_by;
+        Some(Locked::Ordered(held))
     }
 
     /// Reads the position for an acknowledgment. Waits for an ordered cursor, and locks it. In a parallel partition, the
@@ -254,8 +272,12 @@ impl<'a> Consumer<'a> {
     /// transaction may have popped it already.
     pub fn hold_back(&self, offset: i64) -> bool {
         let (gid, pid) = self.ids();
-        if self.is_parallel() {
-            return parallel::hold_back(self, offset);
+        if self.has_parallel_engine() {
+            let is_held = parallel::hold_back(self, offset);
+            // A pop may have made the partition ordered before that lock was taken.
+            if !is_held || self.has_parallel_engine() {
+                return is_held;
+            }
         }
         // The next duplicate must wait for this commit, or it would take the cursor's lock for a pop's.
         turn::keep();

@@ -115,10 +115,13 @@ impl<'a> HeldReceived<'a> {
     }
 }
 
-/// Returns whether an open transaction is replacing the ordered cursor. No other pop may build on that, because a
-/// rollback brings the ordered cursor back.
+/// Returns whether an open transaction is replacing one kind of cursor by the other. No other pop may build on either,
+/// because only the end of that transaction decides which remains.
 fn is_being_converted(consumer: &Consumer<'_>, newest: &Newest) -> bool {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    if newest.is_being_deleted {
+        return cursor::is_known(tables, gid, pid);
+    }
     newest.writer == Writer::Running
         && cursor::exists(tables, gid, pid)
         && parallel_cursor::committed(tables, gid, pid).is_none()
@@ -150,7 +153,7 @@ pub fn forbid_first_pops(tables: &Tables, qid: i64) -> bool {
     !subscription::of_queue(tables, qid).iter().any(|group| !group.has_own("parallel") && has_begun(tables, group.gid))
 }
 
-/// Like [`forbid_first_pops`]. Returns the lowest value of the option `parallel` that the group can still get.
+/// Like [`forbid_first_pops`]. Returns the lowest value of the option `parallel` that needs no conversion.
 pub fn least_option(tables: &Tables, group: &Subscription) -> Parallel {
     lock(Resource::ParallelOption(group.qid), IfLocked::Wait);
     let is_named = |&pid: &i64| partition::by_pid(tables, pid).is_none_or(|one| !Parallel::Default.includes(&one.name));
@@ -244,8 +247,12 @@ pub(super) fn outlook(consumer: &Consumer<'_>, now: i64, redeliveries: Redeliver
         Redeliveries::Due => None,
         Redeliveries::All => delivery::earliest(tables, gid, pid),
     };
+    let is_draining = consumer.must_drain()
+        && (may_roll_back || newest.writer != Writer::Committed || delivery::exists(tables, gid, pid));
+    // An open acknowledgment wakes nobody if it began before the group returned to order.
+    may_roll_back |= is_draining && !delivery::exists_untouched(tables, gid, pid);
     Some(Outlook {
-        next: Some(newest.received.upto + 1),
+        next: (!is_draining).then_some(newest.received.upto + 1),
         rolled_back: rolled_back.iter().map(|&(first, _)| first).min(),
         again_at: again_at.into_iter().chain(may_roll_back.then_some(now + RECHECK)).min(),
         is_in_use: may_roll_back || due.more,

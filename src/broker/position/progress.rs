@@ -141,9 +141,14 @@ impl<'a> Readers<'a> {
     /// `groups` are those of [`subscription::of_queue`], which includes uncommitted changes.
     pub fn of(tables: &'a Tables, queue: &'a Queue, partition: &'a Partition, groups: &'a [Subscription]) -> Self {
         let pid = partition.pid;
-        let has_cursor =
-            |gid| cursor::is_known(tables, gid, pid) || parallel_cursor::newest(tables, gid, pid).is_some();
-        let readers = groups.iter().filter(|group| group.registered || has_cursor(group.gid));
+        let has_cursor = |group: &Subscription| {
+            let is_ordered = || cursor::is_known(tables, group.gid, pid);
+            // Each kind of cursor can replace the other between two lookups.
+            is_ordered()
+                || parallel_cursor::newest(tables, group.gid, pid).is_some()
+                || (group.returns_to_order() && is_ordered())
+        };
+        let readers = groups.iter().filter(|group| group.registered || has_cursor(group));
         let all: Vec<_> = readers.map(|group| Consumer { tables, queue, partition, group }).collect();
         let is_certain = all.iter().any(|reader| {
             subscription::by_gid(tables, reader.group.gid)

@@ -33,7 +33,7 @@ pub(super) fn acks(
             Some(offset) => AckedOffset::At(offset),
             None => find_outside(consumer, cursor, after, ack.transaction_id)?,
         };
-        items.push(Acknowledgment { position, status: failure::status(consumer, ack) });
+        items.push(Acknowledgment { position, status: status_of(consumer, ack) });
     }
     let failures = items.iter().zip(acks).filter_map(|(item, ack)| match item.position {
         AckedOffset::At(offset) if item.status != Status::Completed => {
@@ -83,6 +83,15 @@ pub(super) fn acks(
     }
     store(consumer, cursor, &settlement, delay, now);
     Ok(settlement.results)
+}
+
+/// A subscriber without order relies on a deferral not counting towards `maxDeliveries`, as in a parallel partition.
+fn status_of(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Status {
+    let is_deferral = ack.status == Status::Retry && ack.delay.is_some();
+    if is_deferral && consumer.group.has_options_with(|own| own.has_unordered_subscriber) {
+        return Status::Release;
+    }
+    failure::status(consumer, ack)
 }
 
 /// Completes all messages of the cursor's lease, and returns their number.

@@ -171,14 +171,17 @@ pub(super) fn remove(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &BTr
     }
 }
 
-/// Deletes a locked delivery. In a queue with a limit, that makes room for waiting consumers.
+/// Deletes a locked delivery. Under a limit, or on the way back to order, that makes room for waiting consumers.
 fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
     delivery::delete(consumer.tables, delivery);
     transaction::require_durable();
     if consumer.options().concurrency_limits().partition > 0 {
         delivery_hints::unpark(consumer);
     }
-    if has_limit(&consumer.options()) {
+    if consumer.must_drain() {
+        delivery_hints::add(consumer.tables, consumer.group, delivery.pid, clock::now());
+    }
+    if has_limit(&consumer.options()) || consumer.must_drain() {
         wake_for(consumer, delivery);
     }
 }

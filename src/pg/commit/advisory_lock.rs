@@ -36,6 +36,8 @@ pub enum Resource {
     /// The queue's option `parallel`: shared by a group's first parallel pop from a partition until it has written its
     /// cursor, and exclusive to reduce the option.
     ParallelOption(i64),
+    /// Shared while a parallel cursor of this group is replaced by an ordered one, and exclusive to drop the group.
+    BackToOrder(i64),
     /// Makes the pops of a consumer group with a concurrency or rate limit take turns: each pop holds this lock only
     /// until it has leased its messages.
     Concurrency(i64),
@@ -99,6 +101,7 @@ fn key(what: &Resource) -> u64 {
         Resource::SchedulesTurn(tenant) => of_tenant(tenant, 0xfe),
         Resource::SchedulesLine(tenant, place) => of_tenant(tenant, 0xfd).wrapping_add(place.into()),
         Resource::SchedulesAlone(tenant) => of_tenant(tenant, 0xfc),
+        Resource::BackToOrder(gid) => mix(4, (gid as u64) << 8 | 0xfb),
         Resource::Restore => mix(4, 3),
         Resource::Appending(pid) => mix(11, pid as u64),
         Resource::Sharing(pid) => mix(13, pid as u64),

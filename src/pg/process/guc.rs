@@ -176,3 +176,12 @@ pub fn is_set_already(name: &CStr) -> bool {
             && !pg_sys::GetConfigOption(name.as_ptr(), true, false).is_null()
     }
 }
+
+/// Returns the session's `application_name`.
+pub fn application_name() -> String {
+    // SAFETY: the setting is null or a C string, which is copied before it can change.
+    unsafe {
+        let name = pg_sys::application_name;
+        if name.is_null() { String::new() } else { CStr::from_ptr(name).to_string_lossy().into_owned() }
+    }
+}

@@ -4,6 +4,7 @@ use super::History;
 use super::work::Hold;
 use crate::options::{OF_GROUPS, OPTIONS};
 use crate::reference::Name;
+use crate::reference::position::Position;
 use serde_json::{Value, json};
 
 impl History {
@@ -47,6 +48,16 @@ impl History {
             state.queue_mut(queue).pass_options_on();
         });
         let state = self.state();
+        for place in state.places_of_group(queue, group) {
+            let position = state.position(&place);
+            if position.is_parallel && !state.is_parallel(&place) {
+                let floor = position.messages.keys().fold(position.floor, |floor, &offset| floor.max(offset));
+                let is_drained =
+                    position.unsettled(state.partition(&place)).iter().all(|message| message.offset > floor);
+                ensure!(is_drained, "order: {place} becomes ordered with unsettled messages");
+                self.write_position(&place, Position::after(floor));
+            }
+        }
         for name in OF_GROUPS {
             ensure_same!(result[name], state.options_of(queue, group).0[name], "the option {name} of {group}");
         }

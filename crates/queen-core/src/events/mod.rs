@@ -1,7 +1,10 @@
 //! The rules for subscribers: the type of an event, and who gets it.
 
 mod event_type;
+pub mod roster;
 mod subscriber;
+mod terms;
 
 pub use event_type::type_of;
-pub use subscriber::{ALL_TYPES, Route, Subscriber};
+pub use subscriber::{Route, Subscriber};
+pub use terms::{ALL_TYPES, Agreement, Terms};

@@ -1,5 +1,6 @@
 //! What a subscriber says about itself, and what follows from it.
 
+use super::terms::{ALL_TYPES, Agreement, Terms};
 use crate::error::{Error, ErrorKind};
 use crate::jobs::job_queue::{Answer, Mode, Setup};
 use crate::names::{MAX_SHOWN_CHARS, cut};
@@ -7,8 +8,6 @@ use crate::options::{GroupOptions, Parallel, QueueOptions};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
-/// Stands for each event that has no other handler, also one without a type.
-pub const ALL_TYPES: &str = "*";
 const MAX_BATCH: i32 = 10_000;
 
 #[derive(Deserialize)]
@@ -100,10 +99,25 @@ impl Subscriber {
         self.handlers.iter().filter_map(|handler| handler.batch).max().unwrap_or(1)
     }
 
-    /// Returns the types of the group after this subscriber's start. One stays until a subscriber ignores it by name, so that a
-    /// rollback passes no event of the newer code.
-    pub fn types_after(&self, stored: &BTreeSet<String>) -> BTreeSet<String> {
-        stored.iter().chain(self.types()).filter(|name| !self.ignore.contains(name)).cloned().collect()
+    /// Returns what it claims for its group.
+    pub fn terms(&self) -> Terms {
+        Terms {
+            ordered: self.ordered != Some(false),
+            rate: self.rate.unwrap_or((0, 1)),
+            key_concurrency: self.key_concurrency,
+            types: self.types().cloned().collect(),
+            ignore: self.ignore.iter().cloned().collect(),
+        }
+    }
+
+    /// Stops ignoring the types that a newer subscriber has brought back to the group, whose types are `stored`. One
+    /// with a handler for all types goes on, because that handler would get what its author has excluded.
+    pub fn follow_group(&mut self, is_ignored_by_group: impl Fn(&str) -> bool, stored: &BTreeSet<String>) {
+        let is_back =
+            |name: &String| !is_ignored_by_group(name) && (stored.contains(name) || stored.contains(ALL_TYPES));
+        if !self.takes_all() {
+            self.ignore.retain(|name| !is_back(name));
+        }
     }
 
     /// Returns whether a handler takes events without a type.
@@ -133,39 +147,24 @@ impl Subscriber {
         self.handler_of(name).or_else(for_all).unwrap_or(if is_wanted { Route::Alone } else { Route::Pass })
     }
 
-    /// Gives the group each option that the worker of another group could otherwise decide. `least_parallel` returns the
-    /// lowest value of `parallel` that it can still get.
+    /// Gives a group that follows the `agreement` the other options that the worker of another group could decide.
     pub fn declare(
         &self,
         group: &mut GroupOptions,
         queue: &QueueOptions,
         setup: &Setup,
-        least_parallel: impl FnOnce() -> Parallel,
+        agreement: &Agreement<'_>,
     ) -> Answer {
-        let wanted = if self.ordered == Some(false) { Parallel::All } else { Parallel::None };
-        let parallel = if wanted < group.over(queue).parallel { least_parallel() } else { wanted };
-        let (events, seconds) = self.rate.unwrap_or((0, 1));
-        group.declare("parallel", parallel);
-        group.declare("rateLimit", events);
-        group.declare("ratePeriodSeconds", seconds);
-        group.declare("partitionConcurrency", self.key_concurrency);
         setup.protect(group, queue, self.attempts.unwrap_or(5));
-        let (mut notes, options): (Vec<_>, _) = (group.overruled().collect(), group.over(queue));
-        if parallel != wanted {
-            let events = if parallel == Parallel::All { "events" } else { "events without a key" };
-            notes.push(format!(
-                "the group has read {events} in any order before, and goes on so; for order, use a new group"
-            ));
-        }
+        let (terms, options) = (self.terms(), group.over(queue));
+        let mut notes: Vec<String> = group.overruled().chain(agreement.notes_for(&terms)).collect();
+        // A library keeps its mode for life, so it gets the one that holds when the other versions are gone.
+        let is_parallel = if group.is_chosen("parallel") { options.parallel == Parallel::All } else { !terms.ordered };
         if queue.rate_limit > 0 && options.rate_limit == 0 && self.rate.is_none() {
             notes.push(
                 "the queue's rateLimit does not apply to a subscriber; give it a rate of its own, or 0".to_owned(),
             );
         }
-        Answer {
-            mode: if options.parallel == Parallel::All { Mode::Parallel } else { Mode::Ordered },
-            notes,
-            changes: None,
-        }
+        Answer { mode: if is_parallel { Mode::Parallel } else { Mode::Ordered }, notes, changes: None }
     }
 }

@@ -1,4 +1,5 @@
-//! Decides whose declaration of a schedule or a rate limit holds, while workers with different code run side by side.
+//! Decides whose declaration of a schedule, a rate limit or a subscriber's terms holds, while workers with different code
+//! run side by side.
 //!
 //! Each worker has a claim, with the version of what it declares. The newest version that has a living worker holds. So
 //! an old worker takes nothing back during a deployment, and gets it back when the deployment is undone. Times are
@@ -33,13 +34,18 @@ pub struct Claim {
 
 impl Claim {
     /// Silence counts only from `heard_since` on, because after an outage all workers seem silent.
-    fn is_alive(&self, heard_since: i64, now: i64) -> bool {
+    pub(crate) fn is_alive(&self, heard_since: i64, now: i64) -> bool {
         !self.is_stopped && now - self.seen_at.max(heard_since) < SILENCE
+    }
+
+    /// A newer version has a higher rank.
+    pub(crate) fn rank(&self) -> (i64, i64) {
+        (self.since, self.version)
     }
 
     /// Returns whether this is another version, and a newer one.
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        self.version != other.version && (self.since, self.version) > (other.since, other.version)
+        self.version != other.version && self.rank() > other.rank()
     }
 
     /// Returns whether a newer version has a living worker. This claim's worker has reached the database without a
@@ -61,7 +67,9 @@ pub fn heard_since(reports: Option<(i64, i64)>, now: i64) -> i64 {
 /// Returns [`Claim::since`] for a worker that starts. One that joins or replaces workers of its version is as old as they are.
 pub fn since(version: i64, all: &[Claim], now: i64) -> i64 {
     let equals = all.iter().filter(|other| other.version == version && other.is_alive(i64::MIN, now));
-    equals.map(|other| other.since).max().unwrap_or(now)
+    // The clock may be coarse, or may have been set back.
+    let newest = || all.iter().map(|other| other.since.saturating_add(1)).fold(now, i64::max);
+    equals.map(|other| other.since).max().unwrap_or_else(newest)
 }
 
 /// Returns the time until a worker whose version holds must look again. `next_run` is that of its schedule.

@@ -3,6 +3,7 @@
 use crate::segment::transaction_hash;
 use crate::{id, input, names};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Maximum number of queues in a report.
 pub const MAX_QUEUES: usize = 1000;
@@ -28,6 +29,8 @@ pub struct Details {
     pub stuck: i32,
     /// The jobs that it can run.
     pub job_types: JobTypes,
+    /// The settings of a subscriber, as JSON that is not checked yet.
+    pub subscriber: Option<String>,
 }
 
 /// A set of job names, as four bytes of a hash for each. So the report of a worker with hundreds of jobs stays small.
@@ -44,6 +47,11 @@ impl JobTypes {
         let wanted = Self::hash(name);
         self.0.chunks(wanted.len()).any(|hash| hash == wanted)
     }
+
+    /// Returns whether the set has these names, and no others.
+    pub fn is_exactly(&self, names: &BTreeSet<String>) -> bool {
+        self.0.len() == names.len() * size_of::<u32>() && names.iter().all(|name| self.contains(name))
+    }
 }
 
 impl Details {
@@ -59,10 +67,11 @@ impl Details {
         let stopped = get("stopped").map(|value| value.as_bool().ok_or("details.stopped must be true or false"));
         let leases = get("leases").map(|value| read_ids(value).ok_or("details.leases must be a list of lease ids"));
         let leases = leases.transpose()?.unwrap_or_default();
-        // Any value of these two keys is accepted, because workers may have used the names for other things.
+        // Any value of these three keys is accepted, because workers may have used the names for other things.
         let stuck = get("stuck").and_then(|value| i32::try_from(value.as_u64()?).ok());
         let job_types = get("jobTypes").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
         Ok(Self {
+            subscriber: get("subscriber").map(Value::to_string),
             stuck: stuck.unwrap_or(0),
             job_types: JobTypes(job_types.take(MAX_JOB_TYPES).flat_map(JobTypes::hash).collect()),
             library: library.transpose()?.map(|name| names::cut(name, names::MAX_NAME_CHARS)),

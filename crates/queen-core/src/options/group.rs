@@ -6,6 +6,7 @@ use crate::error::{Error, ErrorKind};
 use crate::names::{MAX_SHOWN_CHARS, cut};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 /// Values by the names of the queue options. An administrator's value wins over a worker's, and that over the queue's.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -19,6 +20,15 @@ pub struct GroupOptions {
     /// The limit of deliveries that its workers need. It applies again when an administrator resets the queue's limit.
     #[serde(rename = "neededDeliveries", skip_serializing_if = "Option::is_none")]
     pub(crate) needed_deliveries: Option<i64>,
+    /// Whether `parallel` has been reduced, so that a partition that was read in parallel may have to become ordered.
+    #[serde(rename = "returnsToOrder", skip_serializing_if = "std::ops::Not::not")]
+    pub returns_to_order: bool,
+    /// Whether a living subscriber expects parallel partitions, whether or not the group has them.
+    #[serde(rename = "hasUnorderedSubscriber", skip_serializing_if = "std::ops::Not::not")]
+    pub has_unordered_subscriber: bool,
+    /// The types that its living subscribers ignore, unless a newer one handles them.
+    #[serde(rename = "ignoredTypes", skip_serializing_if = "BTreeSet::is_empty")]
+    pub ignored_types: BTreeSet<String>,
 }
 
 const PERIOD: &str = "ratePeriodSeconds";
@@ -64,7 +74,7 @@ impl GroupOptions {
     }
 
     /// Every subscriber declares a rate for its group, if only 0. A worker of jobs never does.
-    pub(crate) fn is_of_subscriber(&self) -> bool {
+    pub fn is_of_subscriber(&self) -> bool {
         self.declared.contains_key("rateLimit")
     }
 

@@ -117,7 +117,7 @@ impl Pop<'_, '_> {
     }
 
     fn deliver_new(&mut self) -> Result<()> {
-        if self.is_complete() {
+        if self.is_complete() || self.consumer.must_drain() {
             return Ok(());
         }
         let ((gid, pid), counts) = (self.consumer.ids(), DeliveryCounts::default());
@@ -268,6 +268,10 @@ impl Pop<'_, '_> {
         let revisit = match self.not_before {
             _ if self.has_more || received.may_get_back() => Revisit::Soon,
             Some(time) if self.batches.is_empty() => Revisit::At(time),
+            // Whoever settles that delivery writes a hint.
+            _ if self.consumer.must_drain() && delivery::exists_untouched(tables, self.consumer.group.gid, pid) => {
+                Revisit::Never
+            }
             _ if has_new => Revisit::Soon,
             _ => Revisit::Never,
         };
