@@ -178,6 +178,7 @@ fn suite(route: Route) -> Vec<Trial> {
             a_batch_comes_again_after_a_stop_a_deferral_and_a_kill,
             a_handlers_transaction_has_its_effect_once_although_events_come_again,
             a_rollout_that_adds_a_type_and_its_rollback_lose_no_event,
+            a_report_alone_tells_the_settings_of_a_subscriber,
             events_of_the_cloudevents_sdk_reach_a_handler,
         },
         flows::{a_map_reduce_and_a_chain_go_on_after_deaths_and_replays},

@@ -130,6 +130,17 @@ pub async fn a_rollout_that_adds_a_type_and_its_rollback_lose_no_event(language:
     assert_eq!(scene.session.number(PASSED).await, 2);
 }
 
+pub async fn a_report_alone_tells_the_settings_of_a_subscriber(language: Language) {
+    let scene = Scene::new(language).await;
+    let broker = scene.storage().await;
+    let mut subscriber = scene.subscriber(json!({"ordered": false, "ignore": ["b"]}));
+    broker.wait_for("SELECT count(*) = 1 FROM queen.workers").await;
+    let declared = broker.one("SELECT terms FROM queen.subscriber_claim WHERE worker = ''").await;
+    broker.run("LOCK queen.subscriber_claim; UPDATE queen.subscriber_claim SET terms = '{}'").await;
+    subscriber.stop().await;
+    assert_eq!(broker.one("SELECT terms FROM queen.subscriber_claim WHERE worker <> ''").await, declared);
+}
+
 pub async fn events_of_the_cloudevents_sdk_reach_a_handler(language: Language) {
     let scene = Scene::new(language).await;
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/workers/programs/cloud_events.py");

@@ -23,12 +23,12 @@ export function newWorkerName(): string {
 /** Reports until the worker has ended, and then once more. */
 export async function reportPresence(
   connection: Connection,
-  { group, queues, concurrency, jobs, logger }: Settings,
+  { group, queues, concurrency, jobs, events, logger }: Settings,
   name: string,
   loop: Loop,
   ended: AbortSignal,
 ): Promise<void> {
-  const constant = { library: `typescript ${VERSION}`, concurrency, jobTypes: [...jobs.keys()] };
+  const constant = { library: `typescript ${VERSION}`, concurrency, jobTypes: [...jobs.keys()], subscriber: events };
   let hasWarned = false;
   const report = async (more: { stopped?: true }) => {
     const details = { ...constant, leases: loop.leases.ids(), stuck: loop.stuckPlaces(), ...more };

@@ -439,6 +439,8 @@ pub(crate) struct Refusal<'a> {
 pub(crate) struct Presence {
     pub worker: String,
     pub job_types: Vec<&'static str>,
+    /// The settings of a subscriber, whose claim to them the report keeps alive.
+    pub subscriber: Option<serde_json::Value>,
     /// The number of places whose handlers should have ended.
     pub stuck: usize,
     pub group: String,

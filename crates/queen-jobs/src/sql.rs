@@ -306,10 +306,11 @@ impl<D: Driver> Backend for D {
 
     fn report<'a>(&'a self, presence: &'a Presence) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let Presence { worker, job_types, stuck, group, queues, concurrency, leases, is_stopped } = presence;
+            let Presence { worker, job_types, subscriber, stuck, group, queues, concurrency, leases, is_stopped } =
+                presence;
             let details = json!({
                 "library": concat!("rust ", env!("CARGO_PKG_VERSION")), "concurrency": concurrency, "leases": leases,
-                "stopped": is_stopped, "jobTypes": job_types, "stuck": stuck,
+                "stopped": is_stopped, "jobTypes": job_types, "stuck": stuck, "subscriber": subscriber,
             });
             let argument = json!({"worker": worker, "group": group, "queues": queues, "details": details});
             self.query(Line::Settling, REPORT, &argument.to_string()).await.map(drop)

@@ -62,6 +62,8 @@ class Reporter:
         leases = list({str(held.message.lease_id) for held in self._leases.held.values()})
         details = {"library": LIBRARY, "concurrency": worker.concurrency, "leases": leases, "stopped": is_stopped}
         details |= {"jobTypes": worker.job_types, "stuck": self._stuck()}
+        if worker.reads_events:
+            details["subscriber"] = json.loads(worker.queue_settings[worker.queues[0]])
         arguments = {"name": self._name, "group": worker.group, "queues": worker.queues, "details": json.dumps(details)}
         try:
             await self._leases.connection.fetch(REPORT, arguments)

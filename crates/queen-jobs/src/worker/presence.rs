@@ -35,6 +35,7 @@ impl Reporter {
         let mut presence = Presence {
             worker: name,
             job_types: worker.job_types(),
+            subscriber: worker.events.clone(),
             stuck: 0,
             group: worker.group.clone(),
             queues: worker.all_queues(),
