@@ -5,6 +5,7 @@
 mod ack;
 mod admin_routes;
 mod batching;
+mod cancel_requests;
 mod checkup;
 mod cli;
 mod cli_input;
@@ -51,6 +52,7 @@ mod released_buffers;
 mod renewed_certificates;
 mod requests;
 mod schedules;
+mod server_keepalives;
 mod session_defaults;
 mod settings;
 mod shutdown;

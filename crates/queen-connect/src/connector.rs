@@ -1,7 +1,9 @@
 //! Tries the hosts one by one, each within a time limit for its whole login.
 
+use crate::canceller::Canceller;
 use crate::encryption::Mode;
 use crate::error::{ConnectError, Failure, InvalidSettings, tls_cause};
+use crate::server_keepalives;
 use crate::settings::{Host, Settings, Wanted};
 use crate::tls::Tls;
 use crate::tls_stream::Stream;
@@ -57,6 +59,14 @@ impl Connector {
     /// # Errors
     /// Returns the reason for each host if none fits.
     pub async fn connect(&self) -> Result<(Client, Connection), ConnectError> {
+        self.connect_with_canceller().await.map(|(client, connection, _)| (client, connection))
+    }
+
+    /// Like [`Connector::connect`], for a program that cancels statements.
+    ///
+    /// # Errors
+    /// Returns the reason for each host if none fits.
+    pub async fn connect_with_canceller(&self) -> Result<(Client, Connection, Canceller), ConnectError> {
         let Settings { login_timeout, last_login_timeout, .. } = self.settings;
         let limit = |is_last_hope| if is_last_hope { last_login_timeout } else { login_timeout };
         let (mut error, mut second_choice) = (ConnectError::default(), None);
@@ -81,7 +91,7 @@ impl Connector {
         second_choice.ok_or(error)
     }
 
-    /// Asks PostgreSQL to cancel the running statement of a connection.
+    /// Asks PostgreSQL to cancel the running statement of a connection. Behind PgBouncer, use a [`Canceller`].
     ///
     /// # Errors
     /// Returns an error if the request cannot be sent.
@@ -101,13 +111,14 @@ impl Connector {
         &self,
         host: &Host,
         address: Option<IpAddr>,
-    ) -> Result<(Choice, (Client, Connection)), Failure> {
+    ) -> Result<(Choice, (Client, Connection, Canceller)), Failure> {
         let mut driver = self.settings.driver_for(host);
         if let Some(address) = address {
             driver.hostaddr(address);
         }
         // PostgreSQL never encrypts a connection through a socket.
         let mode = if host.is_socket() { Mode::Never } else { self.settings.encryption.mode };
+        let needs_keepalives = driver.get_keepalives() && !host.is_socket();
         let (client, mut connection) = self.log_in(driver, mode).await.map_err(Failure::Driver)?;
         let choice = match self.settings.wanted {
             Wanted::Any => Choice::First,
@@ -118,7 +129,12 @@ impl Connector {
                 }
             },
         };
-        Ok((choice, (client, connection)))
+        if needs_keepalives {
+            server_keepalives::request(&client, &self.settings).await;
+        }
+        let host = Host { address, ..host.clone() };
+        let canceller = Canceller { host, tls: self.tls.clone(), requires_tls: mode == Mode::Always };
+        Ok((choice, (client, connection, canceller)))
     }
 
     async fn log_in(&self, mut driver: Config, mode: Mode) -> Result<(Client, Connection), Error> {

@@ -12,6 +12,8 @@
 //! `docs/reference/sidecar.md` lists the differences from libpq.
 
 mod authorities;
+mod cancel_request;
+mod canceller;
 mod certificate;
 mod chain;
 mod channel_binding;
@@ -25,6 +27,7 @@ mod outcome;
 mod password_file;
 mod refusal;
 mod revocation;
+mod server_keepalives;
 mod settings;
 mod syntax;
 mod tls;
@@ -33,6 +36,8 @@ mod verifier;
 mod warnings;
 mod watched;
 
+pub use cancel_request::announced_process_id;
+pub use canceller::Canceller;
 pub use connector::{Connection, Connector};
 pub use error::{ConnectError, InvalidSettings, describe};
 pub use options::Environment;

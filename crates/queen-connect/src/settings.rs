@@ -35,6 +35,7 @@ pub struct Settings {
     pub(crate) encryption: Encryption,
     pub(crate) login_timeout: Duration,
     pub(crate) last_login_timeout: Duration,
+    pub(crate) reads_promptly: bool,
     /// What is the same for all hosts.
     driver: Config,
     password_file: Option<PathBuf>,
@@ -99,6 +100,7 @@ impl Settings {
             encryption,
             login_timeout: timeout.unwrap_or(LOGIN_TIMEOUT),
             last_login_timeout: timeout.unwrap_or(LAST_LOGIN_TIMEOUT),
+            reads_promptly: false,
             driver,
             password_file: options.path("passfile")?.or_else(|| environment.in_home(".pgpass")),
             is_pooled: options.word("pgbouncer", &["true", "false"])? == Some("true"),
@@ -119,6 +121,12 @@ impl Settings {
             self.wanted = Wanted::PreferWritablePrimary;
         }
         self.login_timeout = self.login_timeout.min(time / u32::try_from(self.hosts.len()).unwrap_or(u32::MAX));
+    }
+
+    /// Lets the server also end a session whose client has vanished during an answer, with `tcp_user_timeout`. Call this
+    /// only if the program never pauses in the middle of a result, because the server cannot tell the two apart.
+    pub fn promise_prompt_reads(&mut self) {
+        self.reads_promptly = true;
     }
 
     /// Returns whether Prisma's option `pgbouncer=true` asks to prepare no statements.
