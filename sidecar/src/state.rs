@@ -4,6 +4,7 @@ use crate::auth::Auth;
 use crate::batching::{Ack, Batcher, Push};
 use crate::config::Config;
 use crate::database::Database;
+use crate::database::lock_waits::LockWaits;
 use crate::live_status::LiveStatus;
 use crate::long_poll::Pops;
 use crate::maintenance_mode::MaintenanceMode;
@@ -22,6 +23,7 @@ pub struct App {
     pub database: Database,
     pub pushes: Batcher<Push>,
     pub acks: Batcher<Ack>,
+    pub transactions: LockWaits,
     pub pops: Arc<Pops>,
     pub request_memory: Budget,
     pub response_memory: Budget,
@@ -51,6 +53,7 @@ impl App {
         Ok(Arc::new(App {
             pushes: Batcher::new(database.clone(), metrics.clone(), pushes, slow_calls),
             acks: Batcher::new(database.clone(), metrics.clone(), acks, slow_calls),
+            transactions: LockWaits::new(database.clone(), slow_calls),
             pops: Pops::new(database.clone(), metrics.clone(), pops),
             request_memory: Budget::new(config.request_budget_bytes),
             response_memory: database.response_memory.clone(),

@@ -4,6 +4,9 @@ mod broker;
 mod http;
 mod load;
 mod patroni;
+mod silence;
+mod silent_commands;
+mod traffic;
 
 use queen_tests::Cluster;
 use queen_tests::session::Session;

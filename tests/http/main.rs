@@ -32,6 +32,7 @@ mod jobs;
 mod lease;
 mod limits;
 mod load;
+mod locked_keys;
 mod long_poll;
 mod maintenance;
 mod memory_limits;

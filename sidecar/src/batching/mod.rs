@@ -9,21 +9,24 @@
 //! - Unless the database is sharded, a second batch is sent concurrently only if the first has run longer than
 //!   [`SLOW_CALL`], or if at least [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting.
 //! - With a sharded database, each batch goes to a single shard, because one shard could commit while another fails.
-//! - If PostgreSQL refuses a batch of requests, each request is retried alone, so that only the invalid one fails. A
-//!   batch of requests is not retried if PostgreSQL may have committed it.
+//! - If PostgreSQL refuses a batch, or it meets a locked partition, each request is retried alone, so that only the
+//!   invalid one fails, and only the locked one waits. A batch is not retried if PostgreSQL may have committed it.
 
 mod ack;
 mod push;
+mod send;
 
 pub use ack::Ack;
 pub use push::{Push, Pushed};
 
+use crate::database::lock_waits::LockWaits;
 use crate::database::{Database, Statement};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
 use crate::json;
 use crate::memory::MemoryPermit;
 use crate::metrics::{Metrics, Operation};
+use send::Retry;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -89,11 +92,15 @@ impl<K: Kind> Batcher<K> {
     pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize, max_slow_calls: usize) -> Batcher<K> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let dispatcher = Dispatcher::<K> {
+            lock_waits: Arc::new(LockWaits::new(database.clone(), max_slow_calls)),
             database,
             metrics,
             max_calls,
             max_slow_calls,
-            calls: HashMap::new(),
+            slow_from: HashMap::new(),
+            busy_keys: HashSet::new(),
+            keys_of_task: HashMap::new(),
+            retries: Vec::new(),
             tasks: JoinSet::new(),
             waiting: VecDeque::new(),
             waiting_items: 0,
@@ -114,25 +121,27 @@ impl<K: Kind> Batcher<K> {
 
 struct Dispatcher<K: Kind> {
     database: Database,
+    lock_waits: Arc<LockWaits>,
     metrics: Arc<Metrics>,
     max_calls: usize,
     max_slow_calls: usize,
-    calls: HashMap<Id, RunningCall>,
-    tasks: JoinSet<()>,
+    /// For each running batch, the time from which it counts as slow.
+    slow_from: HashMap<Id, Instant>,
+    /// The partitions of running batches and retries.
+    busy_keys: HashSet<u64>,
+    keys_of_task: HashMap<Id, Vec<u64>>,
+    tasks: JoinSet<Vec<Retry<K>>>,
+    /// In each partition, these are older than all of `waiting`.
+    retries: Vec<Retry<K>>,
     waiting: VecDeque<WaitingRequest<K>>,
     waiting_items: usize,
-}
-
-struct RunningCall {
-    slow_from: Instant,
-    conflict_keys: HashSet<u64>,
 }
 
 impl<K: Kind> Dispatcher<K> {
     async fn run(mut self, mut requests: mpsc::UnboundedReceiver<WaitingRequest<K>>) {
         loop {
             let now = Instant::now();
-            let next_slow = self.calls.values().map(|call| call.slow_from).filter(|time| *time > now).min();
+            let next_slow = self.slow_from.values().copied().filter(|time| *time > now).min();
             tokio::select! {
                 request = requests.recv() => match request {
                     Some(request) => self.add(request),
@@ -148,7 +157,8 @@ impl<K: Kind> Dispatcher<K> {
             while let Ok(request) = requests.try_recv() {
                 self.add(request);
             }
-            while let Some(batch) = self.next_batch() {
+            let keys_of_retries = self.start_retries();
+            while let Some(batch) = self.next_batch(&keys_of_retries) {
                 self.start(batch);
             }
         }
@@ -160,14 +170,19 @@ impl<K: Kind> Dispatcher<K> {
         self.waiting.push_back(waiting);
     }
 
-    fn remove(&mut self, ended: Result<(Id, ()), JoinError>) {
-        self.calls.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
+    fn remove(&mut self, ended: Result<(Id, Vec<Retry<K>>), JoinError>) {
+        let (task, retries) = ended.unwrap_or_else(|error| (error.id(), Vec::new()));
+        self.slow_from.remove(&task);
+        for key in self.keys_of_task.remove(&task).unwrap_or_default() {
+            self.busy_keys.remove(&key);
+        }
+        self.retries.extend(retries);
     }
 
     /// Returns the requests for the next database call, or `None` if no call may start now.
-    fn next_batch(&mut self) -> Option<Vec<WaitingRequest<K>>> {
-        let slow = self.calls.values().filter(|call| call.slow_from <= Instant::now()).count();
-        let calls = self.calls.len() - slow.min(self.max_slow_calls);
+    fn next_batch(&mut self, keys_of_retries: &HashSet<u64>) -> Option<Vec<WaitingRequest<K>>> {
+        let slow = self.slow_from.values().filter(|time| **time <= Instant::now()).count();
+        let calls = self.slow_from.len() - slow.min(self.max_slow_calls);
         let is_router = self.database.may_be_router();
         // With a sharded database, send even small batches concurrently, so that one shard does not delay the others.
         if calls >= self.max_calls || (calls > 0 && self.waiting_items < MIN_ITEMS_OF_SECOND_CALL && !is_router) {
@@ -177,7 +192,7 @@ impl<K: Kind> Dispatcher<K> {
         let (mut items, mut bytes, mut position) = (0, 0, 0);
         // If a request has to wait for a later batch, its partitions go into the set `blocked`, so that newer requests
         // for these partitions cannot overtake it.
-        let mut blocked: HashSet<u64> = HashSet::new();
+        let mut blocked = keys_of_retries.clone();
         while let Some(WaitingRequest { request, reply }) = self.waiting.get(position) {
             if reply.is_closed() {
                 self.waiting_items -= request.items;
@@ -192,8 +207,7 @@ impl<K: Kind> Dispatcher<K> {
                 let is_same_shard = first.shard_key.is_some() && first.shard_key == request.shard_key;
                 first.tenant != request.tenant || (is_router && !is_same_shard)
             });
-            let is_locked =
-                |key: &u64| blocked.contains(key) || self.calls.values().any(|call| call.conflict_keys.contains(key));
+            let is_locked = |key: &u64| blocked.contains(key) || self.busy_keys.contains(key);
             if must_separate || request.conflict_keys.iter().any(is_locked) {
                 blocked.extend(&request.conflict_keys);
                 position += 1;
@@ -208,41 +222,38 @@ impl<K: Kind> Dispatcher<K> {
     }
 
     fn start(&mut self, batch: Vec<WaitingRequest<K>>) {
-        let conflict_keys = batch.iter().flat_map(|waiting| waiting.request.conflict_keys.iter().copied()).collect();
-        let task = self.tasks.spawn(send(self.database.clone(), self.metrics.clone(), batch));
-        self.calls.insert(task.id(), RunningCall { slow_from: Instant::now() + SLOW_CALL, conflict_keys });
+        let keys = batch.iter().flat_map(|waiting| waiting.request.conflict_keys.iter().copied()).collect();
+        let task = self.tasks.spawn(send::together(self.lock_waits.clone(), self.metrics.clone(), batch));
+        self.slow_from.insert(task.id(), Instant::now() + SLOW_CALL);
+        self.occupy(task.id(), keys);
     }
-}
 
-/// Sends requests to PostgreSQL in one call, and returns to each client the result of its request.
-async fn send<K: Kind>(database: Database, metrics: Arc<Metrics>, batch: Vec<WaitingRequest<K>>) {
-    let requests: Vec<&Request> = batch.iter().map(|waiting| &waiting.request).collect();
-    let items = requests.iter().map(|request| request.items).sum();
-    let began = Instant::now();
-    let answers = call::<K>(&database, &requests).await;
-    metrics.batch(K::OPERATION, items, began.elapsed());
-    match answers {
-        Ok(answers) => {
-            for (waiting, answer) in batch.into_iter().zip(answers) {
-                _ = waiting.reply.send(Ok(answer));
+    /// Starts each retry that has no older request before it in its partitions. [`LockWaits`] limits their connections.
+    /// Returns the partitions of the other retries.
+    fn start_retries(&mut self) -> HashSet<u64> {
+        let mut blocked = HashSet::new();
+        for retry in std::mem::take(&mut self.retries).into_iter().filter(|retry| !retry.waiting.reply.is_closed()) {
+            let keys = &retry.waiting.request.conflict_keys;
+            if keys.iter().any(|key| blocked.contains(key) || self.busy_keys.contains(key)) {
+                blocked.extend(keys.iter().copied());
+                self.retries.push(retry);
+            } else {
+                let keys = keys.clone();
+                let (lock_waits, metrics) = (self.lock_waits.clone(), self.metrics.clone());
+                let task = self.tasks.spawn(async move {
+                    send::alone(&lock_waits, &metrics, retry).await;
+                    Vec::new()
+                });
+                self.occupy(task.id(), keys);
             }
         }
-        Err(error) => {
-            metrics.failed(&error);
-            let must_separate = batch.len() > 1 && matches!(error, CallError::Refused { .. });
-            for WaitingRequest { request, reply } in batch {
-                let answer = if must_separate { call::<K>(&database, &[&request]).await } else { Err(error.clone()) };
-                _ = reply.send(answer.and_then(|answers| answers.into_iter().next().ok_or(CallError::Lost)));
-            }
-        }
+        blocked
     }
-}
 
-async fn call<K: Kind>(database: &Database, requests: &[&Request]) -> Result<Vec<K::Answer>, CallError> {
-    let Some(first) = requests.first() else { return Ok(Vec::new()) };
-    let json = json::array(requests.iter().map(|request| request.json.as_str()));
-    let result = database.call(first.tenant, K::STATEMENT, &[&json]).await?;
-    K::split(&result, requests).map_err(|_| CallError::Lost)
+    fn occupy(&mut self, task: Id, keys: Vec<u64>) {
+        self.busy_keys.extend(&keys);
+        self.keys_of_task.insert(task, keys);
+    }
 }
 
 fn hash(value: impl Hash) -> u64 {

@@ -5,13 +5,16 @@
 //! transaction sets what it needs. `TimeZone` stays, because a time without a zone means the database's zone, and the
 //! driver sets `client_encoding` at the login.
 
+use super::probe::ServerSession;
 use super::shards::MissingShards;
-use super::{Param, typed};
+use super::{Param, Target, typed};
 use deadpool_postgres::ClientWrapper;
 use parking_lot::Mutex;
+use queen_connect::Canceller;
 use std::future::poll_fn;
-use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tokio::task::AbortHandle;
 use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::{AsyncMessage, Client, Error, Row, SimpleQueryMessage};
 
@@ -37,7 +40,14 @@ const NARROW_VIEWS: &str =
     "SELECT set_config('queen_shards.queue', $1, true), set_config('queen_shards.timer_key', $2, true)";
 
 pub struct Connection {
-    client: ClientWrapper,
+    /// Each use needs a [deadline](super::deadline).
+    pub(super) client: ClientWrapper,
+    pub(super) canceller: Canceller,
+    pub(super) target: Target,
+    pub(super) session: ServerSession,
+    pub(super) misses_at_last_answer: AtomicU64,
+    io_task: AbortHandle,
+    io_wakeups: Arc<AtomicU64>,
     defaults: Mutex<Defaults>,
     /// The text of the last message of level `INFO`.
     info: Arc<Mutex<Option<String>>>,
@@ -52,11 +62,15 @@ struct Defaults {
 }
 
 /// Why a statement has given no result.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StatementError {
+    #[error("{}", queen_connect::describe(.0))]
     Driver(Error),
     /// `BEGIN` has failed, and the statement that was sent with it may have run in a transaction of its own.
+    #[error("the transaction could not begin")]
     MayHaveRunAlone,
+    #[error("the database does not answer")]
+    NoAnswer,
 }
 
 impl From<Error> for StatementError {
@@ -66,13 +80,24 @@ impl From<Error> for StatementError {
 }
 
 impl Connection {
-    pub(super) fn new(client: Client, mut io: queen_connect::Connection) -> Connection {
+    pub(super) fn new(
+        target: Target,
+        client: Client,
+        mut io: queen_connect::Connection,
+        canceller: Canceller,
+    ) -> Connection {
         let info = Arc::new(Mutex::new(None));
         let received = info.clone();
         let missing_shards = Arc::<Mutex<MissingShards>>::default();
         let missing = missing_shards.clone();
+        let io_wakeups = Arc::<AtomicU64>::default();
+        let wakeups = io_wakeups.clone();
         let task = tokio::spawn(async move {
-            while let Some(message) = poll_fn(|context| io.poll_message(context)).await {
+            let mut next_message = |context: &mut std::task::Context<'_>| {
+                wakeups.fetch_add(1, Relaxed);
+                io.poll_message(context)
+            };
+            while let Some(message) = poll_fn(&mut next_message).await {
                 match message {
                     Ok(AsyncMessage::Notice(notice)) if notice.parsed_severity() == Some(Severity::Info) => {
                         *received.lock() = Some(notice.message().to_owned());
@@ -86,7 +111,37 @@ impl Connection {
                 }
             }
         });
-        Connection { client: ClientWrapper::new(client, task), defaults: Mutex::default(), info, missing_shards }
+        let misses_at_last_answer = AtomicU64::new(*target.misses.borrow());
+        Connection {
+            io_task: task.abort_handle(),
+            io_wakeups,
+            client: ClientWrapper::new(client, task),
+            canceller,
+            target,
+            session: ServerSession::default(),
+            misses_at_last_answer,
+            defaults: Mutex::default(),
+            info,
+            missing_shards,
+        }
+    }
+
+    /// Returns a number that grows while bytes are sent or received.
+    pub(super) fn traffic(&self) -> u64 {
+        self.io_wakeups.load(Relaxed)
+    }
+
+    /// Closes the socket, so that later calls fail at once.
+    pub(super) fn close(&self) {
+        self.io_task.abort();
+    }
+
+    /// Calls the driver, and waits as long as the server works on the call.
+    pub async fn call<'a, T, F>(&'a self, work: impl FnOnce(&'a Client) -> F) -> Result<T, StatementError>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        Ok(self.wait(work(&self.client)).await??)
     }
 
     /// Returns the shards that a router has left out of results since the last call.
@@ -104,14 +159,14 @@ impl Connection {
         };
         let Some(queue) = named("/* of queue $") else { return Ok(()) };
         let timer = named("/* of timer $").unwrap_or(&None::<String>);
-        self.query_typed_one(NARROW_VIEWS, &typed(&[queue, timer])).await.map(drop)
+        self.client.query_typed_one(NARROW_VIEWS, &typed(&[queue, timer])).await.map(drop)
     }
 
     /// Asks for the session's defaults, and returns whether they have changed.
     pub(super) async fn read_defaults(&self) -> Result<bool, Error> {
         let needed = FORMATS.iter().chain(&TRANSACTIONS).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let (names, values): (Vec<String>, Vec<String>) = needed.unzip();
-        let row = self.query_typed_one(READ_DEFAULTS, &typed(&[&names, &values])).await?;
+        let row = self.client.query_typed_one(READ_DEFAULTS, &typed(&[&names, &values])).await?;
         let defaults = Defaults { are_ordinary: row.try_get(0)?, is_read_only_primary: row.try_get(1)? };
         Ok(std::mem::replace(&mut *self.defaults.lock(), defaults) != defaults)
     }
@@ -149,7 +204,7 @@ impl Connection {
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, StatementError> {
         let begin = self.begin_statement();
-        match tokio::join!(biased; self.batch_execute(&begin), work, self.batch_execute("COMMIT")) {
+        match tokio::join!(biased; self.client.batch_execute(&begin), work, self.client.batch_execute("COMMIT")) {
             (Err(error), Err(later), _) if later.code() == Some(&SqlState::IN_FAILED_SQL_TRANSACTION) => {
                 Err(error.into())
             }
@@ -164,16 +219,20 @@ impl Connection {
         let values = typed(params);
         let work = async {
             let (narrowed, row) =
-                tokio::join!(biased; self.narrow_views(sql, params), self.query_typed_opt(sql, &values));
+                tokio::join!(biased; self.narrow_views(sql, params), self.client.query_typed_opt(sql, &values));
             narrowed.and(row)
         };
-        self.in_transaction(work).await
+        self.wait(Box::pin(self.in_transaction(work))).await?
     }
 
     /// Calls a procedure that commits, and returns its `INOUT` argument `result`. The arguments are SQL text.
-    pub async fn call_procedure(&self, name: &str, arguments: &str) -> Result<Option<String>, Error> {
+    pub async fn call_procedure(&self, name: &str, arguments: &str) -> Result<Option<String>, StatementError> {
+        Ok(self.wait(self.run_procedure(name, arguments)).await??)
+    }
+
+    async fn run_procedure(&self, name: &str, arguments: &str) -> Result<Option<String>, Error> {
         if self.has_ordinary_defaults() {
-            let messages = self.simple_query(&format!("CALL {name}({arguments})")).await?;
+            let messages = self.client.simple_query(&format!("CALL {name}({arguments})")).await?;
             return Ok(messages.iter().find_map(|message| match message {
                 SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
                 _ => None,
@@ -187,19 +246,11 @@ impl Connection {
         let block = format!(
             "DO $$ DECLARE r jsonb; BEGIN {set}COMMIT; CALL {name}({arguments}, result => r); {reset}RAISE INFO '%', r; END $$"
         );
-        if let Err(error) = self.batch_execute(&block).await {
+        if let Err(error) = self.client.batch_execute(&block).await {
             // PgBouncer hands out the session that it got back last, so this usually reaches the same one.
-            _ = self.batch_execute(&reset).await;
+            _ = self.client.batch_execute(&reset).await;
             return Err(error);
         }
         Ok(self.info.lock().take())
-    }
-}
-
-impl Deref for Connection {
-    type Target = ClientWrapper;
-
-    fn deref(&self) -> &ClientWrapper {
-        &self.client
     }
 }

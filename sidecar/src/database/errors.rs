@@ -36,7 +36,7 @@ impl From<StatementError> for CallError {
     fn from(error: StatementError) -> CallError {
         match error {
             StatementError::Driver(error) => error.into(),
-            StatementError::MayHaveRunAlone => CallError::Lost,
+            StatementError::MayHaveRunAlone | StatementError::NoAnswer => CallError::Lost,
         }
     }
 }

@@ -1,7 +1,11 @@
 //! Checks that queen's extension is installed, that the database is writable, and that the sidecar's login has the role
 //! `queen_sidecar`.
 
-use crate::database::sql_file;
+use super::active_connection::ActiveConnection;
+use super::{Connection, Database, sql_file, versions};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 use tokio_postgres::Row;
 
 pub const NO_EXTENSION: &str = "the database has no extension queen: CREATE EXTENSION queen";
@@ -11,7 +15,11 @@ pub const OLD_EXTENSION: &str =
 pub const READ_ONLY: &str = "the database cannot be written, because it is a standby or read-only: set DATABASE_URL to the \
                              primary, or to all hosts";
 
-pub const QUERY: &str = sql_file!("fitness.sql");
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection has at least this time to answer, so that a busy pool does not look like a silent server.
+const MIN_ANSWER_TIME: Duration = Duration::from_secs(3);
+
+const QUERY: &str = sql_file!("fitness.sql");
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DatabaseHealth {
@@ -37,5 +45,53 @@ impl DatabaseHealth {
             _ => None,
         };
         Ok(DatabaseHealth { is_connected: true, extension, problem: problem.map(str::to_owned) })
+    }
+}
+
+impl Database {
+    /// Checks whether PostgreSQL can serve the sidecar, and logs the reason if it cannot.
+    pub async fn health(&self) -> DatabaseHealth {
+        // The check goes on if its caller gives up, as Kubernetes does after a second, so that it finds a silent connection.
+        let database = self.clone();
+        let check = tokio::spawn(async move { database.check_health().await });
+        let health = check.await.ok().flatten().unwrap_or_default();
+        if let Some(problem) = &health.problem {
+            self.problems.warn(problem, None);
+        }
+        health
+    }
+
+    async fn check_health(&self) -> Option<DatabaseHealth> {
+        let deadline = Instant::now() + TIMEOUT;
+        let connection = timeout_at(deadline, self.try_connection(deadline)).await.ok()?.ok()?;
+        let active = ActiveConnection::new(self, connection, None);
+        let connection = active.connection.as_ref()?;
+        let deadline = deadline.max(Instant::now() + MIN_ANSWER_TIME);
+        let Ok(health) = timeout_at(deadline, self.read_health(connection)).await else {
+            connection.report_miss();
+            return None;
+        };
+        // Close the connection to a read-only server, too, because the next connection may reach the primary.
+        if health.as_ref().is_none_or(|health| health.problem.as_deref() == Some(READ_ONLY)) {
+            active.close();
+        } else {
+            active.return_to_pool();
+        }
+        health
+    }
+
+    async fn read_health(&self, connection: &Connection) -> Option<DatabaseHealth> {
+        let row = connection.query_row(QUERY, &[]).await.ok()??;
+        let mut health = DatabaseHealth::from_row(&row).ok()?;
+        self.may_be_router.store(row.try_get(4).ok()?, Relaxed);
+        if health.problem.is_none() {
+            health.problem = versions::mismatch(&connection.client).await;
+        }
+        if health.problem.is_none()
+            && let Ok(is_on) = versions::behaves_like_0_0_1(&connection.client).await
+        {
+            self.behaves_like_0_0_1.store(is_on, Relaxed);
+        }
+        Some(health)
     }
 }

@@ -4,13 +4,17 @@
 //! transaction. In transaction mode, PgBouncer supports prepared statements only from version 1.21, with
 //! `max_prepared_statements` above 0. For a PgBouncer before 1.21, set `QUEEN_PREPARED_STATEMENTS=false`.
 
+mod active_connection;
 mod connection;
 pub mod dead_letter_actions;
 pub mod dead_letter_export;
 pub mod dead_letters;
+mod deadline;
 pub mod errors;
 mod health;
+pub mod lock_waits;
 mod param;
+mod probe;
 pub mod shards;
 mod statement;
 mod target;
@@ -27,6 +31,8 @@ use crate::config::Config;
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
 use crate::memory::{Budget, MEMORY_WAIT_TIMEOUT};
+use active_connection::ActiveConnection;
+use deadline::{Answer, Missed};
 use deadpool::Runtime;
 use deadpool::managed::{Pool, Timeouts};
 use errors::ProblemLog;
@@ -42,8 +48,6 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Error, Row};
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// A router cannot cancel a call to a silent shard, so its connection is given up after this time.
-const ROUTER_CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -71,7 +75,7 @@ type Object = deadpool::managed::Object<Target>;
 pub struct Database {
     pool: Pool<Target>,
     /// Opens connections that do not belong to the pool, for calls that take long.
-    pub target: Arc<Target>,
+    pub target: Target,
     prepares_statements: bool,
     /// Maximum time to wait for a database connection.
     connection_wait: Duration,
@@ -131,13 +135,13 @@ impl Database {
             shards: Arc::default(),
             behaves_like_0_0_1: Arc::default(),
             problems: Arc::new(ProblemLog::new(target.address())),
-            target: Arc::new(target),
+            target,
         })
     }
 
     /// Calls an SQL function for a tenant, and returns its result as text. After an error, the database is unchanged,
     /// except that [`CallError::Lost`] leaves the outcome unknown.
-    pub async fn call(&self, tenant: Tenant, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
+    pub async fn call(&self, tenant: Tenant, statement: &str, params: &[Param<'_>]) -> Result<String, CallError> {
         self.call_with(Call::new(CallKind::Frequent, tenant, statement, params)).await
     }
 
@@ -236,32 +240,26 @@ impl Database {
 
     async fn run(&self, call: Call<'_>) -> Result<Option<Row>, CallError> {
         let browsing = if call.kind == CallKind::Expensive { Some(self.browsing_permit().await?) } else { None };
-        let connection = Some(self.connection().await?);
-        let cancel_timeout = if self.shards.exist() { ROUTER_CANCEL_TIMEOUT } else { Duration::MAX };
-        let mut active = ActiveConnection { connection, target: self.target.clone(), browsing, cancel_timeout };
-        let (result, was_cancelled) = {
-            let Some(connection) = &active.connection else { return Err(CallError::NoConnection) };
-            let mut result = Box::pin(self.execute(connection, &call));
-            let (result, was_cancelled) = match timeout(call.timeout, &mut result).await {
-                Ok(result) => (result, false),
-                Err(_) => {
-                    self.target.cancel(connection.cancel_token()).await;
-                    (timeout(cancel_timeout, result).await.map_err(|_| CallError::Lost)?, true)
-                }
-            };
+        let active = ActiveConnection::new(self, self.connection().await?, browsing);
+        let Some(connection) = &active.connection else { return Err(CallError::NoConnection) };
+        let work = Box::pin(async {
+            let result = self.execute(connection, &call).await;
             connection.take_missing_shards().report();
-            if refusal(&result).is_some() {
-                // Wait for the rollback: PostgreSQL reports an error before it releases the transaction's locks, so an
-                // immediate retry of a failed pop could find the messages still locked.
-                _ = connection.simple_query("").await;
+            let Some(error) = refusal(&result) else { return (result, None) };
+            // Wait for the rollback: PostgreSQL reports an error before it releases the transaction's locks, so an
+            // immediate retry of a failed pop could find the messages still locked.
+            _ = connection.client.simple_query("").await;
+            let mismatch =
+                if versions::may_explain(error) { versions::mismatch(&connection.client).await } else { None };
+            (result, mismatch)
+        });
+        let ((result, mismatch), was_cancelled) = match connection.wait_at_most(call.timeout, work).await {
+            Ok(Answer::InTime(answer)) => (answer, false),
+            Ok(Answer::AfterCancel(answer)) => (answer, true),
+            Err(Missed) => {
+                active.close();
+                return Err(CallError::Lost);
             }
-            (result, was_cancelled)
-        };
-        let mismatch = match (refusal(&result), &active.connection) {
-            (Some(error), Some(connection)) if !was_cancelled && versions::may_explain(error) => {
-                versions::mismatch(connection).await
-            }
-            _ => None,
         };
         let must_close = was_cancelled
             || match &result {
@@ -270,10 +268,10 @@ impl Database {
                 // primary. After an unknown outcome, the state of the session is unknown, too.
                 Err(_) => refusal(&result).is_none_or(|error| error.code().code() == "25006"),
             };
-        if let Some(connection) = active.connection.take()
-            && must_close
-        {
-            drop(Object::take(connection));
+        if must_close {
+            active.close();
+        } else {
+            active.return_to_pool();
         }
         if let Some(mismatch) = mismatch {
             return Err(CallError::WrongVersion(mismatch));
@@ -292,7 +290,9 @@ impl Database {
     async fn execute(&self, connection: &Object, call: &Call<'_>) -> Result<Option<Row>, StatementError> {
         let result = self.execute_once(connection, call).await;
         match &result {
-            _ if refusal(&result).is_some_and(versions::is_stale_statement) => connection.statement_cache.clear(),
+            _ if refusal(&result).is_some_and(versions::is_stale_statement) => {
+                connection.client.statement_cache.clear()
+            }
             Err(StatementError::Driver(error)) if connection.adapt_after(error).await => {}
             _ => return result,
         }
@@ -336,38 +336,7 @@ impl Database {
             return Ok(Query::Text(sql));
         }
         let types: Vec<Type> = params.iter().map(|param| param.sql_type()).collect();
-        connection.prepare_typed_cached(sql, &types).await.map(Query::Prepared)
-    }
-
-    /// Checks whether PostgreSQL can serve the sidecar, and logs the reason if it cannot.
-    pub async fn health(&self) -> DatabaseHealth {
-        let check = async {
-            let connection = self.try_connection(Instant::now() + CONNECT_TIMEOUT).await.ok()?;
-            let Ok(Some(row)) = connection.query_row(health::QUERY, &[]).await else {
-                drop(Object::take(connection));
-                return None;
-            };
-            let mut health = DatabaseHealth::from_row(&row).ok()?;
-            self.may_be_router.store(row.try_get(4).ok()?, Relaxed);
-            if health.problem.is_none() {
-                health.problem = versions::mismatch(&connection).await;
-            }
-            if health.problem.is_none()
-                && let Ok(is_on) = versions::behaves_like_0_0_1(&connection).await
-            {
-                self.behaves_like_0_0_1.store(is_on, Relaxed);
-            }
-            if health.problem.as_deref() == Some(health::READ_ONLY) {
-                // Close the connection to a read-only server, because the next connection may reach the primary.
-                drop(Object::take(connection));
-            }
-            Some(health)
-        };
-        let health = timeout(CONNECT_TIMEOUT, check).await.ok().flatten().unwrap_or_default();
-        if let Some(problem) = &health.problem {
-            self.problems.warn(problem, None);
-        }
-        health
+        connection.client.prepare_typed_cached(sql, &types).await.map(Query::Prepared)
     }
 
     /// Returns whether the database may be sharded, which is assumed until a health check shows that it is not.
@@ -415,39 +384,9 @@ impl Query<'_> {
         match self {
             Query::Prepared(statement) => {
                 let params: Vec<_> = typed(params).into_iter().map(|(param, _)| param).collect();
-                connection.query_opt(statement, &params).await
+                connection.client.query_opt(statement, &params).await
             }
-            Query::Text(sql) => connection.query_typed_opt(sql, &typed(params)).await,
-        }
-    }
-}
-
-/// A database connection that cancels its running statement when dropped. If an HTTP client disconnects, its database
-/// connection counts as in use until its statement ends, so that clients cannot exceed the pool's limit by starting
-/// requests and disconnecting.
-struct ActiveConnection {
-    connection: Option<Object>,
-    target: Arc<Target>,
-    browsing: Option<OwnedSemaphorePermit>,
-    cancel_timeout: Duration,
-}
-
-impl Drop for ActiveConnection {
-    fn drop(&mut self) {
-        let Some(connection) = self.connection.take() else { return };
-        let (target, browsing, cancel_timeout) = (self.target.clone(), self.browsing.take(), self.cancel_timeout);
-        let end = async move {
-            target.cancel(connection.cancel_token()).await;
-            // Wait until the cancelled statement has ended: only then does PostgreSQL answer this empty query.
-            _ = timeout(cancel_timeout, connection.simple_query("")).await;
-            // Do not reuse a connection after cancelling its statement: a transaction may still be open, or the cancel
-            // request could hit the next statement.
-            drop(Object::take(connection));
-            drop(browsing);
-        };
-        // During shutdown, there may be no Tokio runtime left to cancel the dropped connection's statement.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(end);
+            Query::Text(sql) => connection.client.query_typed_opt(sql, &typed(params)).await,
         }
     }
 }

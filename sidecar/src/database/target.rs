@@ -1,18 +1,27 @@
 //! Opens connections to PostgreSQL, for the pool and outside of it.
 
 use super::connection::Connection;
+use super::probe::ServerSession;
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
 use queen_connect::{ConnectError, Connector, Environment, Settings};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio_postgres::CancelToken;
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
 
-/// Maximum time to wait for a new connection, and for PostgreSQL to cancel a statement.
+/// Maximum time to wait for a new connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A pooler accepts a login at once, but lets the first query wait for a free server connection.
 const FIRST_QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
-pub struct Target(Connector);
+pub struct Target {
+    connector: Arc<Connector>,
+    /// Counts the outages in which a call has missed its [deadline](super::deadline).
+    pub(super) misses: watch::Sender<u64>,
+    /// Probes take turns, so that they need only one connection of a server that may be overloaded.
+    pub(super) probing: Arc<Mutex<()>>,
+}
 
 /// Why no connection was opened.
 #[derive(Debug, thiserror::Error)]
@@ -32,38 +41,42 @@ impl Target {
         let mut settings = Settings::read(url, &Environment::of_process()).map_err(unusable)?;
         settings.name_application(application_name);
         settings.follow_primary(CONNECT_TIMEOUT);
-        Connector::new(settings).map(Target).map_err(unusable)
+        // Exports, too, read a whole page before they write it.
+        settings.promise_prompt_reads();
+        let connector = Arc::new(Connector::new(settings).map_err(unusable)?);
+        Ok(Target { connector, misses: watch::Sender::new(0), probing: Arc::default() })
     }
 
     /// Opens a connection that ends when it is dropped.
     pub async fn open(&self) -> Result<Connection, OpenError> {
-        let (client, io) = self.0.connect().await?;
-        let connection = Connection::new(client, io);
-        tokio::time::timeout(FIRST_QUERY_TIMEOUT, connection.read_defaults())
-            .await
-            .map_err(|_| OpenError::Silence)??;
+        let mut connection = self.log_in().await?;
+        let first_queries = async {
+            connection.read_defaults().await?;
+            ServerSession::read(&connection).await
+        };
+        connection.session = timeout(FIRST_QUERY_TIMEOUT, first_queries).await.map_err(|_| OpenError::Silence)??;
         Ok(connection)
     }
 
-    /// Asks PostgreSQL to cancel the running statement of a connection.
-    pub async fn cancel(&self, token: CancelToken) {
-        _ = tokio::time::timeout(CONNECT_TIMEOUT, self.0.cancel(token)).await;
+    pub(super) async fn log_in(&self) -> Result<Connection, ConnectError> {
+        let (client, io, canceller) = self.connector.connect_with_canceller().await?;
+        Ok(Connection::new(self.clone(), client, io, canceller))
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        self.0.warnings()
+        self.connector.warnings()
     }
 
     pub fn address(&self) -> String {
-        self.0.settings().address()
+        self.connector.settings().address()
     }
 
     pub fn crosses_network_unverified(&self) -> bool {
-        self.0.settings().crosses_network_unverified()
+        self.connector.settings().crosses_network_unverified()
     }
 
     pub fn allows_prepared_statements(&self) -> bool {
-        !self.0.settings().is_pooled()
+        !self.connector.settings().is_pooled()
     }
 }
 
@@ -85,6 +98,10 @@ impl Manager for Target {
     }
 
     async fn recycle(&self, connection: &mut Connection, _: &Metrics) -> RecycleResult<OpenError> {
-        if connection.is_closed() { Err(RecycleError::message("the connection is closed")) } else { Ok(()) }
+        if connection.client.is_closed() || connection.is_suspect() {
+            Err(RecycleError::message("the connection is closed, or may be silent"))
+        } else {
+            Ok(())
+        }
     }
 }

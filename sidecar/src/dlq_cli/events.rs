@@ -50,7 +50,7 @@ pub struct Events {
 impl Events {
     pub async fn run(self, db: &Session) -> Outcome {
         // Release 0.0.1 prints all events, the oldest first, as `--after 0` does.
-        let reads_forward = self.after.is_some() || (db.prints_json && behaves_like_0_0_1(&db.client).await?);
+        let reads_forward = self.after.is_some() || (db.prints_json && db.client.call(behaves_like_0_0_1).await?);
         let records = self.records || self.record.is_some() || reads_forward;
         let (after, newest_first) = (self.after.unwrap_or(0), !reads_forward);
         let Events { queue, plan, record, limit, actor, action, .. } = &self;

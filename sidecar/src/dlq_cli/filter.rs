@@ -103,7 +103,7 @@ pub async fn check_names(db: &Session, queue: &Option<String>, group: &Option<St
 /// warning, and the command prints its empty result.
 pub async fn check_listed_names(db: &Session, queue: &Option<String>, group: &Option<String>) -> Result<(), Failure> {
     match check_names(db, queue, group).await {
-        Err(failure) if failure.is_not_found() && behaves_like_0_0_1(&db.client).await? => {
+        Err(failure) if failure.is_not_found() && db.client.call(behaves_like_0_0_1).await? => {
             failure.warn();
             Ok(())
         }

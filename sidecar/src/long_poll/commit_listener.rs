@@ -2,13 +2,12 @@
 
 use super::Pops;
 use super::next_delivery::{self, Which};
-use crate::database::{Connection, errors};
+use crate::database::{Connection, Param, StatementError, typed};
 use crate::http::tenant::Tenant;
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 /// Maximum time that a call of `queen.wait_changes` waits for commits. If the sidecar is killed during
@@ -40,7 +39,7 @@ pub async fn listen(pops: Arc<Pops>) {
     let mut pause = RECONNECT_PAUSE[0];
     while !*pops.is_closing.borrow() {
         let listened = match pops.database.target.open().await {
-            Ok(client) => listen_once(&pops, &client, &mut pause).await.map_err(|error| errors::describe(&error)),
+            Ok(client) => listen_once(&pops, &client, &mut pause).await.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         if let Err(cause) = listened {
@@ -51,7 +50,7 @@ pub async fn listen(pops: Arc<Pops>) {
     }
 }
 
-async fn listen_once(pops: &Pops, client: &Connection, pause: &mut Duration) -> Result<(), tokio_postgres::Error> {
+async fn listen_once(pops: &Pops, client: &Connection, pause: &mut Duration) -> Result<(), StatementError> {
     let mut position: Option<String> = None;
     loop {
         // Stop listening for commits while no pop is waiting. No commit is missed, because each call of
@@ -60,9 +59,11 @@ async fn listen_once(pops: &Pops, client: &Connection, pause: &mut Duration) -> 
             pops.entered.notified().await;
         }
         let call = "CALL queen.wait_changes($1, $2)";
-        let row = match client.query_typed_one(call, &[(&position, Type::TEXT), (&MAX_WAIT_MS, Type::INT4)]).await {
+        let params: [Param<'_>; 2] = [&position, &MAX_WAIT_MS];
+        let params = typed(&params);
+        let row = match client.call(|driver| driver.query_typed_one(call, &params)).await {
             // Retry, because a short `statement_timeout` can cancel `queen.wait_changes` while it waits.
-            Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => {
+            Err(StatementError::Driver(error)) if error.code() == Some(&SqlState::QUERY_CANCELED) => {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }

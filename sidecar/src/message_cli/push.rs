@@ -2,6 +2,7 @@ use super::interrupt::Interrupt;
 use super::member::name_at;
 use super::warnings::Warnings;
 use crate::database::errors::lacks_grant;
+use crate::database::{Param, StatementError, typed};
 use crate::dlq_cli::{Failure, Outcome, Session};
 use clap::Args;
 use queen_core::input::json_values::{BadValue, JsonValue, JsonValues};
@@ -11,7 +12,6 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::PathBuf;
-use tokio_postgres::types::Type;
 
 /// The default of `queen.max_payload_bytes`.
 const MAX_VALUE_BYTES: usize = 64 << 20;
@@ -57,7 +57,7 @@ impl Push {
         let db = Session::open("queen push", self.database_url.as_deref(), false).await?;
         // A router refuses `flush`, and must: it would commit each statement by itself.
         let begin = format!("{}; SELECT queen.flush()", db.client.begin_statement());
-        db.client.batch_execute(&begin).await.map_err(|error| refused(error, &[]))?;
+        db.client.call(|driver| driver.batch_execute(&begin)).await.map_err(|error| refused(error, &[]))?;
         let mut batch = Batch::default();
         let mut warnings = Warnings::default();
         let mut total = 0;
@@ -72,10 +72,10 @@ impl Push {
             }
         }
         batch.send(&db).await?;
-        let flushed = db.client.query_typed_one("SELECT queen.flush()", &[]).await;
+        let flushed = db.client.call(|driver| driver.query_typed_one("SELECT queen.flush()", &[])).await;
         let stored: i64 = flushed.map_err(|error| refused(error, &[]))?.try_get(0)?;
         interrupt.begin_commit();
-        db.client.batch_execute("COMMIT").await.map_err(|error| {
+        db.client.call(|driver| driver.batch_execute("COMMIT")).await.map_err(|error| {
             Failure::failed(format!(
                 "{}\nthe commit has stored either all messages or none",
                 Failure::from(error).text()
@@ -152,8 +152,10 @@ impl Batch {
     async fn send(&mut self, db: &Session) -> Outcome {
         let Self { items, lines } = std::mem::take(self);
         let (statement, items) = ("SELECT count(*) FROM queen.push_items($1)", format!("[{items}]"));
+        let params: [Param<'_>; 1] = [&items];
+        let params = typed(&params);
         db.client
-            .query_typed_one(statement, &[(&items, Type::TEXT)])
+            .call(|driver| driver.query_typed_one(statement, &params))
             .await
             .map(drop)
             .map_err(|error| refused(error, &lines))
@@ -164,8 +166,8 @@ fn bad_line(number: usize, problem: impl Display) -> Failure {
     Failure::usage(format!("line {number}: {problem}\nnothing was stored"))
 }
 
-fn refused(error: tokio_postgres::Error, lines: &[usize]) -> Failure {
-    if error.as_db_error().is_some_and(lacks_grant) {
+fn refused(error: StatementError, lines: &[usize]) -> Failure {
+    if matches!(&error, StatementError::Driver(error) if error.as_db_error().is_some_and(lacks_grant)) {
         return Failure::failed("the login has no role for this: GRANT queen_producer TO the login");
     }
     let failure = Failure::from(error);

@@ -3,6 +3,7 @@
 use super::ack::status_warning;
 use super::context::{Context, HandlerResult, json};
 use crate::database::Statement;
+use crate::database::lock_waits::LockingCall;
 use crate::error::{CallError, Problem};
 use crate::http::json_body;
 use axum::http::StatusCode;
@@ -16,7 +17,9 @@ pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
     let text = json_body::text(&body)?;
     json_body::check_json(text)?;
     check_lengths(text)?;
-    match context.app.database.call(context.caller.tenant, TRANSACTION, &[&text, &context.caller.subject]).await {
+    let call =
+        LockingCall { tenant: context.caller.tenant, sql: TRANSACTION, params: &[&text, &context.caller.subject] };
+    match Box::pin(context.app.transactions.call(call)).await {
         Ok(result) => {
             context.app.metrics.transacted(context.caller.tenant);
             review(&context, text);

@@ -1,0 +1,118 @@
+//! Keeps calls that meet a locked partition from delaying others.
+//!
+//! Only a few calls may wait for a lock inside PostgreSQL, because each occupies a connection. Any other gives up after a
+//! short `lock_timeout`, which rolls it back, and waits here for its next attempt.
+
+use super::{Database, Param, STATEMENT_TIMEOUT, Statement};
+use crate::error::CallError;
+use crate::http::tenant::Tenant;
+use std::time::Duration;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, sleep};
+use tokio_postgres::error::SqlState;
+
+/// Long enough for the commits of others, so that a busy partition does not count as locked.
+const FIRST_LOCK_TIMEOUT: Duration = Duration::from_millis(500);
+const RETRY_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// A call that locks partitions or cursors. Its statement has no `FROM`.
+#[derive(Clone, Copy)]
+pub struct LockingCall<'a> {
+    pub tenant: Tenant,
+    pub sql: Statement,
+    pub params: &'a [Param<'a>],
+}
+
+pub enum Attempt {
+    Ended(Result<String, CallError>),
+    /// Nothing was changed.
+    Locked,
+}
+
+pub struct LockWaits {
+    database: Database,
+    may_wait: Semaphore,
+    /// Retries that may not wait share one connection.
+    retrying: Mutex<()>,
+}
+
+impl LockWaits {
+    pub fn new(database: Database, max_waiting_calls: usize) -> LockWaits {
+        LockWaits { database, may_wait: Semaphore::new(max_waiting_calls), retrying: Mutex::default() }
+    }
+
+    pub async fn call(&self, call: LockingCall<'_>) -> Result<String, CallError> {
+        let began = Instant::now();
+        match self.try_alone(call).await {
+            Attempt::Ended(result) => result,
+            Attempt::Locked => self.retry(call, began).await,
+        }
+    }
+
+    /// Makes the first attempt of a call whose requests all need the same locks.
+    pub async fn try_alone(&self, call: LockingCall<'_>) -> Attempt {
+        match self.may_wait.try_acquire() {
+            Ok(_permit) => Attempt::Ended(self.run(call).await),
+            Err(_) => self.try_shared(call).await,
+        }
+    }
+
+    /// Makes the first attempt of a call whose wait would delay others.
+    pub async fn try_shared(&self, call: LockingCall<'_>) -> Attempt {
+        self.run_with_lock_timeout(call, FIRST_LOCK_TIMEOUT).await
+    }
+
+    /// Repeats a call that was rolled back, at least once, and with growing pauses until it may wait in PostgreSQL.
+    pub async fn retry(&self, call: LockingCall<'_>, began: Instant) -> Result<String, CallError> {
+        let mut pause = Duration::ZERO;
+        loop {
+            let turn = async {
+                sleep(pause).await;
+                self.retrying.lock().await
+            };
+            let attempt = tokio::select! {
+                biased;
+                _permit = self.may_wait.acquire(), if began.elapsed() < STATEMENT_TIMEOUT => return self.run(call).await,
+                _turn = turn => self.run_with_lock_timeout(call, RETRY_LOCK_TIMEOUT).await,
+            };
+            match (attempt, STATEMENT_TIMEOUT.checked_sub(began.elapsed())) {
+                (Attempt::Ended(result), _) => return result,
+                (Attempt::Locked, Some(left)) => pause = left.min(began.elapsed() / 2),
+                (Attempt::Locked, None) => return Err(still_locked()),
+            }
+        }
+    }
+
+    async fn run(&self, call: LockingCall<'_>) -> Result<String, CallError> {
+        self.database.call(call.tenant, call.sql, call.params).await
+    }
+
+    async fn run_with_lock_timeout(&self, call: LockingCall<'_>, limit: Duration) -> Attempt {
+        // A router does not pass the setting on to its shards.
+        if self.database.shards.exist() {
+            return Attempt::Ended(self.run(call).await);
+        }
+        let sql = format!("{} FROM set_config('lock_timeout', '{}', true)", call.sql, limit.as_millis());
+        let began = Instant::now();
+        match self.database.call(call.tenant, &sql, call.params).await {
+            Err(CallError::Refused { state, .. }) if state == SqlState::LOCK_NOT_AVAILABLE.code() => Attempt::Locked,
+            Ok(result) if began.elapsed() >= limit && reports_rollback(&result) => Attempt::Locked,
+            result => Attempt::Ended(result),
+        }
+    }
+}
+
+/// `queen.transaction_json` returns PostgreSQL's errors as a result, without SQLSTATE, and in the server's language. So
+/// each one that has taken long enough may be the lock timeout. Any other comes again in the next attempt.
+fn reports_rollback(result: &str) -> bool {
+    result.starts_with('{')
+        && serde_json::from_str::<serde_json::Value>(result).is_ok_and(|result| result["reason"] == "db_error")
+}
+
+fn still_locked() -> CallError {
+    let seconds = STATEMENT_TIMEOUT.as_secs();
+    CallError::Refused {
+        state: SqlState::LOCK_NOT_AVAILABLE.code().to_owned(),
+        message: format!("another transaction holds a lock (the time limit is {seconds} seconds); nothing was changed"),
+    }
+}
