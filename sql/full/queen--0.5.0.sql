@@ -887,7 +887,7 @@ CREATE TABLE queen.delivery (
     attempts      integer NOT NULL,        -- how often they were delivered
     failures      integer NOT NULL,
     deferrals     integer NOT NULL,        -- how often a consumer gave them back without a failure
-    failing_since timestamptz
+    failing_since timestamptz              -- without failures, it only marks the messages of a failed batch
 ) USING heap;
 -- In a partition, the leases come before the messages that wait for a retry.
 CREATE INDEX delivery_partition_idx ON queen.delivery (gid, pid, (lease_id IS NULL), due_at);
@@ -3051,8 +3051,12 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 --
 -- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
 --   none of the rate. After about 5000, it returns, perhaps without a row.
--- - A batch has events of one handler, from any partitions, and those of each in order. An event that was delivered before
---   comes alone. So after a failure, give all events of a batch back with the status retry.
+-- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
+--   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
+--   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
+-- - An event of the group that has no handler in settings is left to a living worker that has reported its type
+--   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
+--   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -3068,7 +3072,7 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 --         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
--- Tables: Those of pop and declare_events; queen.missed_count (written).
+-- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count (written).
 -- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})

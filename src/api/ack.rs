@@ -83,7 +83,17 @@ arguments! {
 pub fn ack(call: &Call, args: AckArguments<'_>) -> Result<Datum> {
     let AckArguments { partition_id, transaction_id, lease_id, error, reason, .. } = args;
     let (status, delay) = (parse_status(args.status)?, parse_delay(args.delay)?);
-    let ack = Ack { transaction_id, status, error, reason, delay, job: None, traceback: None, result: None };
+    let ack = Ack {
+        transaction_id,
+        status,
+        error,
+        reason,
+        delay,
+        job: None,
+        traceback: None,
+        result: None,
+        received_at: None,
+    };
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
     let result = match args.consumer_group {
         None => lease::settle_by_lease(&tables, tenant, partition_id, lease_id, ack)?,
@@ -120,6 +130,7 @@ pub fn nack(call: &Call, args: NackArguments<'_>) -> Result<Datum> {
         job,
         traceback,
         result: None,
+        received_at: None,
     };
     let result = lease::settle_in_lease(&Tables::default(), settings::tenant()?, lease_id, ack)?;
     Ok(call.row(&columns(0, transaction_id, &result)))
@@ -136,8 +147,17 @@ arguments! {
 pub fn ack_with_result(call: &Call, args: ResultArguments<'_>) -> Result<Datum> {
     let (transaction_id, result) = (args.transaction_id, JobResult::new(args.result.unwrap_or("null")));
     let (status, result) = (Status::Completed, Some(&result));
-    let ack =
-        Ack { transaction_id, status, result, error: None, reason: None, delay: None, job: None, traceback: None };
+    let ack = Ack {
+        transaction_id,
+        status,
+        result,
+        error: None,
+        reason: None,
+        delay: None,
+        job: None,
+        traceback: None,
+        received_at: None,
+    };
     let answer = lease::settle_in_lease(&Tables::default(), settings::tenant()?, args.lease_id, ack)?;
     Ok(call.row(&columns(0, transaction_id, &answer)))
 }

@@ -1,12 +1,11 @@
 //! The SQL functions for subscribers.
 
 use crate::api::arguments;
-use crate::api::pop_output::each_message;
-use crate::broker::consume::choose_partitions::Search;
-use crate::broker::consume::claim::{Batch, ClaimRequest};
+use crate::broker::consume::claim::Batch;
 use crate::broker::consume::payloads::Payloads;
-use crate::broker::consume::read::POP_BYTES;
-use crate::broker::consume::read::events::{Interest, Selection};
+use crate::broker::consume::read::events::{Event, Selection};
+use crate::broker::consume::read::left_events::LeftEvents;
+use crate::broker::consume::subscriber::EventPop;
 use crate::broker::groups::subscribers;
 use crate::broker::storage::original;
 use crate::error::Result;
@@ -16,15 +15,13 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::missed_count;
 use pgrx::pg_sys::Datum;
+use queen_core::events::choice::Routed;
 use queen_core::events::{Route, Subscriber};
-use queen_core::segment::Frame;
 use queen_core::{id, names};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
-use std::rc::Rc;
 
 arguments! {
     pub struct DeclareArguments<'a> {
@@ -64,71 +61,37 @@ pub fn pop_events(call: &Call, args: PopArguments<'_>) -> Result<Datum> {
     let Some((gid, stored_types)) = subscribers::before_pop(&tables, tenant, queue, group, &mut subscriber)? else {
         return rows.done();
     };
-    let (interest, mut bytes) = (Rc::new(Interest { subscriber, stored_types, passed: 0.into() }), 0);
-    for n in 0..leases {
-        let mut request = ClaimRequest::new(interest.subscriber.largest_batch(), lease_seconds, false, None);
-        (request.budget.caller, request.budget.events) = (caller, Some(Box::new(Selection::new(interest.clone()))));
-        request.budget.follows_other_lease = n > 0;
-        let mut search = Search::new(&tables, group, request, super::pop::wish(Some("all"), None), 0, None)?;
-        search.of_known_group(tenant, queue, gid)?;
-        bytes += put_lease(&mut rows, tenant, &search.found, &interest)?;
-        if search.found.is_empty() || bytes >= POP_BYTES || search.has_lone_message() {
-            break;
-        }
-    }
-    if interest.passed.get() > 0 {
-        missed_count::add_passed(&tables, gid, interest.passed.get());
-    }
+    let start = super::pop::wish(Some("all"), None)?;
+    let pop = EventPop { tenant, queue, group, gid, start, leases: leases as usize, lease_seconds, caller };
+    let selection = Selection::new(subscriber, stored_types, LeftEvents::for_pop(gid, args.settings));
+    pop.run(&tables, selection, |batches, subscriber| put_lease(&mut rows, tenant, batches, subscriber))?;
     rows.done()
 }
 
-/// Writes one row for the events of a lease, if it has any. Returns the size of their payloads.
-fn put_lease(rows: &mut Rows, tenant: u128, batches: &[Batch], interest: &Interest) -> Result<usize> {
-    let (mut payloads, mut first) = (Payloads::new(), None);
-    let (mut texts, mut ids, mut others) = (Vec::new(), Vec::new(), Vec::new());
-    let mut events = Vec::new();
-    each_message(batches, |batch, _, created_at, frame| {
-        let (text, is_encrypted) = payloads.open(batch, frame)?;
-        let (event_type, route) = interest.route(frame, &text, is_encrypted);
-        if first.is_none() {
-            let head = Frame { payload: &[], ..*frame }.to_owned_frame();
-            first = Some((head, created_at, (event_type.clone(), route), is_encrypted));
-        } else {
-            others.push(
-                json!({"partitionId": id::format(batch.partition.id), "transactionId": frame.transaction_id_text()}),
-            );
-        }
-        if route == Route::Pass {
-            interest.passed.set(interest.passed.get() + 1);
-            return Ok(());
-        }
-        if matches!(route, Route::Batch { .. }) {
-            events.push(BatchMember {
-                message_id: id::format(frame.id),
-                key: batch.partition.name.to_string(),
-                r#type: event_type,
-                headers: frame.headers.and_then(|raw| serde_json::from_slice(raw).ok()),
-            });
-        }
-        ids.push(id::format(original::of(tenant, frame, created_at).message_id));
-        texts.push(text.into_owned());
-        Ok(())
-    })?;
-    payloads.finish();
-    let Some(((frame, created_at, (event_type, route), is_encrypted), batch)) = first.zip(batches.first()) else {
-        return Ok(0);
+/// Writes one row for the events of a lease. Returns the size of their payloads.
+fn put_lease(rows: &mut Rows, tenant: u128, batches: &[Batch], subscriber: &Subscriber) -> Result<usize> {
+    let leased = || batches.iter().flat_map(|batch| batch.events.iter().map(move |routed| (batch, routed)));
+    let handled = || leased().filter(|(_, one)| one.route != Route::Pass).map(|(batch, one)| (batch, &one.event));
+    let Some((batch, Routed { route, event: first })) = leased().next() else { return Ok(0) };
+    // Such an event is alone in its lease.
+    if first.is_encrypted {
+        let mut payloads = Payloads::new();
+        payloads.note_undecrypted(batch)?;
+        payloads.finish();
+    }
+    let is_list = matches!(route, Route::Batch { .. });
+    let text = handled().map(|(_, event)| event.payload.as_str()).collect::<Vec<_>>().join(",");
+    let text = if is_list { format!("[{text}]") } else { text };
+    let original_id = |event: &Event| original::of(tenant, &event.frame.as_frame(), event.created_at).message_id;
+    let event = LeaseDescription {
+        r#type: first.event_type.as_deref(),
+        key: &batch.partition.name,
+        problem: problem_of(first, subscriber),
+        ids: handled().map(|(_, event)| id::format(original_id(event))).collect(),
+        others: leased().skip(1).map(|(batch, one)| Address::of(batch, &one.event)).collect(),
+        events: handled().filter(|_| is_list).map(|(batch, event)| BatchMember::of(batch, event)).collect(),
     };
-    let (frame, Subscriber { type_at, .. }) = (frame.as_frame(), &interest.subscriber);
-    let problem = match &event_type {
-        _ if is_encrypted => Some("the event is encrypted with a key that is not configured".to_owned()),
-        None if !interest.subscriber.takes_all() => {
-            let place = if type_at.is_empty() { "type".to_owned() } else { type_at.join(".") };
-            Some(format!("the event has no type: its payload needs a text in `{place}`"))
-        }
-        _ => None,
-    };
-    let text = if matches!(route, Route::Batch { .. }) { format!("[{}]", texts.join(",")) } else { texts.concat() };
-    let event = LeaseDescription { r#type: event_type, key: &batch.partition.name, problem, ids, others, events };
+    let frame = first.frame.as_frame();
     rows.put(&[
         Value::opt_uuid(batch.lease),
         Value::Text(&text),
@@ -138,7 +101,7 @@ fn put_lease(rows: &mut Rows, tenant: u128, batches: &[Batch], interest: &Intere
         Value::Uuid(frame.id),
         Value::Text(&frame.transaction_id_text()),
         frame.headers.and_then(|raw| str::from_utf8(raw).ok()).map_or(Value::Null, Value::Jsonb),
-        Value::Time(created_at),
+        Value::Time(first.created_at),
         Value::Int4(batch.attempt),
         Value::Int4(batch.failures),
         Value::Int4(batch.deferrals),
@@ -146,24 +109,60 @@ fn put_lease(rows: &mut Rows, tenant: u128, batches: &[Batch], interest: &Intere
     Ok(text.len())
 }
 
+/// Returns why no handler can get the event.
+fn problem_of(event: &Event, subscriber: &Subscriber) -> Option<String> {
+    if event.is_encrypted {
+        return Some("the event is encrypted with a key that is not configured".to_owned());
+    }
+    (event.event_type.is_none() && !subscriber.takes_all()).then(|| {
+        let place = if subscriber.type_at.is_empty() { "type".to_owned() } else { subscriber.type_at.join(".") };
+        format!("the event has no type: its payload needs a text in `{place}`")
+    })
+}
+
 /// The column `event`, which the header of `pop_events` describes.
 #[derive(Serialize)]
 struct LeaseDescription<'a> {
-    r#type: Option<String>,
+    r#type: Option<&'a str>,
     key: &'a str,
     problem: Option<String>,
     ids: Vec<String>,
-    others: Vec<serde_json::Value>,
+    others: Vec<Address>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    events: Vec<BatchMember>,
+    events: Vec<BatchMember<'a>>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct BatchMember {
+struct Address {
+    partition_id: String,
+    transaction_id: String,
+}
+
+impl Address {
+    fn of(batch: &Batch, event: &Event) -> Self {
+        let transaction_id = event.frame.as_frame().transaction_id_text().into_owned();
+        Self { partition_id: id::format(batch.partition.id), transaction_id }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BatchMember<'a> {
     message_id: String,
-    key: String,
-    r#type: Option<String>,
+    key: &'a str,
+    r#type: Option<&'a str>,
     /// As they are stored, so that numbers keep their digits.
-    headers: Option<Box<RawValue>>,
+    headers: Option<&'a RawValue>,
+}
+
+impl<'a> BatchMember<'a> {
+    fn of(batch: &'a Batch, event: &'a Event) -> Self {
+        Self {
+            message_id: id::format(event.frame.id),
+            key: &batch.partition.name,
+            r#type: event.event_type.as_deref(),
+            headers: event.frame.headers.as_deref().and_then(|raw| serde_json::from_slice(raw).ok()),
+        }
+    }
 }

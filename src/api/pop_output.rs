@@ -13,10 +13,7 @@ use queen_core::id;
 use queen_core::segment::Frame;
 use std::fmt::Write;
 
-pub(super) fn each_message(
-    batches: &[Batch],
-    mut visit: impl FnMut(&Batch, i64, i64, &Frame<'_>) -> Result<()>,
-) -> Result<()> {
+fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Frame<'_>) -> Result<()>) -> Result<()> {
     for batch in batches {
         for segment in &batch.segments {
             segment_cache::each_frame(segment, batch.first, batch.last, |offset, frame| {

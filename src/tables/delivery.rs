@@ -39,6 +39,9 @@ pub struct Delivery {
     /// failure.
     pub deferrals: i32,
     pub failing_since: Option<i64>,
+    /// Whether the messages were in a batch that has failed, so that a subscriber gets them one by one. It matters only until
+    /// they have a failure of their own, and is stored as a `failing_since` without `failures`.
+    pub is_split: bool,
     /// Whether this session's current transaction has written this row of the table `delivery`.
     pub is_own: bool,
     /// Physical position of the delivery's table row, or `None` if the delivery is not stored yet.
@@ -60,6 +63,7 @@ impl Delivery {
             failures: 0,
             deferrals: 0,
             failing_since: None,
+            is_split: false,
             is_own: false,
             tid: None,
             origin: Origin::NONE,
@@ -97,6 +101,8 @@ pub(super) fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
 }
 
 fn from_row(row: &Row<'_>) -> Delivery {
+    let failures = row.int4(7);
+    let failing_since = row.opt_int8(9);
     Delivery {
         gid: row.int8(0),
         pid: row.int8(1),
@@ -105,9 +111,10 @@ fn from_row(row: &Row<'_>) -> Delivery {
         last: row.int8(4),
         lease: row.opt_uuid(5),
         attempts: row.int4(6),
-        failures: row.int4(7),
+        failures,
         deferrals: row.int4(8),
-        failing_since: row.opt_int8(9),
+        failing_since: failing_since.filter(|_| failures > 0),
+        is_split: failing_since.is_some() && failures == 0,
         is_own: false,
         tid: Some(row.tid),
         origin: row.origin,
@@ -149,7 +156,7 @@ fn insert_row(table: &Table, delivery: &Delivery, due_at: i64) -> Tid {
         Value::Int4(delivery.attempts),
         Value::Int4(delivery.failures),
         Value::Int4(delivery.deferrals),
-        Value::opt_time(delivery.failing_since),
+        Value::opt_time(delivery.failing_since.or(delivery.is_split.then_some(due_at))),
     ])
 }
 
@@ -350,7 +357,7 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
             }
         }
     }
-    due.deliveries.sort_by_key(|one| one.due_at);
+    due.deliveries.sort_by_key(|one| (one.due_at, one.first));
     due.more |= due.deliveries.len() > limit;
     due.deliveries.truncate(limit);
     bounded.end();

@@ -7,6 +7,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use queen_core::delivery::behind::SILENCE;
+use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -77,6 +78,10 @@ pub struct Able {
 }
 
 impl Able {
+    pub fn handles(&self, job_type: &str) -> bool {
+        self.job_types.contains(job_type) || self.job_types.contains(ALL_TYPES)
+    }
+
     pub fn reads(&self, queue: &str, group: &str) -> bool {
         self.group == group && self.queues.lines().any(|one| one == queue)
     }

@@ -502,3 +502,29 @@ async fn partition_that_becomes_parallel_is_ready_when_its_ordered_lease_has_end
     assert_eq!(s[0].one(&call(Duration::ZERO)).await, "t");
     assert_eq!(s[0].pop("'q', 'g'").await[0].transaction_id, "b");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_that_leaves_an_event_wakes_the_process_that_knows_its_type() {
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let s = sessions_in(&cluster, 3).await;
+    let pop = |name: &str| {
+        format!(r#"SELECT count(*) FROM queen.pop_events('q', 'g', '{{"handlers": [{{"types": ["{name}"]}}]}}')"#)
+    };
+    s[0].run(r#"SELECT queen.configure('q', '{}')"#).await;
+    assert_eq!((s[0].number(&pop("old")).await, s[1].number(&pop("new")).await), (0, 0));
+    let mut waiting = Vec::new();
+    for session in &s[1..] {
+        waiting.push((session.start(&call(LONG_TIMEOUT)), Frozen::asleep(&s[0], session.pid).await));
+    }
+    let woken = || waiting.iter().filter(|(_, frozen)| frozen.is_woken()).count();
+    s[0].run(r#"SELECT queen.push('q', '{"type": "new"}')"#).await;
+    assert_eq!(woken(), 1);
+    s[0].run(r#"SELECT queen.report_worker('canary', 'g', '{q}', '{"jobTypes": ["new"]}')"#).await;
+    assert_eq!(s[0].number(&pop("old")).await, 0);
+    assert_eq!(woken(), 2);
+    for (waiter, frozen) in waiting {
+        drop(frozen);
+        waiter.result().await;
+    }
+    assert_eq!(s[1].number(&pop("new")).await, 1);
+}

@@ -84,6 +84,7 @@ mod lease;
 mod limits;
 mod message_life;
 mod message_search;
+mod new_event_types;
 mod next_delivery;
 mod once;
 mod opaque_payloads;

@@ -2,8 +2,12 @@
 --
 -- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
 --   none of the rate. After about 5000, it returns, perhaps without a row.
--- - A batch has events of one handler, from any partitions, and those of each in order. An event that was delivered before
---   comes alone. So after a failure, give all events of a batch back with the status retry.
+-- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
+--   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
+--   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
+-- - An event of the group that has no handler in settings is left to a living worker that has reported its type
+--   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
+--   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -19,7 +23,7 @@
 --         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
--- Tables: Those of pop and declare_events; queen.missed_count (written).
+-- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count (written).
 -- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})

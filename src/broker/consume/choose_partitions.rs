@@ -6,6 +6,7 @@ mod priorities;
 pub(super) use priorities::Priority;
 
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
+use crate::broker::consume::read::events::Selection;
 use crate::broker::groups::start::Wish;
 use crate::broker::groups::{activity, start, subscribe};
 use crate::broker::position::Consumer;
@@ -74,6 +75,8 @@ pub struct Search<'a> {
     pub has_created_queue: bool,
     /// The queue from which [`Search::any`] has popped.
     pub queue: Option<Queue>,
+    /// Whether a partition that has given the pop messages may have more at once.
+    has_left_rest: bool,
 }
 
 impl<'a> Search<'a> {
@@ -110,6 +113,7 @@ impl<'a> Search<'a> {
             conflict: false,
             has_created_queue: false,
             queue: None,
+            has_left_rest: false,
         })
     }
 }
@@ -128,6 +132,18 @@ impl Search<'_> {
     /// Returns whether the pop has a message that must be the only one of its call.
     pub fn has_lone_message(&self) -> bool {
         self.request.budget.has_lone_message
+    }
+
+    /// Returns whether another search could find further leases for a subscriber.
+    pub fn may_find_more(&self) -> bool {
+        let has_missed_some = self.request.budget.events.as_ref().is_some_and(|selection| selection.has_missed_some());
+        let has_seen_all = !(self.is_complete() || self.has_left_rest || has_missed_some);
+        !(has_seen_all || self.found.is_empty() || self.has_lone_message())
+    }
+
+    /// Hands back the selection that the request has brought.
+    pub fn take_selection(&mut self) -> Option<Box<Selection>> {
+        self.request.budget.events.take()
     }
 
     /// Returns whether the pop has found or created its consumer group.
@@ -162,6 +178,8 @@ impl Search<'_> {
         if !counts_leases && rate.is_none() {
             return pop(self);
         }
+        // The room is that for one lease.
+        self.request.spare_leases = 0;
         let _turn = Guard::exclusive(Resource::Concurrency(group.gid), IfLocked::Wait);
         let (window, wanted) = (rate.map(|rate| Window::read(tables, group.gid, rate)), self.request.budget.messages);
         let mut free = window.as_ref().map_or(wanted, |window| window.room(tables, wanted).unwrap_or(0));
@@ -187,6 +205,8 @@ impl Search<'_> {
         let is_counted = || self.found.iter().any(|batch| batch.partition.pid == consumer.partition.pid);
         self.partitions -= usize::from(has_found && self.partitions != usize::MAX && !is_counted());
         self.found.extend(batches);
+        self.has_left_rest |= has_found && revisit == Revisit::Soon;
+        self.request.begin_next_lease_if_full();
         Ok((has_found, revisit))
     }
 
@@ -397,8 +417,13 @@ impl Search<'_> {
         let (if_leased, found_before) = (delivery_hints::if_leased(hint, *skipped), self.found.len());
         let (has_found, revisit) = self.try_claim(consumer, FoundBy::Hint(due, if_leased))?;
         let again = self.found[found_before..].iter().filter(|batch| batch.attempt > 1 || batch.deferrals > 0).count();
+        let has_left_events = self.request.budget.left_in(hint.pid).is_some();
+        if has_left_events && !has_found && revisit == Revisit::Soon {
+            // The partition keeps its place in line for the other process.
+            return Ok(Some(false));
+        }
         let has_hint_to_update = matches!(revisit, Revisit::Soon | Revisit::Never);
-        if again > 0
+        if (again > 0 || (has_left_events && has_found))
             && due.others_wait
             && has_hint_to_update
             && delivery_hints::merge_due(tables, group.gid, due, again)

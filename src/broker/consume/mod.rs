@@ -10,4 +10,5 @@ pub mod payloads;
 pub mod pop_notices;
 mod quiet;
 pub mod read;
+pub mod subscriber;
 pub mod wait;

@@ -1,6 +1,7 @@
 //! Computes the time at which a pop may find messages, without claiming messages.
 
 use crate::broker::consume::read;
+use crate::broker::consume::read::left_events::LeftEvents;
 use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::broker::storage::delivery_hints::{MAX_SKIPPED, awaits_change, partition_limit};
 use crate::error::Result;
@@ -135,12 +136,17 @@ fn skip_in_use(
     }
     let mut earliest: Option<i64> = None;
     let mut needless = 0;
+    let mut left = LeftEvents::for_wait(group.gid);
     // Check each partition only once, although past leases can leave thousands of hints for it.
     let mut checked = HashSet::new();
     let checked = delivery_hint::each_due(tables, group.gid, now, |due| {
         let hint = &due.hint;
         let is_inserted = matches!(due.in_progress, Some(InProgress::Insert(_)));
-        let look = |partition: &Partition, which| look(&Consumer { tables, queue, partition, group }, now, which);
+        let mut look = |partition: &Partition, which| {
+            let consumer = Consumer { tables, queue, partition, group };
+            // Like a partition in use, one that waits for another process must keep its hint.
+            if left.skips(&consumer) { Ok((Some(left.expires_at()), true)) } else { look(&consumer, now, which) }
+        };
         let partition = (!checked.contains(&hint.pid)).then(|| partition::by_pid(tables, hint.pid));
         let next = match (hint.sweep_after(), partition) {
             (_, None) => None,

@@ -27,21 +27,27 @@ impl Payloads {
     pub fn open<'a>(&mut self, batch: &Batch, frame: &Frame<'a>) -> Result<(Cow<'a, str>, bool)> {
         let (text, is_encrypted) = self.opener.open(frame.payload, frame.encrypted)?;
         if is_encrypted {
-            if queue::by_qid(&Tables::default(), batch.partition.qid)?
-                .is_some_and(|queue| queue.setup.follows(Rule::PopNeedsKey))
-            {
-                encryption::note_missing_key(batch.partition.qid);
-                let message = format!(
-                    "a message of queue \"{}\" is encrypted with a key that is not configured",
-                    names::cut(&batch.queue, 64)
-                );
-                return Err(error(ErrorKind::InvalidKey, message).with_hint(
-                    "Put the key back, then repeat the call. No message is lost. queen.needed_keys() shows what waits for it, with the key_id NULL.",
-                ));
-            }
-            self.undecrypted.entry(batch.gid).or_insert_with(|| (batch.queue.clone(), 0)).1 += 1;
+            self.note_undecrypted(batch)?;
         }
         Ok((text, is_encrypted))
+    }
+
+    /// Counts a payload whose key is not configured, or returns `InvalidKey` if its queue delivers no such payloads.
+    pub fn note_undecrypted(&mut self, batch: &Batch) -> Result<()> {
+        if queue::by_qid(&Tables::default(), batch.partition.qid)?
+            .is_some_and(|queue| queue.setup.follows(Rule::PopNeedsKey))
+        {
+            encryption::note_missing_key(batch.partition.qid);
+            let message = format!(
+                "a message of queue \"{}\" is encrypted with a key that is not configured",
+                names::cut(&batch.queue, 64)
+            );
+            return Err(error(ErrorKind::InvalidKey, message).with_hint(
+                    "Put the key back, then repeat the call. No message is lost. queen.needed_keys() shows what waits for it, with the key_id NULL.",
+                ));
+        }
+        self.undecrypted.entry(batch.gid).or_insert_with(|| (batch.queue.clone(), 0)).1 += 1;
+        Ok(())
     }
 
     pub fn finish(self) {

@@ -2,6 +2,7 @@
 
 use crate::broker::consume::next_delivery;
 use crate::broker::consume::quiet::{Quiet, QuietGroup};
+use crate::broker::consume::read::left_events;
 use crate::broker::due_work;
 use crate::broker::groups::{activity, start};
 use crate::error::Result;
@@ -182,7 +183,7 @@ impl Wait {
     }
 
     fn waiter(&self, qids: &[i64]) -> Waiter {
-        let waiter = Waiter::new(qids, &self.group);
+        let waiter = Waiter::new(qids, &left_events::waiter_name(qids, &self.group));
         if self.client_pops {
             waiter.allow_collecting();
         }

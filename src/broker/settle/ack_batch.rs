@@ -4,6 +4,7 @@ use super::acks::{self, Ack, refused};
 use super::{lease, parallel};
 use crate::broker::position::Position;
 use crate::error::{Error, Result};
+use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::partition;
 use crate::tables::subscription::QUEUE_MODE;
@@ -75,7 +76,9 @@ pub fn settle_all(
             Err(why) => parts.iter().for_each(|part| store(part, vec![refused(why); part.acks.len()])),
         }
     }
+    let received_at = Some(clock::now());
     for (mut position, rows, mut parts) in locked {
+        parts.iter_mut().flat_map(|part| &mut part.acks).for_each(|ack| ack.received_at = received_at);
         let (consumer, is_parallel) = (&rows.consumer(tables), matches!(position, Position::Parallel(_)));
         // All transactions lock deliveries in the order of their lease ids. If an acknowledgment has none, lock all
         // acknowledged messages in one step.
@@ -112,6 +115,7 @@ pub(super) fn ack_of(item: &AckItem) -> Ack<'_> {
         job: item.job.as_deref(),
         traceback: item.traceback.as_deref(),
         result: item.result.as_ref(),
+        received_at: None,
     }
 }
 

@@ -32,6 +32,21 @@ pub struct Ack<'a> {
     pub job: Option<&'a str>,
     pub traceback: Option<&'a str>,
     pub result: Option<&'a JobResult>,
+    /// When the broker began to apply the request, if that can have several acknowledgments.
+    pub received_at: Option<i64>,
+}
+
+impl Ack<'_> {
+    /// Returns what remains of `delay`. Messages that are given back together become due together, so a batch stays whole.
+    pub fn delay_from(&self, now: i64) -> Option<i64> {
+        let began_at = self.received_at.filter(|_| matches!(self.status, Status::Retry | Status::Release));
+        self.delay.map(|delay| delay - began_at.map_or(0, |at| (now - at).min(delay).max(0)))
+    }
+
+    /// Returns whether this is how a subscriber returns a failed batch. A deferral has a delay, and no reason.
+    pub fn splits_batch(&self) -> bool {
+        self.status == Status::Retry && (self.delay.is_none() || self.reason.is_some())
+    }
 }
 
 /// Returns the result of an acknowledgment that is refused for the reason `why`.

@@ -42,7 +42,9 @@ pub(super) fn acks(
         _ => None,
     });
     // A dead letter is not delivered again, so its delay would only hold up the messages after it.
-    let delays = failures.clone().map(|(offset, ack)| (offset, ack.delay.filter(|_| ack.status != Status::DeadLetter)));
+    let delays = failures
+        .clone()
+        .map(|(offset, ack)| (offset, ack.delay_from(now).filter(|_| ack.status != Status::DeadLetter)));
     let delay = delays.filter(|&(offset, _)| offset > cursor.committed).min().and_then(|(_, delay)| delay);
     // A failure without a lease id is refused, and so is its delay.
     let delay = delay.filter(|_| lease.is_some());
@@ -87,7 +89,7 @@ pub(super) fn acks(
 
 /// A subscriber without order relies on a deferral not counting towards `maxDeliveries`, as in a parallel partition.
 fn status_of(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Status {
-    let is_deferral = ack.status == Status::Retry && ack.delay.is_some();
+    let is_deferral = ack.status == Status::Retry && !ack.splits_batch();
     if is_deferral && consumer.group.has_options_with(|own| own.has_unordered_subscriber) {
         return Status::Release;
     }

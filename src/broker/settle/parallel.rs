@@ -143,7 +143,7 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
     let (ack, now) = (Ack { status: failure::status(consumer, ack), ..*ack }, clock::now());
     let verdict =
         judge(ack.status, message.failures, &failure::policy(consumer, message.failing_since, ack.delay, now));
-    let pause_end = |failures| failure::pause_end(consumer, ack.delay, failures, now).unwrap_or(now);
+    let pause_end = |failures| failure::pause_end(consumer, ack.delay_from(now), failures, now).unwrap_or(now);
     match verdict {
         Verdict::Completed => {}
         Verdict::Dropped => failure::note_death(consumer, message.first),
@@ -151,7 +151,8 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
             // This attempt does not count towards `maxDeliveries`, which is for messages that crash their consumers.
             let attempts = message.attempts.saturating_sub(1);
             let deferrals = message.deferrals.saturating_add((verdict == Verdict::Deferred).into());
-            give_back(consumer, &Delivery { due_at: pause_end(None), deferrals, attempts, ..*message });
+            let is_split = message.is_split || ack.splits_batch();
+            give_back(consumer, &Delivery { due_at: pause_end(None), deferrals, attempts, is_split, ..*message });
         }
         Verdict::Retried => {
             let (failures, failing_since) = (message.failures.saturating_add(1), message.failing_since.or(Some(now)));

@@ -5,7 +5,6 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::{compatible_release, rate_window, refused_job, worker_report};
-use queen_core::events::ALL_TYPES;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
 
@@ -19,11 +18,9 @@ pub fn has_handler(
     asking: Option<&str>,
 ) -> bool {
     let own_reports = asking.and_then(|name| worker_report::times(tables, tenant, name, group));
-    worker_report::able(tables, tenant, claims::heard_since(own_reports, clock::now())).iter().any(|worker| {
-        Some(&*worker.name) != asking
-            && worker.reads(queue, group)
-            && (worker.job_types.contains(job_type) || worker.job_types.contains(ALL_TYPES))
-    })
+    worker_report::able(tables, tenant, claims::heard_since(own_reports, clock::now()))
+        .iter()
+        .any(|worker| Some(&*worker.name) != asking && worker.reads(queue, group) && worker.handles(job_type))
 }
 
 pub struct Refusal<'a> {

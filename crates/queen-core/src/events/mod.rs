@@ -1,5 +1,6 @@
 //! The rules for subscribers: the type of an event, and who gets it.
 
+pub mod choice;
 mod event_type;
 pub mod roster;
 mod subscriber;

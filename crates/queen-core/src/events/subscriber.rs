@@ -36,8 +36,10 @@ pub struct Subscriber {
 pub enum Route {
     /// It is not the group's.
     Pass,
-    /// It is delivered with a lease of its own, also if this subscriber cannot handle it.
+    /// It is delivered with a lease of its own, also if it cannot be read.
     Alone,
+    /// It is the group's, but this process has no handler for it.
+    OtherProcess,
     /// It shares a lease with other events of its handler.
     Batch {
         /// The handler's position in the settings.
@@ -144,7 +146,7 @@ impl Subscriber {
             return Route::Pass;
         }
         let is_wanted = stored.contains(name) || (stored.contains(ALL_TYPES) && !is_ignored(ALL_TYPES));
-        self.handler_of(name).or_else(for_all).unwrap_or(if is_wanted { Route::Alone } else { Route::Pass })
+        self.handler_of(name).or_else(for_all).unwrap_or(if is_wanted { Route::OtherProcess } else { Route::Pass })
     }
 
     /// Gives a group that follows the `agreement` the other options that the worker of another group could decide.

@@ -34,6 +34,8 @@ impl Search<'_> {
             let is_wanted = priorities.contains(&Priority::Normal);
             return if is_wanted { self.follow_hints(queue, group, &mut PassedOver::default()) } else { Ok(()) };
         };
+        // Each lease must begin with the urgent messages.
+        self.request.spare_leases = 0;
         // Room that an acknowledgment makes during this pop is left to the next, which begins with the urgent messages.
         let shared = group.options(queue).concurrency_limits().shared;
         let _turn = (shared > 0 && !self.request.auto_ack).then(|| {
@@ -43,7 +45,7 @@ impl Search<'_> {
         });
         let popped = priorities.iter().try_for_each(|priority| match priority {
             _ if self.is_complete() => Ok(()),
-            _ if self.request.budget.events.as_ref().is_some_and(|selection| selection.has_left_some()) => Ok(()),
+            _ if self.request.budget.events.as_ref().is_some_and(|selection| selection.has_missed_some()) => Ok(()),
             Priority::Urgent => self.of_reserved(queue, group, reserved.urgent, *priority),
             Priority::Normal => self.of_normal(queue, group, reserved),
             Priority::Low => self.of_reserved(queue, group, reserved.low, *priority),

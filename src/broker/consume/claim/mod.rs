@@ -5,6 +5,7 @@ mod ordered;
 mod parallel;
 pub mod split;
 
+use crate::broker::consume::read::events::Event;
 use crate::broker::consume::read::{Budget, Messages};
 use crate::broker::position::{Consumer, Locked};
 use crate::broker::storage::delivery_hints::IfLeased;
@@ -20,6 +21,7 @@ use crate::tables::delivery_hint::DueHint;
 use crate::tables::lease_count::{self, Full, Leases, Purpose};
 use crate::tables::partition::Partition;
 use queen_core::delivery::ack::Lease;
+use queen_core::events::choice::Routed;
 use queen_core::id::lease_id;
 use std::cell::Cell;
 
@@ -36,6 +38,8 @@ pub struct ClaimRequest {
     pub parallel_room: i64,
     /// The id of the pop's lease, or `None` until the pop has claimed messages.
     lease_id: Option<u128>,
+    /// How many more leases a subscriber's pop may begin, so that one scan of the hints serves all of them.
+    pub spare_leases: usize,
 }
 
 impl ClaimRequest {
@@ -44,7 +48,22 @@ impl ClaimRequest {
         let mut budget = Budget::new(batch, max_bytes);
         budget.keys = (batch > 1 && !auto_ack).then(Default::default);
         budget.is_unleased = auto_ack;
-        ClaimRequest { budget, lease_seconds, auto_ack, parallel_room: i64::MAX, lease_id: None, is_for_jobs: false }
+        ClaimRequest {
+            budget,
+            lease_seconds,
+            auto_ack,
+            parallel_room: i64::MAX,
+            lease_id: None,
+            is_for_jobs: false,
+            spare_leases: 0,
+        }
+    }
+
+    pub fn begin_next_lease_if_full(&mut self) {
+        if self.spare_leases > 0 && self.budget.begin_next_lease() {
+            self.spare_leases -= 1;
+            self.lease_id = None;
+        }
     }
 
     /// Returns how many messages the pop may lease within the limit of the partition `pid`, or of the whole group. The
@@ -97,6 +116,8 @@ pub struct Batch {
     /// How often consumers have returned the first message without a failure. Always 0 in ordered partitions.
     pub deferrals: i32,
     pub segments: Vec<ClaimedSegment>,
+    /// The same messages, if the pop is a subscriber's.
+    pub events: Vec<Routed<Event>>,
 }
 
 impl Batch {
@@ -105,11 +126,11 @@ impl Batch {
     }
 
     fn new(consumer: &Consumer<'_>, found: Messages, lease: Option<u128>, attempt: i32, failures: i32) -> Batch {
-        let Messages { segments, first, last, .. } = found;
+        let Messages { segments, first, last, events, .. } = found;
         let (queue, group) = (consumer.queue.name.clone(), consumer.group.name.clone());
         let partition = consumer.partition.clone();
         let gid = consumer.group.gid;
-        Batch { queue, partition, group, gid, first, last, lease, attempt, failures, deferrals: 0, segments }
+        Batch { queue, partition, group, gid, first, last, lease, attempt, failures, deferrals: 0, segments, events }
     }
 }
 
@@ -155,6 +176,9 @@ pub fn claim(consumer: &Consumer<'_>, request: &mut ClaimRequest, found_by: Foun
         FoundBy::Hint(due, IfLeased::Skip) => cursor.keeps_hint(due.hint.due_at, clock::now()).is_some(),
         _ => false,
     };
+    if request.budget.events.as_mut().is_some_and(|selection| selection.left.skips(consumer)) {
+        return Ok(Claim::nothing(Revisit::Soon));
+    }
     let shares_limit = !request.auto_ack && consumer.limits().any(|(pid, _)| pid.is_none());
     let _turn = shares_limit.then(|| Guard::exclusive(Resource::Concurrency(consumer.group.gid), IfLocked::Wait));
     // The consumer must see the commit that has made its message the next one, or has let the group go on.

@@ -117,8 +117,27 @@ impl Pop<'_, '_> {
     }
 
     fn deliver_new(&mut self) -> Result<()> {
+        let mut has_hint = false;
+        while let Some(offset) = self.deliver_next_new()? {
+            // An event for another process waits as a due delivery, so that it holds up none behind it.
+            let (gid, pid) = self.consumer.ids();
+            let left = Delivery::new(gid, pid, self.now, offset, offset);
+            if has_hint {
+                delivery_hints::store_rest(self.consumer, &left, self.now);
+            } else {
+                delivery_hints::store_delivery(self.consumer, &left);
+            }
+            has_hint = true;
+            self.held.received.take_upto(offset);
+            self.has_more = true;
+        }
+        Ok(())
+    }
+
+    /// Returns the offset of the next new message if that is an event for another process.
+    fn deliver_next_new(&mut self) -> Result<Option<i64>> {
         if self.is_complete() || self.consumer.must_drain() {
-            return Ok(());
+            return Ok(None);
         }
         let ((gid, pid), counts) = (self.consumer.ids(), DeliveryCounts::default());
         let mut range = Range::new(self.held.received.upto, i64::MAX, &counts);
@@ -130,6 +149,7 @@ impl Pop<'_, '_> {
                 let state = Delivery::new(gid, pid, self.now, found.first, found.last);
                 self.add(found, &state);
             }
+            Ok(Deliverable::Left(offset)) => return Ok(Some(offset)),
             Ok(Deliverable::Later(time)) => self.not_before = Some(time),
             // A push writes no hint for a group that seems to be behind, so pass what retention has deleted.
             Ok(Deliverable::Nothing | Deliverable::Uncommitted(_)) => {
@@ -140,7 +160,7 @@ impl Pop<'_, '_> {
             Err(_) if !self.batches.is_empty() => self.has_more = true,
             Err(e) => return Err(e),
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Takes only as many messages of rolled-back pops as this pop wants, because its own transaction may stay open.
@@ -151,7 +171,7 @@ impl Pop<'_, '_> {
                 return;
             }
             let rest = self.deliver_again(&Delivery::new(gid, pid, self.now, first, last), last);
-            let is_postponed = rest.first <= last && rest.due_at > self.now;
+            let is_postponed = rest.first <= last && self.is_put_off(&rest);
             if is_postponed {
                 delivery_hints::store_delivery(self.consumer, &rest);
             }
@@ -161,9 +181,20 @@ impl Pop<'_, '_> {
         }
     }
 
-    fn find_due(&self) -> Due {
+    /// Returns whether this pop cannot get the first message: it is not due, or is for another process.
+    fn is_put_off(&self, rest: &Delivery) -> bool {
+        let left = self.request.budget.left_in(rest.pid);
+        rest.due_at > self.now || left.is_some_and(|left| left.has(rest.pid, rest.first))
+    }
+
+    fn find_due(&mut self) -> Due {
         let ((gid, pid), wanted) = (self.consumer.ids(), usize::try_from(self.request.budget.messages).unwrap_or(0));
-        delivery::due(self.consumer.tables, gid, pid, self.now, wanted)
+        let Some(left) = self.request.budget.left_in(pid) else {
+            return delivery::due(self.consumer.tables, gid, pid, self.now, wanted);
+        };
+        // The other process needs the partition's hint.
+        self.has_more = true;
+        left.other_due(self.consumer, self.now, wanted)
     }
 
     /// Delivers messages whose lease or pause has ended. Runs even if the pop has enough, because the partition's
@@ -191,7 +222,7 @@ impl Pop<'_, '_> {
             delivery::delete(tables, &delivery);
             let batches = self.batches.len();
             let rest = self.deliver_again(&delivery, if is_single { delivery.first } else { delivery.last });
-            has_read_in_vain |= (rest.first > rest.last || rest.due_at > self.now) && self.batches.len() == batches;
+            has_read_in_vain |= (rest.first > rest.last || self.is_put_off(&rest)) && self.batches.len() == batches;
             if rest.first <= rest.last {
                 self.has_more |= rest.due_at <= self.now;
                 delivery_hints::store_rest(self.consumer, &rest, delivery.due_at);
@@ -211,7 +242,8 @@ impl Pop<'_, '_> {
         let mut range = Range {
             failures: delivery.failures,
             failing_since: delivery.failing_since,
-            is_deferred: delivery.deferrals > 0,
+            deferrals: delivery.deferrals,
+            is_split: delivery.is_split,
             ..Range::new(delivery.first - 1, delivery.last, &counts)
         };
         let withheld = self.request.budget.withhold_above(upto - range.after);
@@ -229,7 +261,7 @@ impl Pop<'_, '_> {
                 rest.first = if trimmed >= rest.first { trimmed + 1 } else { rest.last + 1 };
             }
             Ok(Deliverable::Later(time) | Deliverable::Uncommitted(time)) if time > self.now => rest.due_at = time,
-            Ok(Deliverable::Later(_) | Deliverable::Uncommitted(_)) => {}
+            Ok(Deliverable::Later(_) | Deliverable::Uncommitted(_) | Deliverable::Left(_)) => {}
             Err(e) if e.kind == ErrorKind::InvalidKey => self.key_error = Some(e),
             Err(e) => {
                 pgrx::warning!("messages could not be delivered again, the next attempt is in a minute: {}", e.message);

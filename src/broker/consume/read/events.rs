@@ -1,51 +1,49 @@
-//! Selects the events of one lease for a subscriber: passes those of other types, and gathers a batch for one handler.
+//! Decrypts and routes a subscriber's events for [`choose`], and carries out its choice.
 
+use super::left_events::LeftEvents;
 use super::{Budget, Messages, Range, Reader};
+use crate::broker::position::Consumer;
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::segment_cache;
 use crate::error::Result;
+use crate::tables::worker_report::{self, Able};
+use queen_core::events::choice::{Choice, OpenLease, Past, Routed, Window, choose};
 use queen_core::events::{Route, Subscriber, type_of};
-use queen_core::segment::Frame;
-use std::cell::Cell;
+use queen_core::segment::OwnedFrame;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
-/// One call passes about so many events at most, so that its statement stays short.
-const MAX_PASSED: i64 = 5000;
+/// One call ignores about so many events at most, so that its statement stays short.
+const MAX_IGNORED: usize = 5000;
 /// A batch ends when it has met so many partitions that begin with an event of another handler, and two more for each member.
-const MAX_MISSES: i64 = 8;
+const MAX_MISSES: usize = 8;
 
-/// What all pops of one call share.
-pub struct Interest {
-    pub subscriber: Subscriber,
-    pub stored_types: BTreeSet<String>,
-    pub passed: Cell<i64>,
+/// An event as its subscriber gets it.
+pub struct Event {
+    pub offset: i64,
+    pub created_at: i64,
+    /// Without its payload.
+    pub frame: OwnedFrame,
+    pub payload: String,
+    /// Whether the key for the payload is not configured.
+    pub is_encrypted: bool,
+    pub event_type: Option<String>,
 }
 
-impl Interest {
-    /// Returns the type of an event and what becomes of it, given the result of [`Opener::open`].
-    pub fn route(&self, frame: &Frame<'_>, payload: &str, is_encrypted: bool) -> (Option<String>, Route) {
-        if is_encrypted {
-            return (None, Route::Alone);
-        }
-        let headers = frame.headers.and_then(|raw| str::from_utf8(raw).ok());
-        let has_handler = |name: &str| self.subscriber.expects(name, &self.stored_types);
-        let name = type_of(payload, headers, &self.subscriber.type_at, has_handler);
-        let route = self.subscriber.route(name.as_deref(), &self.stored_types);
-        (name, route)
-    }
-}
-
-/// The events of one lease so far.
+/// The state of one call of `pop_events`.
 pub struct Selection {
-    interest: Rc<Interest>,
+    pub subscriber: Subscriber,
+    stored_types: BTreeSet<String>,
     opener: Opener,
-    /// That of the events that were selected last.
-    route: Route,
-    members: i64,
-    misses: i64,
-    /// How many messages the reader loads at once. It grows while they are of use.
-    pub(super) stride: i64,
+    /// The group's living processes. They are read for the first event that this one cannot handle.
+    processes: Option<Vec<Able>>,
+    pub left: LeftEvents,
+    /// How many events the call has ignored.
+    pub ignored: usize,
+    lease: OpenLease,
+    /// How often the lease has met an event that does not fit it.
+    misses: usize,
+    /// How many messages the reader loads at once.
+    pub(super) window: usize,
 }
 
 pub(super) enum Selected {
@@ -53,31 +51,119 @@ pub(super) enum Selected {
     ReadAgain,
     /// The next event is for another lease.
     NotNow,
+    /// The next event is for another process.
+    Left,
 }
 
 impl Selection {
-    pub fn new(interest: Rc<Interest>) -> Self {
-        Self { interest, opener: Opener::new(), route: Route::Alone, members: 0, misses: 0, stride: 1 }
+    pub fn new(subscriber: Subscriber, stored_types: BTreeSet<String>, left: LeftEvents) -> Self {
+        Self {
+            subscriber,
+            stored_types,
+            opener: Opener::new(),
+            processes: None,
+            left,
+            ignored: 0,
+            lease: OpenLease::default(),
+            misses: 0,
+            window: 1,
+        }
     }
 
-    /// Returns whether the lease has left an event to another one.
-    pub fn has_left_some(&self) -> bool {
+    pub fn begin_lease(&mut self) {
+        self.lease = OpenLease::default();
+        self.misses = 0;
+        self.window = 1;
+    }
+
+    pub fn lease(&self) -> &OpenLease {
+        &self.lease
+    }
+
+    /// Returns whether the lease has skipped an event that is for another one.
+    pub fn has_missed_some(&self) -> bool {
         self.misses > 0
     }
 
-    fn room(&self) -> i64 {
-        (if let Route::Batch { size, .. } = self.route { size.into() } else { 1 }) - self.members
+    /// Adds leased events, which begin with one of this past.
+    pub(super) fn add(&mut self, events: &[Routed<Event>], past: Past) {
+        if let Some(first) = events.first() {
+            self.lease.add(first.route, past, events.len());
+        }
+        if past == Past::NEW {
+            self.ignored += events.iter().filter(|one| one.route == Route::Pass).count();
+        }
     }
 
-    /// Adds delivered events. Returns whether the lease is complete.
-    pub(super) fn add(&mut self, events: i64) -> bool {
-        (self.members, self.stride) = (self.members + events, 1);
-        self.room() <= 0
+    fn open(&mut self, consumer: &Consumer<'_>, stored: StoredEvent) -> Result<Routed<Event>> {
+        let StoredEvent { offset, created_at, mut frame } = stored;
+        let bytes = std::mem::take(&mut frame.payload);
+        let (payload, is_encrypted) = self.opener.open(&bytes, frame.encrypted)?;
+        let mut event =
+            Event { offset, created_at, frame, payload: payload.into_owned(), is_encrypted, event_type: None };
+        if is_encrypted {
+            return Ok(Routed { route: Route::Alone, event });
+        }
+        let headers = event.frame.headers.as_deref().and_then(|raw| str::from_utf8(raw).ok());
+        let has_handler = |name: &str| self.subscriber.expects(name, &self.stored_types);
+        event.event_type = type_of(&event.payload, headers, &self.subscriber.type_at, has_handler);
+        let route = match self.subscriber.route(event.event_type.as_deref(), &self.stored_types) {
+            // The library then decides between a pause and a dead letter.
+            Route::OtherProcess if !self.can_leave(consumer, &event) => Route::Alone,
+            route => route,
+        };
+        Ok(Routed { route, event })
+    }
+
+    fn can_leave(&mut self, consumer: &Consumer<'_>, event: &Event) -> bool {
+        let Consumer { tables, queue, group, .. } = *consumer;
+        let processes = self.processes.get_or_insert_with(|| {
+            let mut living = worker_report::able(tables, queue.tenant, i64::MIN);
+            living.retain(|process| process.reads(&queue.name, &group.name));
+            living
+        });
+        let is_known = |name: &str| processes.iter().any(|process| process.handles(name));
+        self.left.has_room() && event.event_type.as_deref().is_some_and(is_known)
+    }
+}
+
+struct StoredEvent {
+    offset: i64,
+    created_at: i64,
+    frame: OwnedFrame,
+}
+
+fn stored_events(found: &Messages) -> Result<Vec<StoredEvent>> {
+    let mut events = Vec::new();
+    for segment in &found.segments {
+        segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
+            events.push(StoredEvent { offset, created_at: segment.created_at, frame: frame.to_owned_frame() });
+            Ok(())
+        })?;
+    }
+    Ok(events)
+}
+
+impl Range<'_> {
+    pub(super) fn past_of(&self, offset: i64) -> Past {
+        if self.is_split || self.counts.attempts_of(offset) > 0 {
+            Past::Failed
+        } else {
+            Past::Clean { deferrals: self.deferrals }
+        }
+    }
+}
+
+impl Messages {
+    /// Returns whether a batch only spans the event at this offset.
+    pub(super) fn ignores(&self, offset: i64) -> bool {
+        let position = self.events.binary_search_by_key(&offset, |one| one.event.offset);
+        position.is_ok_and(|position| self.events[position].route == Route::Pass)
     }
 }
 
 impl Reader<'_> {
-    /// Passes the first events of `found` if they are foreign, or narrows it to those that belong into the lease.
+    /// Narrows `found` to the events that join the lease, or moves the range past ignored ones.
     pub(super) fn select_events(
         &self,
         range: &mut Range<'_>,
@@ -85,51 +171,44 @@ impl Reader<'_> {
         budget: &mut Budget,
     ) -> Result<Selected> {
         let Some(selection) = &mut budget.events else { return Ok(Selected::Deliver) };
-        let (mut run, mut has_ended) = (None, false);
-        // A batch spans the foreign events between its own, unless they would count towards a limit.
         let options = self.consumer.options();
-        let may_span = options.rate_limit == 0 && options.concurrency == 0 && options.partition_concurrency == 0;
-        for segment in &found.segments {
-            segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
-                if !has_ended {
-                    let (payload, is_encrypted) = selection.opener.open(frame.payload, frame.encrypted)?;
-                    let (_, route) = selection.interest.route(frame, &payload, is_encrypted);
-                    if may_span && route == Route::Pass && matches!(run, Some((Route::Batch { .. }, _))) {
-                        return Ok(());
-                    }
-                    has_ended = run.is_some_and(|(earlier, _)| earlier != route);
-                    run = if has_ended { run } else { Some((route, offset)) };
-                }
-                Ok(())
-            })?;
-        }
-        let Some((route, last)) = run else { return Ok(Selected::Deliver) };
-        let length = last - found.first + 1;
-        let is_repeated = range.counts.attempts_of(found.first) > 0 || range.is_deferred;
-        if route == Route::Pass {
-            let passed = &selection.interest.passed;
-            // Those that a batch has spanned are counted already.
-            let is_new = |&offset: &i64| range.counts.attempts_of(offset) == 0 && !range.is_deferred;
-            passed.set(passed.get() + (found.first..=last).filter(is_new).count() as i64);
-            range.skip_to(last);
-            selection.stride = if has_ended { 1 } else { (2 * length).min(64) };
-            budget.is_full |= passed.get() >= MAX_PASSED;
-            return Ok(if budget.is_full { Selected::NotNow } else { Selected::ReadAgain });
-        }
-        // The events of a batch that has failed come one by one, so that the failure finds its event.
-        let route = if is_repeated { Route::Alone } else { route };
-        if selection.members > 0 && route != selection.route {
-            selection.misses += 1;
-            budget.is_full |= selection.misses >= MAX_MISSES + 2 * selection.members;
-            return Ok(Selected::NotNow);
-        }
-        selection.route = route;
-        let room = selection.room().min(budget.messages);
-        if !has_ended && found.last - found.first + 1 == selection.stride && selection.stride < room {
-            selection.stride = (8 * selection.stride).min(room);
-            return Ok(Selected::ReadAgain);
-        }
-        found.narrow(found.first, last.min(found.first + room - 1));
-        Ok(Selected::Deliver)
+        let window = Window {
+            size: std::mem::replace(&mut selection.window, 1),
+            past: range.past_of(found.first),
+            allowed: budget.messages as usize,
+            may_span_ignored: options.rate_limit == 0 && options.concurrency == 0 && options.partition_concurrency == 0,
+        };
+        let lease = selection.lease;
+        let events = stored_events(found)?.into_iter().map(|stored| selection.open(self.consumer, stored));
+        Ok(match choose(&lease, window, events)? {
+            Choice::Take(events) => {
+                found.narrow(found.first, events.last().map_or(found.last, |last| last.event.offset));
+                found.events = events;
+                Selected::Deliver
+            }
+            Choice::Ignore { events, next_window } => {
+                let last = found.first + events as i64 - 1;
+                // Those that a batch has spanned are counted already.
+                selection.ignored += (found.first..=last).filter(|&offset| range.past_of(offset) == Past::NEW).count();
+                selection.window = next_window;
+                range.skip_to(last);
+                budget.is_full |= selection.ignored >= MAX_IGNORED;
+                if budget.is_full { Selected::NotNow } else { Selected::ReadAgain }
+            }
+            Choice::Widen(size) => {
+                selection.window = size;
+                Selected::ReadAgain
+            }
+            Choice::OtherLease => {
+                selection.misses += 1;
+                budget.is_full |= selection.misses >= MAX_MISSES + 2 * lease.events();
+                Selected::NotNow
+            }
+            Choice::OtherProcess => {
+                // The two differ if the messages between them are deleted, or were never committed.
+                selection.left.add(self.consumer, [range.after + 1, found.first]);
+                Selected::Left
+            }
+        })
     }
 }

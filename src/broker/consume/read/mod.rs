@@ -1,6 +1,7 @@
 //! Reads the messages that a pop can deliver from a range of offsets. Both engines use it.
 
 pub mod events;
+pub mod left_events;
 mod newest;
 mod undeliverable;
 
@@ -13,10 +14,12 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::index_scan::Visibility;
 use crate::tables::overlap::{self, Gap};
 use crate::tables::{duplicate_commit, segment, stored_time};
-use events::{Selected, Selection};
+use events::{Event, Selected, Selection};
+use left_events::LeftEvents;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::lease_keys::LeaseKeys;
 use queen_core::delivery::limit::Allowed;
+use queen_core::events::choice::Routed;
 use std::cell::LazyCell;
 use undeliverable::Next;
 
@@ -89,6 +92,25 @@ impl Budget {
         self.has_messages || self.follows_other_lease
     }
 
+    /// Goes on with a subscriber's next lease, if its current one is full, and has skipped no event that should come first.
+    /// Returns whether it has.
+    pub fn begin_next_lease(&mut self) -> bool {
+        let Some(selection) = &mut self.events else { return false };
+        if !selection.lease().is_full() || selection.has_missed_some() || self.has_lone_message {
+            return false;
+        }
+        selection.begin_lease();
+        self.messages = selection.subscriber.largest_batch().into();
+        self.keys = self.keys.take().map(|_| LeaseKeys::default());
+        self.is_full = false;
+        true
+    }
+
+    /// Returns what a subscriber has left to other processes, if any of it is in this partition.
+    pub fn left_in(&self, pid: i64) -> Option<&LeftEvents> {
+        self.events.as_ref().map(|selection| &selection.left).filter(|left| left.count_in(pid) > 0)
+    }
+
     /// Lowers `messages` to `limit` for a while. Returns the number that the caller must add again.
     pub fn withhold_above(&mut self, limit: i64) -> i64 {
         let withheld = (self.messages - limit.max(0)).max(0);
@@ -106,13 +128,15 @@ pub struct Range<'a> {
     /// How often the first message has failed.
     pub failures: i32,
     pub failing_since: Option<i64>,
-    /// Whether a consumer has returned the messages, although `counts` has no delivery.
-    pub is_deferred: bool,
+    /// How often consumers have returned the messages. `counts` does not have these deliveries.
+    pub deferrals: i32,
+    /// See [`crate::tables::delivery::Delivery::is_split`].
+    pub is_split: bool,
 }
 
 impl<'a> Range<'a> {
     pub fn new(after: i64, upto: i64, counts: &'a DeliveryCounts) -> Self {
-        Range { after, upto, counts, failures: 0, failing_since: None, is_deferred: false }
+        Range { after, upto, counts, failures: 0, failing_since: None, deferrals: 0, is_split: false }
     }
 
     fn skip_to(&mut self, offset: i64) {
@@ -129,6 +153,8 @@ pub struct Messages {
     pub leased_after: i64,
     /// Time at which the oldest leased message was stored.
     pub written_at: i64,
+    /// The same messages, if the pop is a subscriber's.
+    pub events: Vec<Routed<Event>>,
 }
 
 impl Messages {
@@ -138,6 +164,7 @@ impl Messages {
         }
         self.last = self.last.min(last);
         self.segments.retain(|segment| segment.end >= first && segment.base <= last);
+        self.events.retain(|one| (first..=last).contains(&one.event.offset));
     }
 }
 
@@ -148,6 +175,8 @@ pub enum Deliverable {
     /// The next message is uncommitted, or is so for the calling statement. The time is when to try again, if no commit
     /// brings a hint for it. The same holds for an event that belongs into another lease: its partition keeps its place in line.
     Uncommitted(i64),
+    /// The next message, which has this offset, is an event for another process of the group.
+    Left(i64),
     Nothing,
 }
 
@@ -261,12 +290,15 @@ impl<'a> Reader<'a> {
                 Selected::Deliver => {}
                 Selected::ReadAgain => continue,
                 Selected::NotNow => return Ok(Deliverable::Uncommitted(self.now)),
+                Selected::Left => return Ok(Deliverable::Left(found.first)),
             }
             // The failures belong to a message that conflation has replaced.
             if self.consumer.group.conflation && range.counts.attempts_of(found.first) == 0 {
                 (range.failures, range.failing_since) = (0, None);
             }
             match self.file_undeliverable(range, &mut found)? {
+                // A batch must begin with an event of its handler.
+                Next::Deliver if found.ignores(found.first) => {}
                 Next::Deliver => break found,
                 Next::ReadOn => {}
                 Next::Stop => return Ok(Deliverable::Later(self.now)),
@@ -306,7 +338,10 @@ impl<'a> Reader<'a> {
         budget.messages -= found.last - found.first + 1;
         budget.bytes = budget.bytes.saturating_sub(found.bytes);
         budget.has_messages = true;
-        budget.is_full |= budget.events.as_mut().is_some_and(|selection| selection.add(found.last - found.first + 1));
+        if let Some(selection) = &mut budget.events {
+            selection.add(&found.events, range.past_of(found.first));
+            budget.is_full |= selection.lease().is_full();
+        }
         Ok(Deliverable::Messages(found))
     }
 
@@ -323,7 +358,7 @@ impl<'a> Reader<'a> {
         let (tables, pid) = (self.consumer.tables, self.consumer.partition.pid);
         let mut segments: Vec<ClaimedSegment> = Vec::new();
         let (mut bytes, mut stop) = (0, None);
-        let wanted = budget.events.as_ref().map_or(budget.messages, |selection| selection.stride);
+        let wanted = budget.events.as_ref().map_or(budget.messages, |selection| selection.window as i64);
         let mut last = upto.min(from.saturating_add(wanted - 1));
         // Starting at the first offset of a cached segment saves two index scans.
         let start = segment_cache::base_of(pid, from).unwrap_or(from);
@@ -368,7 +403,15 @@ impl<'a> Reader<'a> {
             return Ok(stop.unwrap_or(Deliverable::Nothing));
         };
         let (first, last, written_at) = (from, newest.end.min(last), oldest.created_at);
-        Ok(Deliverable::Messages(Messages { segments, bytes, first, last, leased_after: first - 1, written_at }))
+        Ok(Deliverable::Messages(Messages {
+            segments,
+            bytes,
+            first,
+            last,
+            leased_after: first - 1,
+            written_at,
+            events: Vec::new(),
+        }))
     }
 }
 

@@ -62,7 +62,15 @@ impl Reader<'_> {
             return Ok(Deliverable::Later(now));
         }
         let (segments, written_at) = (vec![segment], oldest.created_at);
-        Ok(Deliverable::Messages(Messages { segments, bytes, first: last, last, leased_after: from - 1, written_at }))
+        Ok(Deliverable::Messages(Messages {
+            segments,
+            bytes,
+            first: last,
+            last,
+            leased_after: from - 1,
+            written_at,
+            events: Vec::new(),
+        }))
     }
 }
 

@@ -52,7 +52,8 @@ impl Reader<'_> {
         let (mut front, mut deliver) = (Vec::new(), None);
         for segment in &found.segments {
             segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
-                match (self.cause(range, offset, self.headers_with_deadline(frame)), deliver) {
+                let cause = self.cause(range, offset, self.headers_with_deadline(frame));
+                match (cause.filter(|_| !found.ignores(offset)), deliver) {
                     (Some(cause), None) => front.push((offset, cause)),
                     (Some(_), Some((first, last))) if last == i64::MAX => deliver = Some((first, offset - 1)),
                     (None, None) => deliver = Some((offset, i64::MAX)),
