@@ -175,6 +175,12 @@ fn suite(route: Route) -> Vec<Trial> {
         subscribers::{
             events_keep_their_order_and_foreign_ones_are_passed,
             a_failed_batch_costs_only_the_event_that_fails,
+            a_deferred_backlog_stays_in_batches,
+            an_outage_does_not_split_a_backlog_of_batches,
+            an_undone_batch_is_split_although_it_has_a_pause,
+            batches_that_always_fail_end_as_dead_letters,
+            an_old_process_gives_no_event_of_a_new_type_back,
+            two_handlers_for_one_type_and_group_get_a_warning,
             a_batch_comes_again_after_a_stop_a_deferral_and_a_kill,
             a_handlers_transaction_has_its_effect_once_although_events_come_again,
             a_rollout_that_adds_a_type_and_its_rollback_lose_no_event,

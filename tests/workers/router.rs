@@ -21,6 +21,7 @@ const PROCESS_ONCE: Reason = Reason::Refused("queen.process_once('task', gen_ran
 /// All other cases run through a router, also new ones.
 const LEFT_OUT: &[(&str, Reason)] = &[
     ("a_handlers_transaction_has_its_effect_once_although_events_come_again", PROCESS_ONCE),
+    ("an_undone_batch_is_split_although_it_has_a_pause", PROCESS_ONCE),
     ("first_time_is_true_once_in_each_group", PROCESS_ONCE),
     ("first_time_ignores_a_causation_id_of_the_producer", PROCESS_ONCE),
     ("first_time_is_false_for_a_job_that_release_0_1_0_has_done", PROCESS_ONCE),

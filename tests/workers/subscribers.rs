@@ -1,6 +1,7 @@
 //! Subscribers: see `README.md`.
 
 use crate::process::{Worker, wait_for};
+use crate::router::Route;
 use crate::scene::{QUEUE, Scene, with};
 use crate::{Language, PYTHON};
 use queen_tests::session::quote;
@@ -30,6 +31,23 @@ impl Scene<'_> {
             json!({"queue": QUEUE, "partition": key, "transactionId": id, "payload": {"type": id[..1], "id": id, "action": action}})
         };
         self.push(events.split(' ').map(item)).await;
+    }
+
+    /// Publishes so many batches of five events with this action, each under a key of its own.
+    async fn publish_batches(&self, batches: usize, action: &str) {
+        for key in 0..batches {
+            let events: Vec<_> = (0..5).map(|n| format!("a{key}.{n}:{action}")).collect();
+            self.publish(&key.to_string(), &events.join(" ")).await;
+        }
+    }
+
+    fn whole_batches(&self, event: &str) -> usize {
+        self.calls(event).iter().filter(|ids| ids.split(' ').count() == 5).count()
+    }
+
+    async fn reported(&self, workers: i64) {
+        wait_for("the reports", async || self.session.number("SELECT count(*) FROM queen.workers").await == workers)
+            .await;
     }
 
     fn calls(&self, event: &str) -> Vec<String> {
@@ -65,6 +83,81 @@ pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) 
         assert_eq!((scene.attempts("a2"), scene.attempts("a3")), (vec![1, 2], vec![1]));
         assert_eq!(scene.dead_letters("transaction_id").await, ["a2"]);
         assert_eq!(scene.session.number(PASSED).await, 2);
+    }
+}
+
+pub async fn a_deferred_backlog_stays_in_batches(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.publish_batches(4, "defer").await;
+    let _subscriber = scene.subscriber(json!({"batch": 5, "ordered": false}));
+    wait_for("several deferrals", async || scene.calls("start").len() > 12).await;
+    scene.open_gate();
+    scene.settled().await;
+    assert_eq!(scene.whole_batches("done"), 4, "{:?}", scene.calls("done"));
+}
+
+pub async fn an_outage_does_not_split_a_backlog_of_batches(language: Language) {
+    for ordered in [true, false] {
+        let scene = Scene::new(language).await;
+        scene.publish_batches(10, "outage").await;
+        let subscriber = scene.subscriber(json!({"batch": 5, "ordered": ordered, "pause": 200}));
+        let failures = || subscriber.log().matches("batch has failed").count();
+        wait_for("each batch to fail", async || failures() >= 10).await;
+        scene.open_gate();
+        // On a slow machine, the outage lasts long enough for further splits.
+        let splits = || subscriber.log().matches("one by one").count();
+        wait_for("the other batches", async || scene.whole_batches("done") + splits() == 10).await;
+        assert!((1..=4).contains(&splits()), "{}", subscriber.log());
+        scene.assert_no_dead_letter().await;
+    }
+}
+
+pub async fn an_undone_batch_is_split_although_it_has_a_pause(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.publish("one", "a1:book a2:undo").await;
+    scene.subscribe_until_empty(json!({"batch": 5, "ordered": false})).await;
+    let mut calls = scene.calls("start");
+    calls.sort();
+    assert_eq!(calls, ["a1", "a1 a2", "a2"]);
+}
+
+pub async fn batches_that_always_fail_end_as_dead_letters(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.publish_batches(2, "fail").await;
+    scene.subscribe_until_empty(json!({"batch": 5})).await;
+    assert_eq!(scene.dead_letters("transaction_id").await.len(), 10);
+    assert_eq!((scene.attempts("a0.4"), scene.attempts("a1.4")), (vec![1, 2], vec![1, 2]));
+}
+
+pub async fn an_old_process_gives_no_event_of_a_new_type_back(language: Language) {
+    let scene = Scene::new(language).await;
+    let old = scene.subscriber(json!({"unknown_jobs_wait": 900}));
+    let _new = scene.subscriber(json!({"types": ["a", "b"], "concurrency": 1}));
+    scene.reported(2).await;
+    // The new process is busy, so the old one meets each event first.
+    scene.publish("one", "b1:gate").await;
+    scene.event("start", "b1").await;
+    scene.publish("two", "b2 a3 b4 a5").await;
+    scene.publish("three", "a6").await;
+    scene.event_in(&old, "done", "a6").await;
+    // A router waits and pops in different sessions, so there the old process must get the event, or it would spin.
+    let gives_back = matches!(language.route, Route::Router);
+    wait_for("the event to be given back", async || !gives_back || old.log().contains("no handler")).await;
+    scene.open_gate();
+    scene.settled().await;
+    assert_eq!(scene.calls("done"), ["a6", "b1", "b2", "a3", "b4", "a5"]);
+    assert_eq!(old.log().contains("no handler"), gives_back, "{}", old.log());
+}
+
+pub async fn two_handlers_for_one_type_and_group_get_a_warning(language: Language) {
+    let scene = Scene::new(language).await;
+    let cases = [("service", "a", 1), ("service", "b", 0), ("other", "a", 0)];
+    let processes = cases.map(|(group, name, _)| scene.subscriber(json!({"second": {"group": group, "type": name}})));
+    scene.reported(6).await;
+    for (process, (.., warnings)) in processes.iter().zip(cases) {
+        let log = process.log();
+        assert_eq!(log.matches("two subscribers of the group `service` handle `a`").count(), warnings, "{log}");
+        assert_eq!(log.matches("a group of its own").count(), warnings, "{log}");
     }
 }
 

@@ -13,6 +13,7 @@ import type { Held } from "./leases.js";
 import { ALL_TYPES, type Envelope, isBatch, withoutJob } from "./message.js";
 import type { Mismatches } from "./mismatch.js";
 import { OnceRun } from "./once-run.js";
+import type { Outages } from "./outages.js";
 import {
   afterError,
   afterUndoneCompletion,
@@ -60,6 +61,7 @@ export class Run {
     readonly held: Held,
     private readonly settings: Settings,
     private readonly mismatches: Mismatches,
+    private readonly outages: Outages,
     firstTimes: FirstTimes,
     connection: Connection,
   ) {
@@ -110,7 +112,11 @@ export class Run {
         return this.#withoutCall(await this.mismatches.ofUnfitPayload(error.message, message), error);
       }
       const alone = afterError(error, envelope.attempt, retryOf(job, this.settings.defaults));
-      const settlement = alone.status === "failed" && isBatch(message) ? splitBatch(summary(error)) : alone;
+      if (alone.dead) this.outages.end(job);
+      let settlement = alone;
+      if (alone.status === "failed" && isBatch(message)) {
+        settlement = alone.dead ? splitBatch(summary(error)) : this.outages.afterFailedBatch(job, summary(error));
+      }
       this.#inScope(() => {
         if (alone.status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
         this.#log(settlement, isExpected(error) ? undefined : alone.traceback);
@@ -127,6 +133,7 @@ export class Run {
   }
 
   #succeed(job: AnyJob, value: unknown): Settlement {
+    this.outages.end(job);
     const { control } = this.held;
     const returned = control.keepsResult && (control.returned ?? returnedOf(value));
     if (returned && "jobResultError" in returned) {
@@ -241,7 +248,7 @@ export class Run {
     }
   }
 
-  #log({ status, dead, delay, error, splitsBatch, ifUndone }: Settlement, stack?: string): void {
+  #log({ status, dead, delay, error, splitsBatch, repeatsBatch, ifUndone }: Settlement, stack?: string): void {
     const { logger } = this.settings;
     const { id, name, queue, attempt } = this.#context;
     const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${queue}), attempt ${attempt}`;
@@ -249,6 +256,8 @@ export class Run {
     if (dead) logger.error(`${start}: dead letter: ${error}`, stack);
     else if (splitsBatch)
       logger.warn(`${start}: the batch has failed, and its events come again one by one: ${error}`, stack);
+    else if (repeatsBatch)
+      logger.warn(`${start}: this batch has failed too, and comes again in ${pause}: ${error}`, stack);
     else if (status === "failed") logger.warn(`${start}: failed, next attempt in ${pause}: ${error}`, stack);
     else if (ifUndone) logger.warn(`${start}: it is delivered again in ${pause}, because ${error}`);
     else logger.info(`${start}: ${status === "release" ? "given back" : "deferred"} for ${pause}: ${error}`);

@@ -12,6 +12,7 @@ import { type Held, Leases } from "./leases.js";
 import { Warnings } from "./log.js";
 import { countByLease, type Message, mayBeReplay, readEvent, readJob } from "./message.js";
 import { Mismatches } from "./mismatch.js";
+import { Outages } from "./outages.js";
 import { onceHandlers } from "./once.js";
 import { GIVEN_BACK, summary } from "./policy.js";
 import { findOriginals } from "./replays.js";
@@ -56,6 +57,7 @@ export class Loop {
   readonly #turns: Turns;
   readonly #mismatches: Mismatches;
   readonly #firstTimes: FirstTimes;
+  readonly #outages = new Outages();
   readonly #reader: JsonReader;
   private readonly stop: AbortSignal;
   /** The queues whose last pop has failed, and when to ask them again. */
@@ -295,7 +297,7 @@ export class Loop {
         this.leases.changed.ring();
       }).unref();
     }
-    const run = new Run(held, this.settings, this.#mismatches, this.#firstTimes, this.leases.connection);
+    const run = new Run(held, this.settings, this.#mismatches, this.#outages, this.#firstTimes, this.leases.connection);
     this.running.add(run);
     void this.#runJob(run);
   }

@@ -29,6 +29,8 @@ export interface Settlement {
   traceback?: string | undefined;
   returned?: Returned;
   splitsBatch?: true;
+  /** A batch has failed, and comes again whole. */
+  repeatsBatch?: true;
   /** The function has completed the job. The broker accepts this settlement only if that was not committed. */
   ifUndone?: true;
   /** The ids of the events of a batch that become dead letters. The others are completed. */
@@ -118,7 +120,8 @@ export function afterUndoneCompletion(attempt: number, retry: Retry, { fails }: 
 export function outcomeOf(settlement: Settlement): Outcome {
   if (settlement.status === "completed") return "done";
   if (settlement.dead) return "dead";
-  if (settlement.status === "failed" || settlement.splitsBatch || settlement.ifUndone) return "retry";
+  if (settlement.splitsBatch || settlement.repeatsBatch) return "retry";
+  if (settlement.status === "failed" || settlement.ifUndone) return "retry";
   return settlement.status === "retry" ? "deferred" : "given_back";
 }
 
@@ -188,6 +191,8 @@ export function acknowledgment(settlement: Settlement, message: Message, job: st
     error: storable(error),
     job: status === "failed" && job ? storable(job.slice(0, 255)) : undefined,
     traceback: traceback && storable(traceback),
+    // With a reason, a `retry` is no deferral, and the events of a batch come one by one.
+    ...(status === "retry" && settlement.ifUndone && { reason: "undone" }),
     ...(dead && { ...dead, reason: storable(error) }),
   };
 }

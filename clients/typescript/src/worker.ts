@@ -8,6 +8,7 @@ import { knownOptions } from "./input.js";
 import { Keeper } from "./keeper.js";
 import { Loop } from "./loop.js";
 import { newWorkerName, reportPresence } from "./presence.js";
+import { warnOfRivals } from "./rivals.js";
 import { Servers } from "./servers.js";
 import { type ConnectionOptions, graceOf, readSettings, type Settings, type WorkerOptions } from "./settings.js";
 import { untilSignal } from "./signals.js";
@@ -78,6 +79,7 @@ export class Worker {
     const connection = new Connection(servers, settings.lease);
     const name = newWorkerName();
     const keeper = new Keeper(connection, settings, name);
+    const leaveRivals = settings.events && warnOfRivals(settings);
     try {
       const starting = declareAtStart(connection, settings, keeper, stop.signal);
       const givingUp = aborted(stop.signal).then(async () =>
@@ -97,6 +99,7 @@ export class Worker {
         await within(LAST_STATEMENT_TIME, reports);
       }
     } finally {
+      leaveRivals?.();
       signal.removeEventListener("abort", onSignal);
       await connection.close();
       health.end();

@@ -18,12 +18,13 @@ async function handleAll(events: z.infer<typeof schema>[], context: EventContext
   report("start");
   while (has("gate") && !isOpen()) await sleep(20, undefined, { signal: context.signal });
   if (has("defer") && !isOpen()) throw new Deferred("closed", { delay: "10ms" });
-  if (has("fail")) throw new Error("no rate");
-  if (has("book")) await book(events, context);
+  if (has("fail") || (has("outage") && !isOpen())) throw new Error("no rate");
+  if (has("book")) await book(events, context, has("undo") ? "ROLLBACK" : "COMMIT");
   report("done");
 }
 
-async function book(events: { id: string }[], { name, key, firstTime, complete }: EventContext): Promise<void> {
+async function book(events: { id: string }[], context: EventContext, end: string): Promise<void> {
+  const { name, key, firstTime, complete } = context;
   const client = new pg.Client(settings.database);
   await client.connect();
   try {
@@ -31,7 +32,7 @@ async function book(events: { id: string }[], { name, key, firstTime, complete }
     if (await firstTime(client))
       for (const { id } of events) await publish(client, "booked", { type: name, id }, { key });
     await complete(client);
-    await client.query("COMMIT");
+    await client.query(end);
   } finally {
     await client.end();
   }
@@ -49,7 +50,12 @@ const subscriber = new Subscriber({
   untilEmpty: settings.until_empty,
   healthFile: settings.health_file,
 });
-const options = { type: settings.types, schema, retry: { attempts: 2, firstPause: "10ms" } } as const;
+const retry = { attempts: 2, firstPause: seconds(settings.pause) ?? "10ms" } as const;
+const options = { type: settings.types, schema, retry } as const;
 if (settings.batch) subscriber.onBatch({ ...options, size: settings.batch }, handleAll);
 else subscriber.on(options, (event, context) => handleAll([event], context));
+if (settings.second) {
+  const second = new Subscriber({ queue: "analytics", group: settings.second.group });
+  void second.on(settings.second.type, () => {}).run(settings.database);
+}
 await subscriber.run(settings.database);

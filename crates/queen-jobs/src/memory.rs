@@ -417,7 +417,9 @@ impl MemoryBackend {
                 queues.end(&job, JobOutcome::Dead);
             }
             Settlement::Split { .. } => queues.waiting.push(Stored { due: now, deferrals: job.deferrals + 1, ..job }),
-            Settlement::Released { after } | Settlement::LeftToOthers { after, .. } => {
+            Settlement::Released { after }
+            | Settlement::LeftToOthers { after, .. }
+            | Settlement::BatchRepeated { after, .. } => {
                 queues.waiting.push(Stored { due: due(after), is_deferred: true, ..job })
             }
             Settlement::Retried { after, error, .. } => {

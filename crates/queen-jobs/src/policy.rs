@@ -61,6 +61,8 @@ pub(crate) enum Settlement {
     Deferred { after: Duration, reason: String },
     /// A batch has failed. That is no failure of any event: they come again one by one.
     Split { error: String },
+    /// A batch has failed, and comes again whole after the pause.
+    BatchRepeated { after: Duration, error: String },
     /// The job comes again after the pause, as if it had not been delivered.
     Released { after: Duration },
     /// The same for a job that this worker cannot run.

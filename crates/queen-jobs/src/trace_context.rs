@@ -98,7 +98,9 @@ pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, message: &
 
 pub(crate) fn end_attempt(span: &Span, settlement: &Settlement) {
     match settlement {
-        Settlement::Retried { .. } | Settlement::Split { .. } => fail(span, "retryable".to_owned()),
+        Settlement::Retried { .. } | Settlement::Split { .. } | Settlement::BatchRepeated { .. } => {
+            fail(span, "retryable".to_owned())
+        }
         Settlement::Dead(death) => fail(span, death.code.to_owned()),
         _ => {}
     }

@@ -5,9 +5,11 @@ mod attempt;
 mod cron;
 mod keep;
 mod leases;
+mod outages;
 mod presence;
 mod probe;
 mod report;
+mod rivals;
 mod run;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
 pub(crate) mod run_all;
@@ -33,6 +35,7 @@ use attempt::Shared;
 use futures_util::future::BoxFuture;
 pub use report::Stats;
 pub use setup::declare;
+use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::path::PathBuf;
@@ -112,6 +115,8 @@ struct JobType {
     queue: Option<&'static str>,
     retry: Retry,
     run: Run,
+    /// The same for all types of one function.
+    handler_id: TypeId,
     keeps_result: bool,
     uses_once: bool,
     missing_state: MissingState,
@@ -124,6 +129,7 @@ impl JobType {
         handler: Arc<impl Handler<J, Arguments>>,
         decode: impl Fn(&Envelope) -> Result<J, serde_json::Error> + Send + Sync + 'static,
     ) -> Self {
+        let handler_id = (*handler).type_id();
         let for_check = handler.clone();
         let uses_once = handler.owns_transaction();
         let run: Run = Box::new(move |envelope, context, shared| {
@@ -136,7 +142,7 @@ impl JobType {
             Ok(Box::pin(async move { start_handler(&*handler, job, &context, &shared.worker.states).await }))
         });
         let missing_state = Box::new(move |states: &States| for_check.missing_state(states));
-        Self { queue, retry, run, keeps_result: false, uses_once, missing_state }
+        Self { queue, retry, run, handler_id, keeps_result: false, uses_once, missing_state }
     }
 }
 
@@ -433,6 +439,7 @@ impl Worker {
     pub async fn run_until<S: Future>(self, database: impl Into<Database>, stop: S) -> Result<(), Error> {
         self.check()?;
         self.log_start();
+        let _running = self.events.is_some().then(|| rivals::warn_of_rivals(&self));
         crate::panic::remember_locations();
         let database = database.into();
         database.0.limit_calls(call_timeout(self.lease));

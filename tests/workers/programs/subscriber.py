@@ -1,8 +1,10 @@
 """The program for "Subscribers" in ../README.md."""
 
+import asyncio
 import json
 import logging
 import os
+import threading
 import time
 from dataclasses import dataclass
 
@@ -37,13 +39,15 @@ def handle_all(events: list[Event]):
         time.sleep(0.02)
     if "defer" in actions and not os.path.exists(GATE):
         raise Deferred("closed", after=0.01)
-    if "fail" in actions:
+    if "fail" in actions or ("outage" in actions and not os.path.exists(GATE)):
         raise ValueError("no rate")
     if "book" in actions:
         with psycopg.connect(SETTINGS["database"]) as connection:
             for event in events if context.first_time(connection) else ():
                 publish(connection, "booked", {"type": context.job_type, "id": event.id}, key=context.key)
             context.complete(connection)
+            if "undo" in actions:
+                connection.rollback()
     report("done", events)
 
 
@@ -54,7 +58,11 @@ def handle(event: Event):
 logging.basicConfig(level=logging.INFO)
 subscriber = Subscriber("analytics", "service", **{name: SETTINGS[name] for name in OPTIONS if name in SETTINGS})
 batch = SETTINGS.get("batch")
-subscriber.on(*SETTINGS["types"], batch=batch, retry=Retry(attempts=2, first_pause=0.01))(
-    handle_all if batch else handle
-)
+retry = Retry(attempts=2, first_pause=SETTINGS.get("pause", 0.01))
+subscriber.on(*SETTINGS["types"], batch=batch, retry=retry)(handle_all if batch else handle)
+if "second" in SETTINGS:
+    second = Subscriber("analytics", SETTINGS["second"]["group"])
+    second.on(SETTINGS["second"]["type"])(lambda _: None)
+    running = second.run_until(SETTINGS["database"], asyncio.sleep(3600))
+    threading.Thread(target=asyncio.run, args=[running], daemon=True).start()
 subscriber.run(SETTINGS["database"])

@@ -35,7 +35,7 @@ async fn handle_all(events: Vec<Event>, context: Context, State(pool): State<Poo
     if has("defer") && !gate.exists() {
         return Err(JobError::deferred(PAUSE, "closed"));
     }
-    if has("fail") {
+    if has("fail") || (has("outage") && !gate.exists()) {
         return Err(JobError::retryable("no rate"));
     }
     if has("book") {
@@ -48,7 +48,7 @@ async fn handle_all(events: Vec<Event>, context: Context, State(pool): State<Poo
             }
         }
         context.complete(&transaction).await?;
-        transaction.commit().await?;
+        if has("undo") { transaction.rollback().await? } else { transaction.commit().await? }
     }
     report("done");
     Ok(())
@@ -59,7 +59,9 @@ pub async fn main() {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let names = |key: &str| Vec::from_iter(SETTINGS[key].as_array().into_iter().flatten().filter_map(Value::as_str));
     let seconds = |key: &str| SETTINGS[key].as_u64().map(Duration::from_secs);
-    let mut subscriber = Subscriber::new("analytics", "service").ignore(names("ignore")).retry(Retry::fixed(2, PAUSE));
+    let mut subscriber = Subscriber::new("analytics", "service")
+        .ignore(names("ignore"))
+        .retry(Retry::fixed(2, seconds("pause").unwrap_or(PAUSE)));
     if SETTINGS["ordered"] == false {
         subscriber = subscriber.unordered();
     }
@@ -84,6 +86,10 @@ pub async fn main() {
     }
     if let Some(path) = SETTINGS["health_file"].as_str() {
         worker = worker.health_file(path);
+    }
+    if let Some((group, name)) = SETTINGS["second"]["group"].as_str().zip(SETTINGS["second"]["type"].as_str()) {
+        let second = Subscriber::new("analytics", group).on(name, |_: Value| async { Ok::<_, JobError>(()) });
+        tokio::spawn(second.worker().run_until(pool.clone(), std::future::pending::<()>()));
     }
     worker.run_until(pool, queen_jobs::stop_signal()).await.unwrap();
 }

@@ -23,6 +23,7 @@ from .leases import Held, IfUndone, Leases
 from .log import printable, warn_once
 from .once_outcome import has_committed, outcome_of
 from .once_run import OnceRun, current_run
+from .outages import Outages
 from .policy import (
     COMPLETED_BY_FUNCTION,
     DONE,
@@ -68,6 +69,7 @@ class Attempts:
 
     def __init__(self, worker: WorkerSettings, unknown: UnknownJobs, host: Host) -> None:
         self._worker, self._unknown, self._host = worker, unknown, host
+        self._outages = Outages()
         self._announcements: set[asyncio.Task[None]] = set()
         self._open_transactions: dict[str, OnceRun] = {}
 
@@ -110,7 +112,9 @@ class Attempts:
                 settlement = settle(error, context.attempt, retry)
         if job and settlement is COMPLETED_BY_FUNCTION:
             held.if_undone = self._if_undone(context, job, began)
-        if context.is_batch:
+        if job:
+            settlement = self._outages.judge(job.function, settlement, is_batch=context.is_batch)
+        elif context.is_batch:
             settlement = settlement.for_batch()
         try:
             if not await self._announce(held, job, settlement, error, began):
@@ -209,7 +213,7 @@ class Attempts:
             return
         context.should_stop = context.has_timed_out = True
         failure = job.settle_failure(context, error)
-        held.verdict = timed_out = failure.for_batch() if context.is_batch else failure
+        held.verdict = timed_out = self._outages.judge(job.function, failure, is_batch=context.is_batch)
         run = next((one for one in self._open_transactions.values() if one.context is context), None)
 
         async def announce() -> None:
@@ -290,7 +294,7 @@ def final_result(context: Context, returned: list[object]) -> KeptResult | None:
 def _outcome(settlement: Settlement) -> hooks.Outcome:
     if settlement.status == "completed" or settlement is COMPLETED_BY_FUNCTION:
         return "done"
-    if settlement.status == "failed" or settlement.splits_batch:
+    if settlement.status == "failed" or settlement.splits_batch or settlement.repeats_batch:
         return "dead" if settlement.dead else "retry"
     return "deferred" if settlement.status == "retry" else "given_back"
 

@@ -148,6 +148,10 @@ class Settlement:
     """Where the attempt has failed."""
     result: KeptResult | None = None
     splits_batch: bool = False
+    repeats_batch: bool = False
+    """A batch has failed, and comes again whole."""
+    reason: str | None = None
+    """Tells the broker that a `retry` with a pause is no deferral, so that the events of a batch come one by one."""
     needs_ack: bool = True
     """False if the lease has ended, so that there is nothing to report."""
 
@@ -167,6 +171,8 @@ class Settlement:
             return logging.DEBUG, "done"
         if self.splits_batch:
             return logging.WARNING, f"the batch has failed, and its events come again one by one: {self.error}"
+        if self.repeats_batch:
+            return logging.WARNING, f"this batch has failed too, and comes again in {self.after:g} s: {self.error}"
         if self.dead:
             return logging.ERROR, f"dead letter: {self.error}"
         if self.status == "release":
@@ -187,6 +193,8 @@ class Settlement:
             acknowledgment["error"] = _storable(self.error[:MAX_TEXT])
         if self.status == "failed" and job:
             acknowledgment["job"] = _storable(job[:255])
+        if self.reason:
+            acknowledgment["reason"] = self.reason
         if self.traceback:
             acknowledgment["traceback"] = _storable(self.traceback[-MAX_TEXT:])
         if self.after is not None:
@@ -233,7 +241,7 @@ def undone(attempt: int, retry: Retry, *, uses_attempt: bool) -> Settlement:
         pause = retry.max_pause
     if uses_attempt:
         return _settle(JobError(text, after=pause), attempt, retry)
-    return Settlement("retry", text, after=pause)
+    return Settlement("retry", text, after=pause, reason="undone")
 
 
 def no_handler(job_type: str, *, is_event: bool = False) -> Settlement:

@@ -5,13 +5,14 @@ import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import is_dataclass
 from datetime import timedelta
-from typing import Any, TypedDict, TypeVar, Unpack, get_origin
+from typing import Any, ClassVar, TypedDict, TypeVar, Unpack, get_origin
 from weakref import WeakSet
 
 from .call import Around
 from .context import Context
 from .event_lease import ALL_TYPES
 from .job import Job
+from .log import warn_once
 from .policy import UNSET, UNSET_RETRY, Retry, Unset, read_timeout
 from .rate import Rate, read_rate
 from .worker import Worker
@@ -158,6 +159,30 @@ class Subscriber:
 class _EventWorker(Worker):
     reads_events = True
     declaration: dict[str, object]
+    _running: ClassVar[list["_EventWorker"]] = []
+
+    async def run_until(self, database: str, stop: Awaitable[object]) -> None:
+        self._running.append(self)
+        try:
+            for other in self._running.copy():
+                self._warn_of_rival(other)
+            await super().run_until(database, stop)
+        finally:
+            self._running.remove(self)
+
+    def _warn_of_rival(self, other: Worker) -> None:
+        if (self.queues, self.group) != (other.queues, other.group):
+            return
+        for name in [*self.jobs, *other.jobs]:
+            ours, theirs = self.find_job(name), other.find_job(name)
+            if ours and theirs and ours.function != theirs.function:
+                warn_once(
+                    "two subscribers of the group `%s` handle `%s` in this process, and each event reaches only one of "
+                    "them; give each subscriber a group of its own",
+                    self.group,
+                    name,
+                )
+                return
 
     def find_job(self, name: str) -> Job[..., Any] | None:
         return self.jobs.get(name) or self.jobs.get(ALL_TYPES)

@@ -50,12 +50,18 @@ pub(super) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
             set("status", "retry".into());
             set("delay", seconds(after));
             set("error", text(reason));
+            // With a reason, this is no deferral, and the events of a batch come one by one.
+            if matches!(settlement, Settlement::CompletedByHandler(_)) {
+                set("reason", "undone".into());
+            }
         }
         Settlement::Split { error } => {
             set("status", "retry".into());
             set("error", text(error));
         }
-        Settlement::Released { after } | Settlement::LeftToOthers { after, .. } => {
+        Settlement::Released { after }
+        | Settlement::LeftToOthers { after, .. }
+        | Settlement::BatchRepeated { after, .. } => {
             set("status", "release".into());
             if !after.is_zero() {
                 set("delay", seconds(after));

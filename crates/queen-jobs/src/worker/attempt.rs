@@ -1,5 +1,6 @@
 //! Runs one attempt of a job.
 
+use super::outages::Outages;
 use super::report::Report;
 use super::{ALL_TYPES, DeadLetter, DeadLetterCopies, JobType, Worker};
 use crate::backend::{Database, Delivered, Refusal};
@@ -53,6 +54,8 @@ pub(super) struct Shared {
     database: Option<Database>,
     /// Lends that transaction to the handlers of `once`.
     lender: Option<Lender>,
+    /// `None` for jobs, and in the transaction of a test, where no pause passes.
+    outages: Option<Outages>,
     pub is_stopping: watch::Receiver<bool>,
     #[cfg(feature = "sentry")]
     hub: Arc<sentry_core::Hub>,
@@ -67,6 +70,7 @@ impl Shared {
         is_stopping: watch::Receiver<bool>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            outages: (worker.events.is_some() && database.is_some()).then(Outages::default),
             worker,
             name,
             database,
@@ -105,6 +109,10 @@ impl Shared {
             };
             context.delivery().record_return();
             context.send_last_progress().await;
+            let settlement = match self.outages.as_ref().zip(job_type) {
+                Some((outages, job_type)) => outages.judge(job_type.handler_id, settlement, is_batch),
+                None => settlement,
+            };
             let settlement = if is_batch { settlement.for_batch() } else { settlement }.of_job(&job.job_type);
             self.log(&job, &settlement);
             if let Some(Returned::Problem(problem)) = context.delivery().result() {
@@ -252,6 +260,9 @@ impl Shared {
             }
             Settlement::Split { error } => {
                 log_text!(warn, job, "the batch has failed, and its events come again one by one: {}", Escaped(error))
+            }
+            Settlement::BatchRepeated { after, error } => {
+                log_text!(warn, job, "this batch has failed too, and comes again in {after:?}: {}", Escaped(error))
             }
             Settlement::Released { .. } => {}
             Settlement::Dead(death) => {

@@ -59,9 +59,9 @@ impl<'a> Report<'a> {
             Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => {
                 (AttemptResult::Done, None)
             }
-            Settlement::Retried { error, .. } | Settlement::Split { error } => {
-                (AttemptResult::Retried, Some(error.as_str()))
-            }
+            Settlement::Retried { error, .. }
+            | Settlement::Split { error }
+            | Settlement::BatchRepeated { error, .. } => (AttemptResult::Retried, Some(error.as_str())),
             Settlement::Deferred { reason, .. } => (AttemptResult::Deferred, Some(reason.as_str())),
             Settlement::LeftToOthers { reason, .. } => (AttemptResult::Deferred, Some(*reason)),
             Settlement::Released { .. } => (AttemptResult::Dropped, None),
