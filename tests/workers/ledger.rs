@@ -34,12 +34,12 @@ impl Form {
     }
 }
 
-pub struct Ledger {
-    pub scene: Scene<'static>,
+pub struct Ledger<'a> {
+    pub scene: Scene<'a>,
     form: Form,
 }
 
-impl Ledger {
+impl<'a> Ledger<'a> {
     pub async fn new(language: Language, form: Form) -> Self {
         let ledger = Self::with_original_defaults(language, form).await;
         ledger.scene.use_defaults().await;
@@ -47,7 +47,10 @@ impl Ledger {
     }
 
     pub async fn with_original_defaults(language: Language, form: Form) -> Self {
-        let scene = Scene::new(language).await;
+        Self::in_scene(Scene::new(language).await, form).await
+    }
+
+    pub async fn in_scene(scene: Scene<'a>, form: Form) -> Self {
         scene.session.run(TABLE).await;
         Self { scene, form }
     }

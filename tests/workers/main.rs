@@ -7,8 +7,10 @@ mod failures;
 mod flows;
 mod languages;
 mod ledger;
+mod locks;
 mod lost_shards;
 mod messages;
+mod network;
 mod once;
 mod order;
 mod process;
@@ -141,14 +143,25 @@ fn main() -> ExitCode {
         }
         _ => {}
     }
+    let locks = trials![Route::Direct; locks::{
+        a_locked_key_delays_no_other_renewal_or_interruption,
+        a_locked_key_delays_no_other_acknowledgment_or_release,
+    }];
     let outages = trials![Route::Router; lost_shards::{
         the_jobs_of_other_shards_go_on_while_one_is_suspended,
         the_jobs_of_other_shards_go_on_while_one_is_stopped,
         unsettled_jobs_of_a_lost_shard_leave_room_for_others,
         a_worker_waits_for_a_shard_to_start_but_not_to_stop,
     }];
-    let all =
-        [typescript::trials(), suite(Route::Direct), once::trials(), outages, router::select(suite(Route::Router))];
+    let all = [
+        network::trials(),
+        typescript::trials(),
+        locks,
+        suite(Route::Direct),
+        once::trials(),
+        outages,
+        router::select(suite(Route::Router)),
+    ];
     let mut all: Vec<_> = all.into_iter().flatten().collect();
     // These run for minutes, so they begin together.
     all.sort_by_key(|trial| !trial.name().contains("random_faults::"));
@@ -200,6 +213,7 @@ fn suite(route: Route) -> Vec<Trial> {
             the_probe_passes_although_the_first_queue_cannot_be_read,
             the_probe_fails_if_cancelled_jobs_hold_all_places,
             the_probe_passes_during_an_outage_of_the_database,
+            a_function_without_its_lease_is_stuck_and_fails_the_probe_only_with_the_recommended_defaults,
             a_worker_can_run_until_its_queues_are_empty,
             a_job_continues_the_trace_of_a_producer_in_python,
         },

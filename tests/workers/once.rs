@@ -250,7 +250,7 @@ async fn an_error_after_an_early_commit_is_not_retried(language: Language, form:
     check_early_commit(Ledger::new(language, form).await, "commit fail").await;
 }
 
-async fn check_early_commit(ledger: Ledger, fault: &str) {
+async fn check_early_commit(ledger: Ledger<'_>, fault: &str) {
     ledger.push_with_a_shared_key().await;
     let _worker = ledger.worker(json!({"fault": fault}));
     ledger.scene.settled().await;

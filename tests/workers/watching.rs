@@ -108,6 +108,37 @@ pub async fn the_probe_passes_although_the_first_queue_cannot_be_read(language: 
     assert!(worker.log().contains(&format!("cannot read the queue `{QUEUE}`")));
 }
 
+pub async fn a_function_without_its_lease_is_stuck_and_fails_the_probe_only_with_the_recommended_defaults(
+    language: Language,
+) {
+    let case = async |is_recommended: bool| {
+        let scene = Scene::new(language).await;
+        if is_recommended {
+            scene.use_defaults().await;
+        }
+        let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));
+        let _worker = scene.worker(json!({"database": url, "health_file": file, "concurrency": 1, "lease": 3}));
+        scene.push([job("thread", "long", &["block"])]).await;
+        scene.event("start", "long").await;
+        relay.cut_off();
+        for _ in 0..7 {
+            touched(&file).await;
+        }
+        relay.lead_to(scene.cluster);
+        relay.close_connections();
+        scene.session.wait_for("SELECT count(*) = 1 FROM queen.workers WHERE stuck = 1").await;
+        if is_recommended {
+            let age = || file.metadata().unwrap().modified().unwrap().elapsed().unwrap_or_default();
+            wait_for("an old health file", async || age() > Duration::from_secs(3)).await;
+        } else {
+            for _ in 0..3 {
+                touched(&file).await;
+            }
+        }
+    };
+    tokio::join!(case(false), case(true));
+}
+
 pub async fn the_probe_passes_during_an_outage_of_the_database(language: Language) {
     let scene = Scene::new(language).await;
     let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));

@@ -16,7 +16,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from conftest import URL, drain, running, value, wait_for
+from conftest import URL, drain, running, value, wait_for, wait_until_settled
 from once_sources import KINDS, execute, open_source
 from queen_jobs import Deferred, JobError, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
 from queen_jobs.connections import is_sqlalchemy
@@ -290,6 +290,8 @@ class Proxy:
     url = ""
     round_trips = 0
     loses_commit = False
+    silence_at = b""
+    """The next connection with this text in an answer passes no more answers."""
 
     async def serve(self, server: psycopg.ConnectionInfo, reader: Any, writer: Any) -> None:
         """Serve one connection."""
@@ -310,6 +312,10 @@ class Proxy:
                 head = await answers.readexactly(5)
                 body = await answers.readexactly(int.from_bytes(head[1:]) - 4)
                 if self.loses_commit and body == b"COMMIT\0":
+                    break
+                if self.silence_at and self.silence_at in body:
+                    self.silence_at = b""
+                    await forwarding
                     break
                 self.round_trips += head.startswith(b"Z")
                 writer.write(head + body)
@@ -337,6 +343,28 @@ def proxy(database: psycopg.Connection) -> Iterator[Proxy]:
         yield made
         has_ended.set()
         thread.join()
+
+
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind.endswith(("pool", "sessionmaker begin", "django"))])
+async def test_a_silent_connection_frees_its_slot_and_its_place_in_the_pool(
+    kind: str, database: psycopg.Connection, queue: str, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("queen_jobs.watchdog.CHECK_INTERVAL", 0.02)
+    async with open_source(kind, proxy.url) as source:
+        entry = job(queue, name="entry", retry=NO_RETRY)(source.once(book))
+        async with running(Worker(entry, concurrency=1)):
+            for step, answer in {"begin": b"isNew", "commit": b"COMMIT", "handler": b"INSERT 0 1"}.items():
+                proxy.silence_at = answer
+                message_id = entry.enqueue(database, step)
+                await wait_for(lambda: not proxy.silence_at)
+                if step == "handler":
+                    cancel(database, queue, message_id)
+                with monkeypatch.context() as patch:
+                    patch.setattr("queen_jobs.watchdog.ANSWER_TIMEOUT", 0.2)
+                    entry.enqueue(database, f"{step}, next")
+                    await wait_until_settled(database, queue)
+    assert booked(database) == ["begin", "begin, next", "commit", "commit, next", "handler, next"]
+    assert dead_letters(database, queue) == []
 
 
 @pytest.mark.parametrize(

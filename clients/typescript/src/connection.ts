@@ -1,6 +1,6 @@
 // The connections that a worker opens for itself.
 //
-// Nothing is set for a session, so PgBouncer works in transaction mode, and its other clients inherit nothing.
+// Nothing is set for a pooler's session, so PgBouncer works in transaction mode, and its other clients inherit nothing.
 
 import { once } from "node:events";
 import { connect } from "node:net";
@@ -8,6 +8,7 @@ import pg from "pg";
 import { isEncrypted, refusalOfCertificate } from "./encryption.js";
 import { ownStatements } from "./hooks.js";
 import type { Servers } from "./servers.js";
+import { SET_KEEPALIVES, SET_USER_TIMEOUT } from "./statements.js";
 import { after, now, within } from "./waiting.js";
 
 /** The time for a statement is a third of the lease, within these limits in seconds. */
@@ -22,6 +23,9 @@ const MAX_HOST_TIMEOUT = 10;
 
 /** The classes of SQLSTATE that are about the server or the connection, not about a message. */
 const PASSING_CLASSES = /^(08|0A|25|40|53|55|57|58)/;
+
+/** A connection that fails after so many seconds without an answer was silent. */
+const MIN_SILENCE = 4;
 
 const CANCEL_REQUEST_CODE = 80_877_102;
 
@@ -54,6 +58,10 @@ export function isLasting(error: unknown): boolean {
 export function isShardLost(error: unknown): boolean {
   const state = sqlState(error);
   return state === "08001" || state === "08006";
+}
+
+export function isLocked(error: unknown): boolean {
+  return sqlState(error) === "55P03";
 }
 
 /** Returns whether a login may succeed with other encryption. PgBouncer demands TLS with 08P01. */
@@ -98,6 +106,14 @@ export class Connection {
   /** Whether a statement waits for its answer. */
   get isBusy(): boolean {
     return this.#running !== undefined;
+  }
+
+  get silentAt(): number {
+    return this.#servers.silentAt;
+  }
+
+  get isClosedForGood(): boolean {
+    return this.#isClosed;
   }
 
   get isOpen(): boolean {
@@ -169,6 +185,7 @@ export class Connection {
     } catch (error) {
       if (error instanceof UnavailableError && !sleeps) this.#raisedDeadlines.set(sql, 2 * deadline);
       const state = sqlState(error);
+      if (state === undefined && now() >= sentAt + sleeps + MIN_SILENCE) this.#servers.silentAt = now();
       // The server has become a standby, or a pooler has chosen a session with other defaults.
       const hasOtherDefaults = state === "25006" || state === "40001";
       this.#needsBegin ||= hasOtherDefaults;
@@ -236,7 +253,17 @@ export class Connection {
     this.#needsBegin ||= hasUsualDefaults !== "t";
     // A pooler makes up a process id. Behind it, the next transaction may get a session without the statement.
     this.#canPrepare = Number(pid) === client.processID;
+    if (this.#canPrepare && way.keepAlive && !client.host.startsWith("/")) await this.#setServerKeepalives(client);
     return client;
+  }
+
+  async #setServerKeepalives(client: Client): Promise<void> {
+    for (const text of [SET_KEEPALIVES, SET_USER_TIMEOUT]) {
+      await this.#execute(client, { text, values: [client.processID] }, this.#deadline).catch((error) => {
+        // A refusal must not fail the login.
+        if (sqlState(error) === undefined) throw error;
+      });
+    }
   }
 
   async #execute(client: Client, query: pg.QueryConfig, deadline: number, inBlock = false): Promise<Row[]> {

@@ -25,6 +25,8 @@ export interface Session {
   readonly commitWith?: Query;
   /** Makes the transaction fail while its handler still runs. */
   abort(): void;
+  /** Closes a silent connection, so that its pool replaces it. Not all ORMs allow that. */
+  cut(): void;
 }
 
 /** After a write, this returns `none` only outside a transaction. */

@@ -10,6 +10,7 @@ export interface Defaults {
   readonly grace: number;
   readonly linkDelayedJobs?: boolean;
   readonly undoneCompletionFails?: boolean;
+  readonly lostLeasesFailProbe?: boolean;
   readonly bigIntegersAsStrings?: boolean;
   /** Names them in the log. */
   readonly description: string;

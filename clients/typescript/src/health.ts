@@ -40,8 +40,8 @@ export function prepareHealth({ healthFile, concurrency, logger }: Settings): He
     if (!isStuck) withFile(touch);
     else if (!wasStuck) {
       logger.error(
-        `all ${concurrency} places are stuck: their jobs were cancelled, but the functions ignore their signal. ` +
-          "The worker starts no job until one returns, so restart it",
+        `all ${concurrency} places are stuck: their jobs were cancelled or have lost their leases, but the functions ` +
+          "ignore their signal. The worker starts no job until one returns, so restart it",
       );
     }
     wasStuck = isStuck;

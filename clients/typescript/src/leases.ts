@@ -1,13 +1,13 @@
 // The jobs that a worker holds: renews their leases, and interrupts those whose lease is over.
 
 import { explain } from "./advice.js";
-import { type Connection, isShardLost } from "./connection.js";
+import { type Connection, isLocked, isShardLost } from "./connection.js";
 import type { Control } from "./context.js";
 import { LeaseLostError } from "./errors.js";
 import type { Logger } from "./log.js";
 import { byQueue, type Envelope, type Message } from "./message.js";
 import type { Settlement } from "./policy.js";
-import { RENEW } from "./statements.js";
+import { BRIEF_LOCK_TIMEOUT, RENEW } from "./statements.js";
 import { Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
 /** How often a worker asks whether its jobs are cancelled, once they have run so long, in seconds. */
@@ -26,6 +26,8 @@ export interface Held {
   settlement: Settlement | undefined;
   /** When the database has ended the lease before its time. An outage alone does not set this. */
   cancelledAt: number | undefined;
+  /** When the worker has given the job up, for any reason. */
+  lostAt?: number;
   /** Whether the broker has shown that the function's own completion was not committed. */
   isUndone?: boolean;
   /** Is called when the worker has settled the message, or given it up. */
@@ -81,7 +83,7 @@ export class Leases {
     for (let before = new Set<Held>(); await sleep(CHECK_INTERVAL, closed); before = new Set(this.held.values())) {
       const running = this.leased().filter((held) => before.has(held) && !held.settlement);
       // The renewals report failures. One for a second changes no lease that lasts longer.
-      for (const part of byQueue(running, (held) => held.message)) await this.renewOnce(part, 1).catch(() => {});
+      for (const part of byQueue(running, (held) => held.message)) await this.renewUnlocked(part, 1).catch(() => {});
     }
   }
 
@@ -105,8 +107,7 @@ export class Leases {
 
   private async tryToRenew(asked: Held[], closed: AbortSignal): Promise<boolean> {
     try {
-      await this.renewOnce(asked, this.seconds);
-      return true;
+      return await this.renewUnlocked(asked, this.seconds);
     } catch (error) {
       const parts = isShardLost(error) ? byQueue(asked, (held) => held.message) : [];
       if (parts.length > 1) for (const part of parts) await this.tryToRenew(part, closed);
@@ -115,9 +116,25 @@ export class Leases {
     }
   }
 
+  /** Returns false if a lease is locked, which does not keep the others from their renewal. */
+  private async renewUnlocked(asked: Held[], seconds: number): Promise<boolean> {
+    try {
+      await this.renewOnce(asked, seconds);
+      return true;
+    } catch (error) {
+      if (!isLocked(error)) throw error;
+    }
+    const ids = this.ids(asked);
+    for (const id of ids.length > 1 ? ids : []) {
+      const ofLease = asked.filter(({ message }) => message.leaseId === id);
+      await this.renewUnlocked(ofLease, seconds);
+    }
+    return false;
+  }
+
   private async renewOnce(asked: Held[], seconds: number): Promise<void> {
     if (asked.length === 0) return;
-    const { rows, sentAt } = await this.connection.fetch(RENEW, [this.ids(asked), seconds]);
+    const { rows, sentAt } = await this.connection.fetch(RENEW, [this.ids(asked), seconds], BRIEF_LOCK_TIMEOUT);
     const renewed = new Set<string>();
     for (const [lease, partition, first, last] of rows) {
       for (let offset = Number(first); offset <= Number(last); offset++) renewed.add(`${lease} ${partition} ${offset}`);
@@ -139,6 +156,7 @@ export class Leases {
     this.remove(held);
     if (held.settlement) return;
     this.logger.warn(`job ${held.envelope?.id ?? held.message.id} is interrupted: ${cause}`);
+    held.lostAt = now();
     held.control.end(new LeaseLostError(`the job is interrupted: ${cause}`));
   }
 }

@@ -52,6 +52,8 @@ export class Loop {
   readonly leases: Leases;
   /** The jobs that take a place. A function does until it returns, even without a lease. */
   readonly running = new Set<Run>();
+  /** When the database last answered a report of the worker. */
+  reportedAt = -Infinity;
   readonly #taking: Connection;
   readonly #settler: Settler;
   readonly #turns: Turns;
@@ -94,10 +96,16 @@ export class Loop {
     this.#hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
   }
 
-  /** Counts the functions that go on although their job was cancelled. One that exceeds its timeout loses its place. */
-  stuckPlaces(): number {
-    const limit = now() - CLEANUP_TIME;
-    return [...this.running].filter(({ held }) => held.cancelledAt !== undefined && held.cancelledAt <= limit).length;
+  /** Counts the functions that go on without their lease. One that exceeds its timeout loses its place. */
+  stuckPlaces(lostBefore = now()): number {
+    const isStuck = ({ held: { cancelledAt = Infinity, lostAt = Infinity } }: Run) =>
+      cancelledAt + CLEANUP_TIME <= now() || lostAt + CLEANUP_TIME <= lostBefore;
+    return [...this.running].filter(isStuck).length;
+  }
+
+  /** The probe must not restart all workers while an outage lasts. */
+  stuckPlacesForProbe(): number {
+    return this.stuckPlaces(this.settings.defaults.lostLeasesFailProbe ? this.reportedAt : -Infinity);
   }
 
   /** Runs jobs until the worker has stopped. */
@@ -199,7 +207,7 @@ export class Loop {
   #freePlaces(): number {
     const { held } = this.leases;
     const { concurrency } = this.settings;
-    // Jobs that wait for a shard may use up the usual limit.
+    // Jobs that wait for a shard or a lock may use up the usual limit.
     const limit = MAX_UNSETTLED * concurrency * (this.#settler.isDivided ? 2 : 1);
     if ((this.#suspect && held.has(this.#suspect)) || held.size >= limit) return 0;
     return concurrency - this.running.size;

@@ -10,11 +10,13 @@ import type { Logger } from "./log.js";
 import { type Marks, marksOf } from "./message.js";
 import { COMMITTED_EARLY, explainAborted, summary } from "./policy.js";
 import { type Returned, returnedOf } from "./returned.js";
-import { RENEW, TRANSACTION_STATUS } from "./statements.js";
+import { BRIEF_LOCK_TIMEOUT, RENEW, SERVER, TRANSACTION_STATUS } from "./statements.js";
 import { isPoolTimeout, type Transactions } from "./transactions.js";
 import { aborted, now, Stopwatch, sleep } from "./waiting.js";
+import { type Step, Watchdog } from "./watchdog.js";
 
-const BEGIN = "SELECT 'json:' || queen.begin_once($1::text, $2::text::uuid[], $3::text)::text AS result";
+const BEGIN = `SELECT 'json:' || (queen.begin_once($1::text, $2::text::uuid[], $3::text)::jsonb
+  || jsonb_build_object('server', ${SERVER}))::text AS result`;
 
 const FINISH = `SELECT queen.finish_once($1::text, $2::text, $3::text::uuid[], $4::text, $5::text::uuid, $6::text::int,
   nullif($7::text, '')::json)::text AS result`;
@@ -57,6 +59,7 @@ export class OnceRun {
   readonly #marks: Marks;
   readonly #stopped: Promise<void>;
   #transaction: string | undefined;
+  #server = "";
   #mayHaveSentCommit = false;
   #value: unknown;
 
@@ -108,25 +111,56 @@ export class OnceRun {
     if (unsafeSources.has(call.transactions)) throw new TypeError(NO_OWN_TRANSACTION);
     const isFirstWait = waiting.seconds === 0;
     waiting.start();
+    const watchdog = new Watchdog(this.connection, this.logger);
+    let lent: Session | undefined;
     const ended: Promise<void> = call.transactions.run(async (session) => {
       stopping.throwIfAborted();
       waiting.stop();
-      await this.#begin(session);
-      if (call.transactions.needsCheck) await this.#checkOwnership(session, call.transactions, ended);
-      await this.#finish(session, await this.#handle(session, call));
+      lent = session;
+      let returned: Returned | undefined;
+      try {
+        watchdog.enter("beginning");
+        await this.#begin(session);
+        watchdog.names = [this.#transaction as string, this.#server];
+        watchdog.enter("working");
+        if (call.transactions.needsCheck) await this.#checkOwnership(session, call.transactions, ended);
+        returned = await this.#handle(session, call);
+        await this.held.control.beforeComplete?.();
+      } finally {
+        watchdog.enter("ending");
+      }
+      await this.#finish(session, returned);
+    });
+    const givenUp = watchdog.silence.then((step) => {
+      void watchdog.freeLocks();
+      // A function of the user may go on after it has returned the connection to its pool.
+      this.#giveUp(step, step === "ending" && call.transactions.needsCheck ? undefined : lent);
     });
     try {
-      await Promise.race([ended, this.#stopped]);
+      await Promise.race([ended, givenUp, this.#stopped]);
       if (waiting.isRunning) stopping.throwIfAborted();
-      await ended;
+      await Promise.race([ended, givenUp]);
       this.outcome = "committed";
     } catch (error) {
+      if (this.held.control.ending.reason) void watchdog.freeLocks();
       if (!waiting.isRunning || !isPoolTimeout(error)) throw error;
       if (isFirstWait) this.logger.warn(`job ${this.context.id} goes on waiting for a connection: ${summary(error)}`);
       await sleep(POLL_PAUSE, stopping);
     } finally {
       waiting.stop();
+      watchdog.enter("done");
     }
+  }
+
+  /** After a silent commit, the attempt asks whether it has succeeded. Before it, the job is given back. */
+  #giveUp(step: Step, session: Session | undefined): never {
+    const cause = "its connection to the database has gone silent";
+    this.logger.warn(`job ${this.context.id} is interrupted: ${cause}`);
+    session?.cut();
+    this.#mayHaveSentCommit ||= this.held.control.isCompleted;
+    if (step === "ending") throw new Error(`the transaction has not ended: ${cause}`);
+    this.held.control.end(new LeaseLostError(`the job is interrupted: ${cause}`));
+    throw this.held.control.ending.reason;
   }
 
   #reset(): void {
@@ -143,8 +177,9 @@ export class OnceRun {
     const { consumer, ids } = this.#marks;
     try {
       const values = [consumer, `{${ids}}`, this.context.group];
-      const begun = await fetchJson<{ transaction: string; isNew: boolean[] }>(beginWith, BEGIN, values);
+      const begun = await fetchJson<{ transaction: string; server: string; isNew: boolean[] }>(beginWith, BEGIN, values);
       this.#transaction = begun.transaction;
+      this.#server = begun.server;
       this.#isNew = begun.isNew;
     } catch (cause) {
       if (!UNSUPPORTED.includes(codeOf(cause) ?? "")) throw cause;
@@ -209,7 +244,6 @@ export class OnceRun {
     const { control, message, leaseSize } = this.held;
     const { partitionId, transactionId, leaseId } = message;
     const { consumer } = this.#marks;
-    await control.beforeComplete?.();
     this.context.signal.throwIfAborted();
     const acks = returned || leaseSize > 1 ? JSON.stringify([{ partitionId, transactionId, leaseId, ...returned }]) : "";
     const newIds = `{${this.newIds}}`;
@@ -248,16 +282,17 @@ export class OnceRun {
   /** Asks with a renewal for a second, which changes no lease that lasts longer. */
   async #isLeased(): Promise<boolean> {
     const { leaseId, partitionId, offset } = this.held.message;
-    const { rows } = await this.connection.fetch(RENEW, [[leaseId], 1]).catch(() => ({ rows: [] }));
+    const { rows } = await this.connection.fetch(RENEW, [[leaseId], 1], BRIEF_LOCK_TIMEOUT).catch(() => ({ rows: [] }));
     return rows.some(([, id, first, last]) => id === partitionId && Number(first) <= offset && offset <= Number(last));
   }
 
   /** If the worker cannot tell, it reports a failed attempt, which the broker refuses for a completed job. */
   async #isCommitted(): Promise<boolean> {
     if (this.#transaction === undefined) return false;
+    const names = [this.#transaction, this.#server];
     const end = now() + COMMIT_WAIT_TIME;
     do {
-      const answer = await this.#fetchStatus([this.#transaction]).catch(() => undefined);
+      const answer = await this.#fetchStatus(names).catch(() => undefined);
       const status = answer?.rows[0]?.[0];
       const mayChange = !answer || (status === "in progress" && this.#mayHaveSentCommit);
       if (!mayChange) return status === "committed";

@@ -5,6 +5,7 @@ import type { Query, Session } from "./database.js";
 type Answer = { command: string };
 
 interface Client {
+  connection?: { stream: { destroy(): void } };
   query(text: string, values?: string[]): Promise<Answer | Answer[]>;
   escapeLiteral(text: string): string;
   release(destroy?: boolean): void;
@@ -65,6 +66,13 @@ class PgSession implements Session {
 
   abort(): void {
     this.#release({ destroy: true });
+  }
+
+  /** Between two statements, `pg` would wait for the server to close its end. */
+  cut(): void {
+    if (this.#state === "released") return;
+    this.abort();
+    this.client.connection?.stream.destroy();
   }
 
   async end(command: "COMMIT" | "ROLLBACK"): Promise<void> {

@@ -7,7 +7,7 @@ import type { Loop } from "./loop.js";
 import type { Settings } from "./settings.js";
 import { shared } from "./shared.js";
 import { REPORT } from "./statements.js";
-import { sleep } from "./waiting.js";
+import { now, sleep } from "./waiting.js";
 
 /** A test compares it with those of package.json and the workspace. Bundlers lose a package.json. */
 export const VERSION = "0.5.0";
@@ -32,10 +32,13 @@ export async function reportPresence(
   let hasWarned = false;
   const report = async (more: { stopped?: true }) => {
     const details = { ...constant, leases: loop.leases.ids(), stuck: loop.stuckPlaces(), ...more };
-    await connection.fetch(REPORT, [name, group, queues, JSON.stringify(details)]).catch((error) => {
+    try {
+      await connection.fetch(REPORT, [name, group, queues, JSON.stringify(details)]);
+      loop.reportedAt = now();
+    } catch (error) {
       if (!hasWarned && !ended.aborted) logger.warn(`cannot report this worker to the console: ${explain(error)}`);
       hasWarned = true;
-    });
+    }
   };
   do await report({});
   while (await sleep(REPORT_SECONDS, ended));

@@ -14,6 +14,8 @@ const PAIR = /\s*(\w+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)*))\s*/gsy;
 
 /** The servers to try. The connections of a worker share them, so that only one has to find out which is silent. */
 export class Servers {
+  /** When one of the connections was last given up as silent. */
+  silentAt = -Infinity;
   #configs: ClientConfig[];
   readonly #parameters: Parameters;
   /** Whether the program has chosen the encryption in the options of `pg`. */

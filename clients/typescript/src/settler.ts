@@ -1,13 +1,14 @@
 // Reports the results of jobs to the broker. While a statement waits for the disk, more jobs end, and the next statement
-// settles all of them. While a router cannot reach a shard, each queue gets a statement of its own.
+// settles all of them. While a router cannot reach a shard, each queue gets a statement of its own. So does each job
+// whose statement has met a lock.
 
 import { explain } from "./advice.js";
-import { isLasting, isShardLost, sqlState } from "./connection.js";
+import { isLasting, isLocked, isShardLost, sqlState } from "./connection.js";
 import type { Held, Leases } from "./leases.js";
 import type { Logger } from "./log.js";
 import { byQueue, countByLease } from "./message.js";
 import { acknowledgment, COMMITTED, DONE, type Settlement } from "./policy.js";
-import { COMPLETE_LEASES, FAIL_ONCE, SETTLE } from "./statements.js";
+import { BRIEF_LOCK_TIMEOUT, COMPLETE_LEASES, FAIL_ONCE, SETTLE } from "./statements.js";
 import { aborted, Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
 /**
@@ -20,19 +21,30 @@ const BUSY_PAUSE = 0.005;
 /** The classes of data exceptions, exceeded limits, and errors of queen. */
 const ABOUT_DATA = /^(22|54|QN)/;
 
+/** How long a settlement waits for a lock at first, while all others wait for it. */
+const FIRST_LOCK_TIMEOUT = "500ms";
+
+/** Fewer are usual while a handler's commit is slow. */
+const LOCK_TIMEOUTS_BEFORE_WARNING = 6;
+
 interface Ended {
   held: Held;
   settlement: Settlement;
   failingSince?: number;
+  lockTimeouts?: number;
   /** A statement with it has got no answer, but may have been committed. */
   mayBeSettled?: boolean;
 }
 
+function lockTimeoutFor(batch: Ended[]): string {
+  return batch[0]?.lockTimeouts ? BRIEF_LOCK_TIMEOUT : FIRST_LOCK_TIMEOUT;
+}
+
 export class Settler {
-  /** Whether jobs wait for a shard. */
+  /** Whether jobs wait for a shard or a lock. */
   isDivided = false;
   #ended: Ended[] = [];
-  /** The jobs whose statement has not reached all its shards. */
+  /** The jobs whose statement has met a lock, or has not reached all its shards. */
   #postponed: Ended[] = [];
   #retryAt = 0;
   #hasFailed = false;
@@ -71,9 +83,28 @@ export class Settler {
     this.leases.changed.ring();
     await this.#hasEnded.until(() => this.#ended.length > 0 || closed.aborted, this.#retryAt - now());
     const due = now() >= this.#retryAt ? this.#postponed.splice(0) : [];
-    for (const batch of byQueue(due.concat(this.#ended.splice(0)), ({ held }) => held.message)) {
+    const jobs = due.concat(this.#ended.splice(0));
+    const unlocked = jobs.filter((one) => !one.lockTimeouts);
+    const locked = jobs.filter((one) => one.lockTimeouts).map((one) => [one]);
+    for (const batch of byQueue(unlocked, ({ held }) => held.message).concat(locked)) {
       await this.tryToSettle(batch, closed);
     }
+  }
+
+  /** Lets each of these jobs have a statement of its own, because one of them is locked. */
+  private setAside(batch: Ended[]): void {
+    for (const one of batch) {
+      one.lockTimeouts = (one.lockTimeouts ?? 0) + 1;
+      if (one.lockTimeouts !== LOCK_TIMEOUTS_BEFORE_WARNING) continue;
+      this.logger.warn(`message ${one.held.message.id} is locked by an open transaction, and is settled when that ends`);
+    }
+    this.postpone(batch);
+  }
+
+  private postpone(batch: Ended[]): void {
+    this.#postponed = this.#postponed.concat(batch);
+    // The first batch may have jobs of other shards or keys, which must not wait.
+    this.#retryAt = now() + (this.isDivided ? RETRY_PAUSE : 0);
   }
 
   private async tryToSettle(jobs: Ended[], closed: AbortSignal): Promise<void> {
@@ -86,15 +117,11 @@ export class Settler {
       if ([...whole.values()].some((size) => size >= BUSY_LEASE_SIZE)) await sleep(BUSY_PAUSE, closed);
     } catch (error) {
       if (closed.aborted) return;
+      if (isLocked(error)) return this.setAside(batch);
       this.logger.warn(`cannot settle jobs, trying again: ${explain(error)}`);
       const left = isLasting(error) ? await this.settleEach(batch) : batch;
       for (const one of left) one.mayBeSettled ||= !isLasting(error);
-      if (isShardLost(error)) {
-        this.#postponed = this.#postponed.concat(left);
-        // The first batch may have jobs of other shards, which must not wait.
-        this.#retryAt = now() + (this.isDivided ? RETRY_PAUSE : 0);
-        return;
-      }
+      if (isShardLost(error)) return this.postpone(left);
       this.#ended = left.concat(this.#ended);
       // The first failure is mostly a connection that was closed while it was idle.
       if (this.#hasFailed) await sleep(RETRY_PAUSE, closed);
@@ -112,7 +139,7 @@ export class Settler {
     for (const { message, leaseSize } of done)
       if (whole.get(message.leaseId) !== leaseSize) whole.delete(message.leaseId);
     if (whole.size === 0) return whole;
-    const { rows } = await this.leases.connection.fetch(COMPLETE_LEASES, [[...whole.keys()]]);
+    const { rows } = await this.leases.connection.fetch(COMPLETE_LEASES, [[...whole.keys()]], lockTimeoutFor(batch));
     for (const [id] of rows) whole.delete(id as string);
     for (const held of done) if (whole.has(held.message.leaseId)) this.leases.remove(held);
     return whole;
@@ -128,6 +155,10 @@ export class Settler {
       try {
         await this.settle([one]);
       } catch (error) {
+        if (isLocked(error)) {
+          this.setAside([one]);
+          continue;
+        }
         if (!isLasting(error)) return left.concat(batch.slice(index));
         this.dropRefusedResult(one, error);
         one.failingSince ??= now();
@@ -154,10 +185,12 @@ export class Settler {
   }
 
   /** `ack_batch` would file only the first event of each key, and deliver the others again. */
-  private async failBatch({ held, settlement }: Ended, ids: readonly string[]): Promise<void> {
+  private async failBatch(ended: Ended, ids: readonly string[]): Promise<void> {
+    const { held, settlement } = ended;
     const { message, envelope } = held;
     const failure = JSON.stringify(acknowledgment(settlement, message, envelope?.name));
-    const { rows } = await this.leases.connection.fetch(FAIL_ONCE, [message.leaseId, ids, failure]);
+    const values = [message.leaseId, ids, failure];
+    const { rows } = await this.leases.connection.fetch(FAIL_ONCE, values, lockTimeoutFor([ended]));
     this.leases.remove(held);
     if (rows[0]?.[0] === "0") this.logger.warn(`the lease of message ${message.id} had ended, so it may come again`);
   }
@@ -172,7 +205,8 @@ export class Settler {
     const others = batch.flatMap(
       ({ held }, n) => held.message.event?.others.map((one) => ({ ...items[n], ...one })) ?? [],
     );
-    const { rows } = await this.leases.connection.fetch(SETTLE, [JSON.stringify(items.concat(others)), this.group]);
+    const values = [JSON.stringify(items.concat(others)), this.group];
+    const { rows } = await this.leases.connection.fetch(SETTLE, values, lockTimeoutFor(batch));
     const refused = new Set(rows.map(([index]) => Number(index)));
     batch.forEach(({ held, settlement, mayBeSettled }, index) => {
       held.isUndone = settlement.ifUndone && !refused.has(index);

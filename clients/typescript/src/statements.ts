@@ -10,6 +10,9 @@ import type { EventLease, Message } from "./message.js";
  */
 const LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', $1, true)) IS NOT NULL";
 
+/** For renewals, and for settlements that have met a lock before. All jobs share their connection. */
+export const BRIEF_LOCK_TIMEOUT = "50ms";
+
 /** Ids and numbers share a column, because each column costs `pg` time in each row. */
 const MESSAGE = `SELECT transaction_id, payload_text, headers,
   concat_ws(' ', message_id, partition_id, lease_id, "offset", failures, deferrals, delivery_attempt,
@@ -42,7 +45,36 @@ export function messageOf(queue: string, row: Row, reader: JsonReader): Message 
 export const ORIGINALS = `SELECT queen.original_message(id, at)
   FROM unnest($2::uuid[], $3::bigint[]) WITH ORDINALITY AS asked (id, at, n) WHERE ${LOCK_TIMEOUT} ORDER BY n`;
 
-export const TRANSACTION_STATUS = `SELECT pg_xact_status($2::xid8) WHERE ${LOCK_TIMEOUT}`;
+/** The server ends the session a minute after this host has vanished, unless somebody has chosen other values. */
+export const SET_KEEPALIVES = `SELECT set_config(name, wanted::text, false)
+  FROM (VALUES ('tcp_keepalives_idle', 30), ('tcp_keepalives_interval', 10), ('tcp_keepalives_count', 3))
+       w (name, wanted)
+ WHERE pg_backend_pid() = $1 AND current_setting(name)::int > wanted
+   AND NOT EXISTS (SELECT FROM pg_settings s WHERE s.name ~ '^tcp_keepalives_' AND s.source <> 'default')`;
+
+/** No keepalive is sent while data is unacknowledged. This timeout overrides their count, so it is their total time. */
+export const SET_USER_TIMEOUT = `SELECT set_config(name, least(2147483647, 1000 * (current_setting('tcp_keepalives_idle')::bigint
+           + current_setting('tcp_keepalives_interval')::bigint * current_setting('tcp_keepalives_count')::bigint
+       ))::text, false)
+  FROM pg_settings
+ WHERE pg_backend_pid() = $1 AND name = 'tcp_user_timeout' AND source = 'default'
+   AND current_setting('tcp_keepalives_idle')::int BETWEEN 1 AND 600`;
+
+/** It changes with a failover or a crash, after which another transaction can get the same id. */
+export const SERVER = `concat(extract(epoch FROM pg_postmaster_start_time()), ' ',
+  extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()))`;
+
+export const TRANSACTION_STATUS = `SELECT CASE WHEN $3 = ${SERVER} THEN pg_xact_status($2::xid8) END WHERE ${LOCK_TIMEOUT}`;
+
+const SESSION = `FROM pg_stat_activity WHERE backend_xid = $2::xid8::xid AND (${TRANSACTION_STATUS}) = 'in progress'`;
+
+const IS_SILENT = "wait_event_type = 'Client' AND state_change < now() - interval '10 s'";
+
+/** `heard` means that the connection works. A session that is hidden from the worker's login is `busy`. */
+export const SESSION_STATE = `SELECT CASE WHEN query_start > now() - interval '3 s' THEN 'heard'
+  WHEN ${IS_SILENT} THEN 'silent' ELSE 'busy' END ${SESSION}`;
+
+export const END_SILENT_SESSION = `SELECT pg_terminate_backend(pid) ${SESSION} AND ${IS_SILENT}`;
 
 export const SETTLE = `SELECT index FROM queen.ack_batch($2::json, $3) WHERE NOT success AND ${LOCK_TIMEOUT}`;
 

@@ -90,12 +90,20 @@ export function savepointsOf(transaction: Database): Transactions {
   });
 }
 
+/** Finds the client of `pg` below a transaction of Drizzle or Knex, and closes it. */
+async function endPgClient(tx: unknown): Promise<void> {
+  const given = Object(tx);
+  const client = given.session?.client ?? (await given.client?.acquireConnection?.()) ?? given;
+  if (typeof client.escapeLiteral === "function") await client.end();
+}
+
 function managedBy(transact: TransactionFunction): Transactions {
   return {
     async run(action) {
       const start: Transactional<unknown> = async (tx, query = queryOf(tx as Database)) => {
         const abort = async () => query(ABORT, []);
-        await action({ tx, query, abort: () => void abort().catch(() => {}) });
+        const cut = () => void endPgClient(tx).catch(() => {});
+        await action({ tx, query, cut, abort: () => void abort().catch(() => {}) });
       };
       let running: Promise<void> | undefined;
       try {

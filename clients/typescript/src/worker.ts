@@ -90,7 +90,8 @@ export class Worker {
       if (declared) {
         logger.info(`the worker uses ${settings.defaults.description}`);
         if (settings.defaults.linkDelayedJobs) delayedJobs.areLinked = true;
-        loop = new Loop(settings, declared, servers, name, stop, () => health.start(() => loop?.stuckPlaces() ?? 0));
+        const startProbe = () => health.start(() => loop?.stuckPlacesForProbe() ?? 0);
+        loop = new Loop(settings, declared, servers, name, stop, startProbe);
         const ending = new AbortController();
         const reports = reportPresence(connection, settings, name, loop, ending.signal);
         void keeper.run(ending.signal);

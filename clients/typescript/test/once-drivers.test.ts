@@ -189,3 +189,19 @@ describe("once", { concurrency: 4 }, () => {
     });
   }
 });
+
+describe("a silent connection frees its slot, and its place in the pool", { concurrency: true }, () => {
+  for (const [driver, , create] of DRIVERS.filter(([name]) => ["pg", "Drizzle on pg", "Knex"].includes(name))) {
+    for (const answer of ["isNew", "COMMIT"]) {
+      test(`${driver}, at the answer ${answer}`, async (t) => {
+        const wire = await wired(t, { max: 1 });
+        const handler = once(create(wire.pool, t), async (n: number, tx, { queue }) => void (await book(tx, queue, n)));
+        const task = job(options(1), handler);
+        wire.silenceAt = answer;
+        await task.enqueueMany(pool, [1, 2]);
+        assert.match(await withWorker({ jobs: [task], concurrency: 1 }, () => settled(task.queue)), /gone silent/);
+        assert.deepEqual(await booked(task.queue), [1, 2]);
+      });
+    }
+  }
+});

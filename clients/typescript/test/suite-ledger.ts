@@ -17,6 +17,8 @@ const pool = new pg.Pool({
   connectionString: settings.pool_url,
   max: settings.pool_size,
   connectionTimeoutMillis: settings.pool_timeout * 1000,
+  // Otherwise an idle connection that has gone silent keeps the process alive, even after `pool.end`.
+  allowExitOnIdle: true,
 });
 pool.on("error", () => {});
 

@@ -10,7 +10,7 @@ use crate::statement::{Claimant, Statement};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -23,6 +23,9 @@ pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(60);
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(10);
 /// The pause after a failed statement.
 pub(crate) const DATABASE_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The `lock_timeout` of renewals, and of settlements that have met a lock before. All jobs share their connection.
+pub(crate) const BRIEF_LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The result of [`Backend::wait`].
 pub(crate) enum Waited {
@@ -78,9 +81,13 @@ pub(crate) trait Backend: Send + Sync {
     fn is_postgres(&self) -> bool {
         false
     }
-    /// Returns the result of `pg_xact_status`, or an empty text if the transaction is unknown.
-    fn transaction_status<'a>(&'a self, _id: &'a str) -> BoxFuture<'a, Result<String, Error>> {
+    /// Runs a statement about a handler's transaction. The text is empty without a row.
+    fn ask<'a>(&'a self, _sql: &'a str, _argument: String) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async { Ok(String::new()) })
+    }
+    /// Returns when a statement last failed after a long wait without an answer.
+    fn last_silence(&self) -> Option<Instant> {
+        None
     }
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
@@ -139,6 +146,8 @@ pub(crate) struct Settling<'a> {
     /// Leases whose remaining messages are all in `settlements`, and all completed. The broker can complete such a lease
     /// as a whole, which costs less.
     pub completed_leases: &'a [Uuid],
+    /// `None` keeps that of the session.
+    pub lock_timeout: Option<Duration>,
 }
 
 /// The ids by which a worker settles a message, and what it shares with the handler.
@@ -238,6 +247,8 @@ pub(crate) struct Progress {
     is_completed: AtomicBool,
     is_lost: AtomicBool,
     has_returned: AtomicBool,
+    /// How often the settlement has given up waiting for a lock.
+    pub lock_timeouts: AtomicU32,
     lost: Notify,
     result: OnceLock<Returned>,
     clock: Mutex<Clock>,

@@ -9,8 +9,8 @@ use crate::sql::{Driver, Line, wait_statement};
 use crate::statement::Statement;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -24,6 +24,9 @@ const WAIT_MARGIN: Duration = Duration::from_secs(4);
 const STATEMENT_SHARE: f64 = 0.9;
 /// Each statement in a row that runs out of time doubles the time for the next one, so that a slow one ends at last.
 const MAX_DOUBLINGS: u32 = 4;
+
+/// A connection that fails after this long without an answer was silent. It is less than any deadline.
+const MIN_SILENCE: Duration = Duration::from_secs(4);
 
 const QUERY_CANCELED: &str = "57014";
 /// The errors with which a standby refuses a write, and `READ WRITE` or `SERIALIZABLE`.
@@ -73,17 +76,18 @@ pub(crate) trait Pool: Send + Sync + 'static {
 pub(crate) fn database<P: Pool>(pool: P) -> Database {
     let timeout_ms = AtomicU64::new(call_timeout(DEFAULT_LEASE).as_millis() as u64);
     let place = || Mutex::new(Place { session: None, doublings: 0 });
-    Database(Arc::new(Connections { pool, taking: place(), settling: place(), timeout_ms }))
+    Database(Arc::new(Connections { pool, taking: place(), settling: place(), timeout_ms, last_silence: None.into() }))
 }
 
 /// A call takes its connection out of its place, and puts it back only if it succeeds. So after an error, a missed
-/// deadline or a dropped future, the next call has a new connection. Only a router that has lost a shard keeps its session,
-/// with its connections to the other shards.
+/// deadline or a dropped future, the next call has a new connection. The session stays only after a lock timeout, and at a
+/// router that has lost a shard, with its connections to the other shards.
 struct Connections<P: Pool> {
     pool: P,
     taking: Mutex<Place<P>>,
     settling: Mutex<Place<P>>,
     timeout_ms: AtomicU64,
+    last_silence: std::sync::Mutex<Option<Instant>>,
 }
 
 struct Place<P: Pool> {
@@ -179,7 +183,10 @@ impl<P: Pool> Driver for Connections<P> {
                 }
                 _ => self.within(timeout, P::query(connection, settings, sql, argument)).await,
             };
-            if rows.as_ref().err().is_none_or(Error::is_shard_lost) {
+            if rows.as_ref().is_err_and(|error| error.sqlstate().is_none()) && sent.elapsed() >= MIN_SILENCE {
+                *self.last_silence.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            }
+            if rows.as_ref().err().is_none_or(|error| error.is_shard_lost() || error.is_locked()) {
                 *place = Place { session: Some(Session { is_new: false, ..session }), doublings: 0 };
             } else if sent.elapsed() >= timeout.mul_f64(STATEMENT_SHARE) {
                 place.doublings = (place.doublings + 1).min(MAX_DOUBLINGS);
@@ -208,6 +215,10 @@ impl<P: Pool> Driver for Connections<P> {
             place.session = Some(session);
             waited
         })
+    }
+
+    fn last_silence(&self) -> Option<Instant> {
+        *self.last_silence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn limit_calls(&self, timeout: Duration) {

@@ -333,8 +333,8 @@ impl Context {
     }
 
     /// Returns the worker's connections to PostgreSQL, which tests do not have.
-    pub(crate) fn sql_broker(&self) -> Option<&dyn Backend> {
-        self.0.database.as_ref().map(|database| &*database.0).filter(|broker| broker.is_postgres())
+    pub(crate) fn sql_broker(&self) -> Option<&Arc<dyn Backend>> {
+        self.0.database.as_ref().map(|database| &database.0).filter(|broker| broker.is_postgres())
     }
 
     pub(crate) fn group(&self) -> &str {

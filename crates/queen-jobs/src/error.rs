@@ -96,6 +96,11 @@ impl Error {
         matches!(self.sqlstate().as_deref(), Some("08001" | "08006"))
     }
 
+    /// Returns whether a statement has given up waiting for a lock.
+    pub(crate) fn is_locked(&self) -> bool {
+        self.sqlstate().as_deref() == Some("55P03")
+    }
+
     /// Returns whether a statement has failed because of its argument or of a stored message: with a data exception, an
     /// exceeded limit, or an error of queen.
     pub(crate) fn is_about_data(&self) -> bool {

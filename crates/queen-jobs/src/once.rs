@@ -2,6 +2,8 @@
 
 mod run;
 mod statements;
+mod transaction_id;
+pub(crate) mod watchdog;
 
 use crate::context::Context;
 use crate::error::JobError;

@@ -5,7 +5,16 @@ use futures_util::future::BoxFuture;
 
 /// A pool.
 pub trait Source: Send + Sync {
-    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn Transaction>, NoConnection>>;
+    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn PooledConnection>, NoConnection>>;
+
+    /// Closes the connections that nobody uses. If one is silent, each of them could cost another wait.
+    fn close_idle(&self) {}
+}
+
+/// Returns to its pool when it is dropped, unless it is silent.
+pub trait PooledConnection: Send {
+    /// Returns a transaction that has not begun.
+    fn transaction(&mut self) -> Box<dyn Transaction + '_>;
 }
 
 pub enum NoConnection {
@@ -28,7 +37,7 @@ impl Query {
     }
 }
 
-/// A connection of a pool, which rolls back when it is dropped, or the transaction of a test, which never commits.
+/// A transaction that rolls back when its connection is dropped, or that of a test, which never commits.
 pub trait Transaction: Send {
     fn run_query<'a>(&'a mut self, query: &'a Query) -> BoxFuture<'a, Result<String, Error>>;
 

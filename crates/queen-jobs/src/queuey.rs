@@ -278,7 +278,7 @@ async fn settle_one(
     settlement: Settlement,
 ) -> std::result::Result<(), crate::error::Error> {
     let settlements = [(key, settlement)];
-    let settling = Settling { group: GROUP, settlements: &settlements, completed_leases: &[] };
+    let settling = Settling { group: GROUP, settlements: &settlements, completed_leases: &[], lock_timeout: None };
     match database.0.settle(&settling).await?.is_empty() {
         true => Ok(()),
         false => Err(crate::error::Error::LeaseLost),
@@ -295,6 +295,11 @@ async fn renew_leases(database: Database, leases: Leases) {
             && let Err(error) = database.0.renew(&held, LEASE).await
         {
             warn!("cannot renew leases: {}", error.for_log());
+            if error.is_locked() {
+                for lease in held {
+                    _ = database.0.renew(&[lease], LEASE).await;
+                }
+            }
             pause = DATABASE_RETRY_PAUSE;
         }
     }

@@ -10,7 +10,8 @@ mod statement_text;
 mod take;
 
 use crate::backend::{
-    Backend, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Refusal, Settling, Take, Waited, broken,
+    BRIEF_LOCK_TIMEOUT, Backend, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Refusal, Settling,
+    Take, Waited, broken,
 };
 use crate::defaults::Defaults;
 use crate::error::Error;
@@ -24,6 +25,7 @@ use serde_json::value::RawValue;
 use std::time::Duration;
 use take::{read_message, take_statement};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 /// Runs the worker's statements, outside of a transaction block.
@@ -36,6 +38,10 @@ pub(crate) trait Driver: Send + Sync {
     fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<Waited, Error>>;
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
+    /// See [`Backend::last_silence`].
+    fn last_silence(&self) -> Option<Instant> {
+        None
+    }
     /// Returns false if a call of the function with this signature would fail, and a failure does harm.
     fn may_try<'a>(&'a self, _function: &'a str) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async { Ok(true) })
@@ -99,8 +105,6 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
                           ($1::json ->> 'lease')::int) r";
 
 const DEFAULTS: &str = "SELECT coalesce(queen.defaults()::text, 'null')";
-
-const TRANSACTION_STATUS: &str = "SELECT coalesce(pg_xact_status($1::xid8), '')";
 
 /// Returns the number of dead letters, which is 0 if the lease has ended.
 const FAIL_ONCE: &str = "\
@@ -168,6 +172,14 @@ struct Settlements<'a> {
     settlements: Vec<Acknowledgment<'a>>,
 }
 
+/// Returns a condition that sets `lock_timeout` for its transaction. The subquery runs before the rest of its statement.
+fn limit_lock_waits(timeout: Option<Duration>) -> String {
+    match timeout {
+        Some(time) => format!("(SELECT set_config('lock_timeout', '{}ms', true)) IS NOT NULL", time.as_millis()),
+        None => "true".to_owned(),
+    }
+}
+
 /// A rate limit that the broker refuses is a mistake of the program.
 fn refused_rate(error: Error) -> Error {
     if error.is_about_data() { Error::Configuration(error.for_log()) } else { error }
@@ -191,6 +203,7 @@ impl<D: Driver> Backend for D {
 
     fn settle<'a>(&'a self, settling: &'a Settling<'a>) -> BoxFuture<'a, Result<Vec<usize>, Error>> {
         Box::pin(async move {
+            let limit = limit_lock_waits(settling.lock_timeout);
             let (mut refused, mut unsettled) = (Vec::new(), Vec::new());
             for (n, ended) in settling.settlements.iter().enumerate() {
                 match &ended.1 {
@@ -198,7 +211,8 @@ impl<D: Driver> Backend for D {
                     Settlement::Dead(death) if !death.events.is_empty() => {
                         let failure = acknowledgment(ended).members;
                         let argument = json!({"lease": ended.0.lease, "ids": death.events, "failure": failure});
-                        if self.query(Line::Settling, FAIL_ONCE, &argument.to_string()).await? == ["0"] {
+                        let sql = format!("{FAIL_ONCE} WHERE {limit}");
+                        if self.query(Line::Settling, &sql, &argument.to_string()).await? == ["0"] {
                             refused.push(n);
                         }
                     }
@@ -214,9 +228,9 @@ impl<D: Driver> Backend for D {
             let named = || single.iter().map(|&n| &settling.settlements[n]);
             let acknowledgments: Vec<_> = named().map(acknowledgment).chain(named().flat_map(of_others)).collect();
             let sql = match (whole.is_empty(), single.is_empty()) {
-                (true, _) => SETTLE.to_owned(),
-                (false, true) => COMPLETE_LEASES.to_owned(),
-                (false, false) => format!("{COMPLETE_LEASES}\nUNION ALL\n{SETTLE}"),
+                (true, _) => format!("{SETTLE} AND {limit}"),
+                (false, true) => format!("{COMPLETE_LEASES} AND {limit}"),
+                (false, false) => format!("{COMPLETE_LEASES} AND {limit}\nUNION ALL\n{SETTLE} AND {limit}"),
             };
             let has_results = acknowledgments.iter().any(|ack| ack.result.is_some());
             let line = if has_results { Line::SettlingWithData } else { Line::Settling };
@@ -247,7 +261,8 @@ impl<D: Driver> Backend for D {
     fn renew<'a>(&'a self, leases: &'a [Uuid], lease: Duration) -> BoxFuture<'a, Result<Vec<Leased>, Error>> {
         Box::pin(async move {
             let argument = json!({"leases": leases, "lease": lease.as_secs()}).to_string();
-            let rows = self.query(Line::Settling, RENEW, &argument).await?;
+            let sql = format!("{RENEW} WHERE {}", limit_lock_waits(Some(BRIEF_LOCK_TIMEOUT)));
+            let rows = self.query(Line::Settling, &sql, &argument).await?;
             rows.iter().map(|row| serde_json::from_str(row).map_err(broken)).collect()
         })
     }
@@ -256,8 +271,12 @@ impl<D: Driver> Backend for D {
         true
     }
 
-    fn transaction_status<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<String, Error>> {
-        Box::pin(async move { Ok(self.query(Line::Settling, TRANSACTION_STATUS, id).await?.concat()) })
+    fn ask<'a>(&'a self, sql: &'a str, argument: String) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async move { Ok(self.query(Line::Settling, sql, &argument).await?.concat()) })
+    }
+
+    fn last_silence(&self) -> Option<Instant> {
+        Driver::last_silence(self)
     }
 
     fn ends_leases(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The driver `sqlx`.
 
 mod once;
+mod server_keepalives;
 
 use crate::backend::Database;
 use crate::connections;
@@ -36,7 +37,9 @@ impl connections::Pool for PgPool {
         drop(self.try_acquire().map(|idle| idle.detach()));
         let options = (*self.connect_options()).clone().disable_statement_logging();
         let single = self.options().clone().min_connections(0).max_connections(1).idle_timeout(None).max_lifetime(None);
-        Ok(single.connect_lazy_with(options).acquire().await?.detach())
+        let mut connection = single.connect_lazy_with(options).acquire().await?.detach();
+        server_keepalives::set(&mut connection).await;
+        Ok(connection)
     }
 
     fn close_idle(&self) {

@@ -377,6 +377,7 @@ impl Worker {
     ///
     /// The file ages if the runtime is blocked, or if all places are stuck: their handlers block their threads after
     /// [`Self::timeout`], or after their jobs were cancelled. It stays fresh during an outage of the database.
+    /// With the defaults 0.5, handlers that have lost their leases also count once the database answers again.
     pub fn health_file(self, path: impl Into<PathBuf>) -> Self {
         Self { health_file: Some(path.into()), ..self }
     }

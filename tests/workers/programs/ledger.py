@@ -16,7 +16,12 @@ RETRY = Retry(attempts=SETTINGS["attempts"], first_pause=0.01)
 INSERT = "INSERT INTO ledger (service, id, idempotency_key) VALUES (%s, %s, %s) RETURNING number"
 
 pool = ConnectionPool(
-    SETTINGS["pool_url"], min_size=1, max_size=SETTINGS["pool_size"], timeout=SETTINGS["pool_timeout"], open=True
+    SETTINGS["pool_url"],
+    min_size=1,
+    max_size=SETTINGS["pool_size"],
+    timeout=SETTINGS["pool_timeout"],
+    kwargs={"prepare_threshold": None},
+    open=True,
 )
 
 

@@ -1,6 +1,6 @@
 //! The program for "Exactly once" in `../README.md`.
 
-use queen_jobs::{Context, Job, JobError, KeepResult, Retry, State, Subscriber, Worker, once};
+use queen_jobs::{Client, Context, Database, Job, JobError, KeepResult, Retry, State, Subscriber, Worker, once};
 use serde::{Deserialize, Serialize};
 use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
 use std::io::Write;
@@ -27,6 +27,8 @@ struct Settings {
     pool_url: String,
     pool_size: u32,
     pool_timeout: u64,
+    #[serde(default)]
+    swaps_drivers: bool,
 }
 
 static SETTINGS: LazyLock<Settings> =
@@ -68,7 +70,13 @@ async fn book(entries: Vec<Entry>, tx: &mut PgConnection, context: &Context) -> 
     report("call", &ids.join(" "));
     let mut number = 0;
     for (id, key) in ids.iter().zip(&keys) {
-        number = sqlx::query_scalar(INSERT).bind(&SETTINGS.group).bind(id).bind(key).fetch_one(&mut *tx).await?;
+        number = sqlx::query_scalar(INSERT)
+            .persistent(false)
+            .bind(&SETTINGS.group)
+            .bind(id)
+            .bind(key)
+            .fetch_one(&mut *tx)
+            .await?;
         report("key", key);
         report("start", id);
     }
@@ -94,6 +102,11 @@ async fn book_event(entry: Entry, tx: &mut PgConnection, context: Context) -> Re
 
 async fn book_batch(entries: Vec<Entry>, tx: &mut PgConnection, context: Context) -> Result<(), JobError> {
     book(entries, tx, &context).await.map(drop)
+}
+
+async fn book_with_tokio_postgres(entry: Entry, tx: &Client, context: Context) -> Result<(), JobError> {
+    tx.execute(INSERT, &[&SETTINGS.group, &entry.id, &context.idempotency_key()]).await?;
+    Ok(())
 }
 
 async fn book_one_manually(entry: Entry, pool: State<PgPool>, context: Context) -> Result<(), JobError> {
@@ -137,7 +150,15 @@ pub async fn main() {
         .acquire_timeout(Duration::from_secs(SETTINGS.pool_timeout))
         .connect_lazy(&SETTINGS.pool_url)
         .unwrap();
-    let mut worker = worker(&pool)
+    let other_pool = queen_jobs::connect(&SETTINGS.database).await.unwrap();
+    let (worker, database) = if SETTINGS.swaps_drivers {
+        let events = Subscriber::new(Entry::QUEUE, &SETTINGS.group).retry(Entry::retry());
+        other_pool.resize(SETTINGS.pool_size as usize);
+        (events.on("entry", once(&other_pool, book_with_tokio_postgres)).worker(), Database::from(pool.clone()))
+    } else {
+        (worker(&pool), Database::from(other_pool))
+    };
+    let mut worker = worker
         .state(pool)
         .lease(Duration::from_secs(SETTINGS.lease))
         .grace(Duration::from_secs(SETTINGS.grace))
@@ -145,6 +166,5 @@ pub async fn main() {
     if SETTINGS.until_empty {
         worker = worker.until_empty();
     }
-    let database = queen_jobs::connect(&SETTINGS.database).await.unwrap();
     worker.run_until(database, queen_jobs::stop_signal()).await.unwrap();
 }

@@ -38,6 +38,7 @@ from .policy import (
 from .stacks import of_task
 from .time_limit import TimeLimit
 from .unknown import UnknownJobs
+from .watchdog import Watchdog
 from .worker_settings import WorkerSettings
 
 logger = logging.getLogger("queen_jobs")
@@ -72,6 +73,7 @@ class Attempts:
         self._outages = Outages()
         self._announcements: set[asyncio.Task[None]] = set()
         self._open_transactions: dict[str, OnceRun] = {}
+        self.watchdog = Watchdog(host.leases.connection)
 
     async def run(self, held: Held) -> Settlement | None:
         """Run one attempt, and return its result, or `None` if it was interrupted."""
@@ -158,7 +160,9 @@ class Attempts:
         self, held: Held, job: Job[..., Any], arguments: dict[str, Any], limit: TimeLimit
     ) -> Settlement:
         """Call a function that has the decorator `once`, whose transaction decides the result."""
-        run = OnceRun(job.once, held, limit, partial(self._arguments, held.context, job), self._open_transactions)
+        run = OnceRun(
+            job.once, held, limit, partial(self._arguments, held.context, job), self._open_transactions, self.watchdog
+        )
         connection = self._host.leases.connection
         current_run.set(run)
         held.context.is_under_once = True

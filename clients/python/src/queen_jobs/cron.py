@@ -4,8 +4,9 @@ The database stores one job for each time, so the workers need no leader. A sche
 ends by itself.
 """
 
+import asyncio
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 
 import psycopg
@@ -13,7 +14,7 @@ from psycopg import errors
 
 from .database import KEEP_SCHEDULE, TRY_SCHEDULE
 from .keep import Kept
-from .worker_connection import connect, connection_parameters, set_role
+from .worker_connection import MAX_DEADLINE, connect, connection_parameters, set_role, shut_down_socket
 
 
 @dataclass(frozen=True)
@@ -33,7 +34,8 @@ class Schedule:
     async def check(self, database: str) -> None:
         """Raise an error if the database would refuse the schedule. Nothing is stored."""
         connection, role = await connect(connection_parameters(database))
-        async with connection:
+        async with connection, AsyncExitStack() as stack:
+            stack.callback(asyncio.get_running_loop().call_later(MAX_DEADLINE, shut_down_socket, connection).cancel)
             await connection.set_isolation_level(psycopg.IsolationLevel.READ_COMMITTED)
             await connection.set_read_only(False)
             # The database reads the expression before it waits for a lock.

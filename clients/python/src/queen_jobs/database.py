@@ -9,6 +9,9 @@ from uuid import UUID
 RETRY_PAUSE = 1.0
 """The pause after a failed statement, in seconds."""
 
+BRIEF_LOCK_TIMEOUT = "50ms"
+"""For renewals, and for settlements that have met a lock before. All jobs share their connection."""
+
 # The server gives up on a lock before the worker gives up on the connection. Otherwise each new connection would wait
 # beside the abandoned ones. The subquery runs before the rest of its statement.
 _LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', %(lock_timeout)s, true)) IS NOT NULL"
@@ -42,7 +45,42 @@ RENEW = f"""
 SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases(%(leases)s::uuid[], %(lease)s)
  WHERE {_LOCK_TIMEOUT}"""
 
-TRANSACTION_STATUS = "SELECT pg_xact_status(%(id)s::text::xid8)"
+# The server ends the session a minute after this host has vanished, unless somebody has chosen other values.
+SET_KEEPALIVES = """
+SELECT set_config(name, wanted::text, false)
+  FROM (VALUES ('tcp_keepalives_idle', 30), ('tcp_keepalives_interval', 10), ('tcp_keepalives_count', 3))
+       w (name, wanted)
+ WHERE pg_backend_pid() = %(pid)s AND current_setting(name)::int > wanted
+   AND NOT EXISTS (SELECT FROM pg_settings s WHERE s.name ~ '^tcp_keepalives_' AND s.source <> 'default')"""
+
+# No keepalive is sent while data is unacknowledged. This timeout overrides their count, so it is their total time.
+SET_USER_TIMEOUT = """
+SELECT set_config(name, least(2147483647, 1000 * (current_setting('tcp_keepalives_idle')::bigint
+           + current_setting('tcp_keepalives_interval')::bigint * current_setting('tcp_keepalives_count')::bigint
+       ))::text, false)
+  FROM pg_settings
+ WHERE pg_backend_pid() = %(pid)s AND name = 'tcp_user_timeout' AND source = 'default'
+   AND current_setting('tcp_keepalives_idle')::int BETWEEN 1 AND 600"""
+
+# It changes with a failover or a crash, after which another transaction can get the same id.
+SERVER = """concat(extract(epoch FROM pg_postmaster_start_time()), ' ',
+  extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()))"""
+
+TRANSACTION_STATUS = f"SELECT CASE WHEN %(server)s = {SERVER} THEN pg_xact_status(%(id)s::text::xid8) END"
+
+_SESSION = (
+    f"FROM pg_stat_activity WHERE backend_xid = %(id)s::text::xid8::xid AND ({TRANSACTION_STATUS}) = 'in progress'"
+)
+
+_IS_SILENT = "wait_event_type = 'Client' AND state_change < now() - interval '10 s'"
+
+# `heard` means that the connection works. A session that is hidden from the worker's login is `busy`.
+SESSION_STATE = f"""
+SELECT coalesce((
+    SELECT CASE WHEN query_start > now() - interval '3 s' THEN 'heard' WHEN {_IS_SILENT} THEN 'silent' ELSE 'busy' END
+    {_SESSION} LIMIT 1), 'gone')"""
+
+END_SILENT_SESSION = f"SELECT pg_terminate_backend(pid) {_SESSION} AND {_IS_SILENT}"
 
 ORIGINALS = f"""
 SELECT queen.original_message(m.partition_id, m."offset")::text

@@ -27,6 +27,7 @@ class Defaults:
     )
     undone_completion_fails: bool = False
     converts_all_annotations: bool = False
+    lost_leases_fail_probe: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -52,4 +53,5 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         description,
         undone_completion_fails=found.get("undoneCompletionFails", False),
         converts_all_annotations=found.get("convertAllAnnotations", False),
+        lost_leases_fail_probe=found.get("lostLeasesFailProbe", False),
     )

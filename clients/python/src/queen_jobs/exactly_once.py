@@ -17,9 +17,10 @@ from .job import ONCE_ATTRIBUTE, is_generator
 from .log import warn_once
 from .once_run import DoneMeanwhileError, OnceRun, current_run, explain_aborted
 from .policy import CommittedEarlyError
-from .sources import borrow, check_source, is_pool_exhausted
+from .sources import borrow, check_source, close_idle, is_pool_exhausted
 from .subscriber import subscribed_functions
 from .transactions import NO_OPERATION, Transaction, resolved, transaction_on
+from .watchdog import Step
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -123,7 +124,7 @@ class _Handler:
         if run and run.handler is self:
             run.check_whole_batch(arguments)
             while True:
-                with suppress(DoneMeanwhileError):
+                with suppress(DoneMeanwhileError), run.watched:
                     return await self._run_in_worker(run, arguments)
         if current_job().message:
             warn_once(
@@ -145,7 +146,12 @@ class _Handler:
             run.check_may_go_on()
             stack.callback(run.end)
             stack.push_async_exit(_rollback_after_error(transaction))
-            await run.begin(transaction)
+            stack.callback(run.watched.enter, Step.ENDING)
+            try:
+                await run.begin(transaction)
+            finally:
+                if run.watched.is_cut:
+                    await close_idle(transaction.source)
             returned = None
             if any(run.is_new):
                 returned = await self._call(transaction, arguments | run.drop_done_events())

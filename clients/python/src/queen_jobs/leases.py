@@ -13,7 +13,7 @@ import psycopg
 
 from .call import Caller
 from .context import Context
-from .database import RENEW, RETRY_PAUSE, Message
+from .database import BRIEF_LOCK_TIMEOUT, RENEW, RETRY_PAUSE, Message
 from .policy import Settlement
 from .worker_connection import LOST_SHARD, WorkerConnection, explain
 
@@ -50,6 +50,8 @@ class Held(Caller):
     """The failure of an async function that the worker has given up, because it ignores its time limit."""
     is_cancelled: bool = False
     """Whether the broker has ended the lease before its time."""
+    lost_at: float = math.inf
+    """When the worker has given the job up, by `time.monotonic`."""
     sent_progress: str | None = None
     waits_for_connection: bool = False
     """Whether `once` waits for its pool, so that the handler has not begun."""
@@ -59,7 +61,7 @@ class Held(Caller):
 
     @property
     def is_stuck(self) -> bool:
-        """Whether the function should have ended. A lease that is lost in an outage says nothing about that."""
+        """Whether the function goes on after its cancellation or its time limit."""
         return self.is_cancelled or time.monotonic() > self.overdue_at
 
     def interrupt(self) -> None:
@@ -107,6 +109,7 @@ class Leases:
         """Give up a message that another worker may get, or that was cancelled."""
         if held.task and not held.task.done():
             logger.warning("job %s is interrupted: %s", held.context.job_id, cause)
+            held.lost_at = time.monotonic()
             held.interrupt()
         self.remove(held)
 
@@ -130,23 +133,32 @@ class Leases:
             for part in by_queue(held for held in self._leased() if held in before and held.settlement is None):
                 # The renewals report failures. One for a second changes no lease that lasts longer.
                 with suppress(psycopg.Error):
-                    await self._renew_once(part, 1)
+                    await self._renew_unlocked(part, 1)
 
     async def _try_to_renew(self, asked: list[Held]) -> bool:
         try:
-            await self._renew_once(asked, self.seconds)
+            return await self._renew_unlocked(asked, self.seconds)
         except psycopg.Error as error:
             if isinstance(error, LOST_SHARD) and len(parts := by_queue(asked)) > 1:
                 return all([await self._try_to_renew(part) for part in parts])
             logger.warning("cannot renew leases: %s", explain(error))
             return False
-        return True
+
+    async def _renew_unlocked(self, asked: list[Held], seconds: int) -> bool:
+        """Return false if a lease is locked, which does not keep the others from their renewal."""
+        with suppress(psycopg.errors.LockNotAvailable):
+            await self._renew_once(asked, seconds)
+            return True
+        by_lease: dict[UUID, list[Held]] = {}
+        for held in asked:
+            by_lease.setdefault(held.message.lease_id, []).append(held)
+        return len(by_lease) > 1 and all([await self._renew_unlocked(part, seconds) for part in by_lease.values()])
 
     async def _renew_once(self, asked: list[Held], seconds: int) -> None:
         if not asked:
             return
         arguments = {"leases": list({held.message.lease_id for held in asked}), "lease": seconds}
-        rows = await self.connection.fetch(RENEW, arguments)
+        rows = await self.connection.fetch(RENEW, {**arguments, "lock_timeout": BRIEF_LOCK_TIMEOUT})
         leased = {(*lease, offset) for *lease, first, last in rows for offset in range(first, last + 1)}
         for held in asked:
             if (held.message.lease_id, held.message.partition_id, held.message.offset) in leased:

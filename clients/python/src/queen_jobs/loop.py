@@ -213,6 +213,7 @@ class Loop:
         )
         self.taker = Taker(worker, self.taking, self.places)
         self.reporter = Reporter(worker, name, self.leases, self.places.stuck_places)
+        self.reporter.on_answer = self.places.note_answered_report
 
     async def run(self, stop: asyncio.Future[Any], kept: Sequence[Kept]) -> None:
         """Run jobs until `stop` is done, or the worker stops by itself."""
@@ -225,6 +226,7 @@ class Loop:
                 self.keepers.append(tasks.create_task(self.leases.watch_cancels()))
                 self.keepers.append(tasks.create_task(self.reporter.run()))
                 self.keepers.append(tasks.create_task(self.progress.run()))
+                self.keepers.append(tasks.create_task(self.places.attempts.watchdog.run()))
                 self.keepers += [tasks.create_task(one.run(self.settling)) for one in kept]
                 await asyncio.wait([stop, self.places.own_stop], return_when=asyncio.FIRST_COMPLETED)
                 if stop.done():

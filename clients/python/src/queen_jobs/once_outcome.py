@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import psycopg
 
-from .database import RENEW, TRANSACTION_STATUS, Message
+from .database import BRIEF_LOCK_TIMEOUT, RENEW, TRANSACTION_STATUS, Message
 from .once_run import OnceRun
 from .policy import COMMITTED, LEASE_LOST, SKIPPED, CommittedEarlyError, JobError, Settlement, hide_parameters
 from .worker_connection import WorkerConnection, is_lasting
@@ -51,7 +51,8 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
 async def _is_leased(message: Message, connection: WorkerConnection, *, is_batch: bool) -> bool:
     """Ask with a renewal for a second, which changes no lease that lasts longer."""
     with suppress(psycopg.Error):
-        rows = await asyncio.shield(connection.fetch(RENEW, {"leases": [message.lease_id], "lease": 1}))
+        arguments = {"leases": [message.lease_id], "lease": 1, "lock_timeout": BRIEF_LOCK_TIMEOUT}
+        rows = await asyncio.shield(connection.fetch(RENEW, arguments))
         if is_batch:
             return bool(rows)
         # A job may share its lease with others.
@@ -77,7 +78,7 @@ async def _status(run: OnceRun, connection: WorkerConnection) -> object:
     while True:
         try:
             # A cancelled statement would hold up the settlements.
-            [(status,)] = await asyncio.shield(connection.fetch(TRANSACTION_STATUS, {"id": run.transaction_id}))
+            [(status,)] = await asyncio.shield(connection.fetch(TRANSACTION_STATUS, run.watched.names))
             return status
         except psycopg.Error as error:
             if is_lasting(error) or run.is_commit_sent or run.is_interrupted:

@@ -9,6 +9,7 @@ from typing import Any
 
 from .call import TimeLimitError
 from .context import LEASE_LOST_TEXT, LeaseLostError
+from .database import SERVER
 from .encode import encode
 from .kept_value import MAX_BYTES, KeptResult, with_result
 from .leases import Held
@@ -16,9 +17,10 @@ from .policy import DONE, CommittedEarlyError, JobError
 from .sources import SHARED_CONNECTION
 from .time_limit import TimeLimit
 from .transactions import Statement, Transaction
+from .watchdog import Step, Watchdog, Watched
 
-BEGIN = """
-SELECT queen.begin_once(o.consumer, o.ids, o.consumer_group)::text
+BEGIN = f"""
+SELECT (queen.begin_once(o.consumer, o.ids, o.consumer_group)::jsonb || jsonb_build_object('server', {SERVER}))::text
   FROM json_to_record(CAST(
 $1
        AS text)::json) o (consumer text, ids uuid[], consumer_group text)"""
@@ -60,7 +62,9 @@ class OnceRun:
         limit: TimeLimit,
         arguments_of: Callable[[Any], dict[str, Any]],
         open_transactions: dict[str, "OnceRun"],
+        watchdog: Watchdog,
     ) -> None:
+        self.watched = Watched(held, watchdog)
         self._open_transactions = open_transactions
         self.handler, self.limit, self._held, self._arguments_of = handler, limit, held, arguments_of
         self.context = context = held.context
@@ -100,6 +104,8 @@ class OnceRun:
         """Begin the transaction, and learn which messages are new."""
         self._transaction, self.transaction_id = transaction, None
         self.context.kept_result = None
+        self.watched.transaction = transaction
+        self.watched.enter(Step.BEGINNING)
         try:
             answer = await transaction.begin((BEGIN, encode({**self._marks, "ids": self._ids})))
         except Exception as error:
@@ -112,6 +118,8 @@ class OnceRun:
         if self._open_transactions.setdefault(answer["transaction"], self) is not self:
             raise TypeError(SHARED_CONNECTION)
         self.transaction_id, self.is_new = answer["transaction"], answer["isNew"]
+        self.watched.names = {"id": answer["transaction"], "server": answer["server"]}
+        self.watched.enter(Step.WORKING)
         self._held.handled_ids = list(compress(self._ids, self.is_new))
 
     def end(self) -> None:
@@ -132,6 +140,7 @@ class OnceRun:
         if context.keeps_result and any(self.is_new):
             context.kept_result = context.kept_result or KeptResult.of(returned)
         statement = self._finish_statement()
+        self.watched.enter(Step.ENDING)
         self.check_may_go_on()
         # From here on, a renewal would wait for this transaction, and then take the lease for lost.
         context.is_completed = True

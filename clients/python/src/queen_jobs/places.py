@@ -5,6 +5,8 @@ Whichever way the task ends, the job gets one settlement, unless the worker has 
 
 import asyncio
 import logging
+import math
+import time
 from collections.abc import Callable, Collection
 from functools import partial
 from uuid import UUID
@@ -21,9 +23,12 @@ logger = logging.getLogger("queen_jobs")
 STUCK_TIME = 10.0
 """How long functions may hold all places after their time limits before the worker ends, in seconds."""
 
+TIME_TO_END = 2.0
+"""How long a function may go on after the loss of its lease before it counts as stuck, in seconds."""
+
 MAX_UNSETTLED = 16
 """The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
-after a crash. Jobs that wait for a shard may use up this limit, so it is doubled while there are any."""
+after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any."""
 
 SUSPECT_LOSSES = 2
 SUSPECT_TIME = 5.0
@@ -58,6 +63,7 @@ class Places:
         self.running: set[Held] = set()
         """The jobs that take a place. A function in a thread does until it returns, even without a lease."""
         self.is_stopping = False
+        self._reported_at = -math.inf
         self.suspect: UUID | None = None
         self.ordered = ordered
         """The queues in which the worker is in ordered mode."""
@@ -148,11 +154,22 @@ class Places:
 
     def stuck_places(self) -> int:
         """Return how many places are held by functions that should have ended."""
-        return sum(held.is_stuck for held in self.running)
+        return self._count_stuck(lost_before=time.monotonic())
+
+    def _count_stuck(self, *, lost_before: float) -> int:
+        return sum(held.is_stuck or held.lost_at + TIME_TO_END <= lost_before for held in self.running)
+
+    def note_answered_report(self) -> None:
+        """Let lost leases count for the probe, which must not restart all workers while an outage lasts."""
+        if self.worker.defaults.lost_leases_fail_probe:
+            was_stuck = self.is_stuck()
+            self._reported_at = time.monotonic()
+            if self.is_stuck() and not was_stuck:
+                logger.error("the worker cannot start jobs, because functions without a lease hold all its places")
 
     def is_stuck(self) -> bool:
         """Return whether no place can be expected to become free."""
-        return self.stuck_places() >= self.worker.concurrency
+        return self._count_stuck(lost_before=self._reported_at) >= self.worker.concurrency
 
     def note_overdue(self, held: Held) -> None:
         """Look at a function again that goes on although it should have ended."""

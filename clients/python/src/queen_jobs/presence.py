@@ -43,6 +43,7 @@ class Reporter:
         self._worker, self._name, self._leases, self._stuck = worker, name, leases, stuck
         self._is_stopped, self._is_done = asyncio.Event(), asyncio.Event()
         self._has_warned = False
+        self.on_answer: Callable[[], None] = lambda: None
 
     async def run(self) -> None:
         """Report until `stop` is called."""
@@ -67,6 +68,7 @@ class Reporter:
         arguments = {"name": self._name, "group": worker.group, "queues": worker.queues, "details": json.dumps(details)}
         try:
             await self._leases.connection.fetch(REPORT, arguments)
+            self.on_answer()
         except psycopg.Error as error:
             if not self._has_warned:
                 logger.warning("cannot report this worker, so the console may not list it: %s", explain(error))

@@ -1,7 +1,7 @@
 """Reports the results of jobs to the broker.
 
 While a statement waits for the disk, more jobs end, and the next statement settles all of them. While a router
-cannot reach a shard, each queue gets a statement of its own.
+cannot reach a shard, each queue gets a statement of its own. So does each job whose statement has met a lock.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from contextlib import suppress
 
 import psycopg
 
-from .database import FAIL_ONCE, RETRY_PAUSE, SETTLE
+from .database import BRIEF_LOCK_TIMEOUT, FAIL_ONCE, RETRY_PAUSE, SETTLE
 from .kept_value import with_result
 from .leases import Held, Leases, by_queue
 from .policy import COMMITTED_EARLY, COMPLETED_BY_FUNCTION, Settlement
@@ -20,6 +20,12 @@ from .progress import ProgressSender
 from .worker_connection import LOST_SHARD, explain, is_lasting
 
 logger = logging.getLogger("queen_jobs")
+
+FIRST_LOCK_TIMEOUT = "500ms"
+"""How long a settlement waits for a lock at first, while all others wait for it."""
+
+LOCK_TIMEOUTS_BEFORE_WARNING = 6
+"""Fewer are usual while a handler's commit is slow."""
 
 
 class Settler:
@@ -31,7 +37,8 @@ class Settler:
         self._has_ended = asyncio.Event()
         self._failing_since: dict[Held, float] = {}
         self.postponed: set[Held] = set()
-        """The ended jobs whose statement has not reached all its shards."""
+        """The ended jobs whose statement has met a lock, or has not reached all its shards."""
+        self._lock_timeouts: dict[Held, int] = {}
         self._retry_at = 0.0
 
     def add(self, held: Held, settlement: Settlement) -> None:
@@ -52,6 +59,8 @@ class Settler:
                 try:
                     await self._settle(batch)
                     has_failed = False
+                except psycopg.errors.LockNotAvailable:
+                    self._set_aside(batch)
                 except psycopg.Error as error:
                     logger.warning("cannot settle jobs, trying again: %s", explain(error))
                     if isinstance(error, LOST_SHARD):
@@ -77,10 +86,24 @@ class Settler:
                 async with asyncio.timeout(self._retry_at - time.monotonic()):
                     await self._has_ended.wait()
         is_due = time.monotonic() >= self._retry_at
-        return by_queue(held for held in self._ended if is_due or held not in self.postponed)
+        due = [held for held in self._ended if is_due or held not in self.postponed]
+        locked = [[held] for held in due if held in self._lock_timeouts]
+        return by_queue(held for held in due if held not in self._lock_timeouts) + locked
+
+    def _set_aside(self, batch: list[Held]) -> None:
+        """Let each of these jobs have a statement of its own, because one of them is locked."""
+        for held in batch:
+            self._lock_timeouts[held] = self._lock_timeouts.get(held, 0) + 1
+            if self._lock_timeouts[held] == LOCK_TIMEOUTS_BEFORE_WARNING:
+                text = "message %s is locked by an open transaction, and is settled when that ends"
+                logger.warning(text, held.message.message_id)
+        self._postpone(batch)
+
+    def _lock_timeout(self, held: Held) -> dict[str, str]:
+        return {"lock_timeout": BRIEF_LOCK_TIMEOUT if held in self._lock_timeouts else FIRST_LOCK_TIMEOUT}
 
     def _postpone(self, batch: list[Held]) -> None:
-        # The first batch may have jobs of other shards, which must not wait.
+        # The first batch may have jobs of other shards or keys, which must not wait.
         self._retry_at = time.monotonic() + (RETRY_PAUSE if self.postponed else 0)
         self.postponed.update(batch)
         self._leases.changed.set()
@@ -93,6 +116,7 @@ class Settler:
         else:
             self._leases.remove(held)
         self._failing_since.pop(held, None)
+        self._lock_timeouts.pop(held, None)
         self.postponed.discard(held)
 
     async def _settle_each(self, batch: list[Held]) -> None:
@@ -103,6 +127,8 @@ class Settler:
         for held in batch:
             try:
                 await self._settle([held])
+            except psycopg.errors.LockNotAvailable:
+                self._set_aside([held])
             except psycopg.Error as error:
                 if not is_lasting(error):
                     return
@@ -126,7 +152,7 @@ class Settler:
         """Make a dead letter of each event that the handler has got. An ack ends an ordered lease at the first."""
         failure = self._ended[held].acknowledgment(held.message, held.context.job_type)
         arguments = {"lease_id": held.message.lease_id, "ids": held.handled_ids, "failure": json.dumps(failure)}
-        await self._leases.connection.fetch(FAIL_ONCE, arguments)
+        await self._leases.connection.fetch(FAIL_ONCE, arguments | self._lock_timeout(held))
 
     async def _acknowledge(self, ended: list[tuple[Held, Settlement]]) -> None:
         firsts, others = [], []
@@ -135,11 +161,12 @@ class Settler:
             firsts.append(first)
             others += rest
         items = ", ".join(firsts + others)
-        rows = await self._leases.connection.fetch(SETTLE, {"items": f"[{items}]", "group": self._group})
+        arguments = {"items": f"[{items}]", "group": self._group, **self._lock_timeout(ended[0][0])}
+        rows = await self._leases.connection.fetch(SETTLE, arguments)
         refused = {index for (index,) in rows}
         for index, (held, settlement) in enumerate(ended):
             is_completed = settlement is COMPLETED_BY_FUNCTION
-            if index in refused and held in self.postponed:
+            if index in refused and held in self.postponed and held not in self._lock_timeouts:
                 logger.info(
                     "message %s was settled before the failure, or its lease has ended", held.message.message_id
                 )

@@ -80,6 +80,7 @@ async def borrow(stack: AsyncExitStack, source: Any, *, is_async: bool) -> Trans
         connection = connection()
     _claim(stack, connection)
     transaction = transaction_on(connection, is_async=is_async)
+    transaction.source = source
     await transaction.connect()
     return transaction
 
@@ -121,6 +122,12 @@ def _claim(stack: AsyncExitStack, connection: object) -> None:
     if _borrowers.setdefault(id(connection), stack) is not stack:
         raise TypeError(SHARED_CONNECTION)
     stack.callback(lambda: _borrowers.pop(id(connection)))
+
+
+async def close_idle(source: Any) -> None:
+    """Replace the connections of a pool that has given a silent one. SQLAlchemy does that by itself."""
+    if is_instance(source, "psycopg_pool", "ConnectionPool", "AsyncConnectionPool") and hasattr(source, "drain"):
+        await resolved(source.drain())
 
 
 def is_pool_exhausted(error: BaseException) -> bool:

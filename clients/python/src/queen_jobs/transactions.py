@@ -5,13 +5,14 @@ The coroutines here also serve drivers that are not async. They then never suspe
 
 import inspect
 import json
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, suppress
 from typing import Any
 
 import psycopg
 from psycopg.rows import scalar_row
 
 from .connections import driver_of, for_cursor, is_django, is_idle, is_instance, is_scoped_session, is_sqlalchemy
+from .worker_connection import shut_down_socket
 
 Statement = tuple[str, str]
 """The SQL and the argument of `Driver.fetch`."""
@@ -39,6 +40,7 @@ class Transaction:
     is_nested = False
     """Whether a block of the user surrounds the transaction. Only the end of that block can commit."""
     is_commit_sent = False
+    source: object = None
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
@@ -80,6 +82,20 @@ class Transaction:
     async def savepoint(self, stack: AsyncExitStack) -> None:
         """Set a savepoint, which the stack releases, or rolls back to after an exception."""
         await enter(stack, self.connection.transaction())
+
+    def driver_connection(self) -> Any:
+        """Return the connection below an ORM, or `None` once other code may use it."""
+        return self.connection
+
+    def cut(self) -> None:
+        """Make the running statement and all later ones fail. The worker's event loop calls this."""
+        connection = self.driver_connection()
+        if is_instance(connection, "asyncpg", "Connection"):
+            # It refuses if the connection is back in its pool.
+            with suppress(Exception):
+                connection.terminate()
+        elif connection is not None:
+            shut_down_socket(connection)
 
     async def _begin(self) -> None:
         """By default, the driver begins at the first statement."""
@@ -212,12 +228,16 @@ class _SqlAlchemy(Transaction):
             options = {"isolation_level": "READ COMMITTED"}
             if is_session:
                 owner.rollback()
-                owner.connection(execution_options=options)
+                connection = owner.connection(execution_options=options)
             else:
                 owner.execution_options(**options)
         self.is_nested = is_session and owner.bind is connection
         self._owner = owner
         self._root = owner.get_transaction() or owner.begin()
+        self._pooled = connection.connection
+
+    def driver_connection(self) -> Any:
+        return self._pooled.driver_connection if self._pooled.is_valid else None
 
     def has_ended(self) -> bool:
         return self._owner.get_transaction() is not self._root
@@ -239,11 +259,17 @@ class _SqlAlchemy(Transaction):
 class _Django(Transaction):
     async def connect(self) -> None:
         self.connection.ensure_connection()
+        self._raw = self.connection.connection
+
+    def driver_connection(self) -> Any:
+        return self._raw
 
     async def _begin(self) -> None:
         self._block = ExitStack()
         self.is_nested = not self.connection.get_autocommit()
         self._block.enter_context(self._atomic())
+        # The handler's own functions for `on_commit` follow, and may take any time.
+        self.connection.on_commit(lambda: setattr(self, "_raw", None))
 
     async def _commit(self) -> None:
         self._block.close()

@@ -1,6 +1,6 @@
 """The connections that a worker opens for itself.
 
-Nothing is set for a session, so PgBouncer works in transaction mode, and its other clients inherit nothing.
+Nothing is set for a pooler's session, so PgBouncer works in transaction mode, and its other clients inherit nothing.
 """
 
 import asyncio
@@ -17,6 +17,8 @@ import psycopg
 from psycopg import AsyncConnection, AsyncCursor, errors
 from psycopg.conninfo import conninfo_to_dict
 
+from .database import SET_KEEPALIVES, SET_USER_TIMEOUT
+
 MIN_DEADLINE, MAX_DEADLINE = 5.0, 60.0
 """The time for a statement is a third of the lease, within these limits in seconds."""
 
@@ -28,6 +30,12 @@ MAX_HOST_TIMEOUT = 10
 
 CONNECT_DEADLINE = 130.0
 """The longest time for finding and trying all hosts, in seconds."""
+
+MIN_SILENCE = 4.0
+"""A connection that fails after so many seconds without an answer was silent."""
+
+MAX_PROCESS_ID = 2**22
+"""That of Linux. A pooler makes up any number."""
 
 PASSING_ERRORS = ("08", "0A", "25", "40", "53", "55", "57", "58")
 """The classes of SQLSTATE that are about the server or the connection, not about a message."""
@@ -112,6 +120,17 @@ async def set_role(connection: AsyncConnection[Any], role: str | None) -> None:
         await connection.execute("SELECT set_config('role', %s, true)", [role])
 
 
+def shut_down_socket(connection: Any) -> None:
+    """Make the running statement of a connection of psycopg 2 or 3 fail, also in another thread."""
+    # Each driver has its own error for a closed connection.
+    with suppress(Exception):
+        borrowed = socket.socket(fileno=connection.fileno())
+        try:
+            borrowed.shutdown(socket.SHUT_RDWR)
+        finally:
+            borrowed.detach()
+
+
 class WorkerConnection:
     """A connection whose statements have a deadline, and which is opened again after a failure.
 
@@ -140,6 +159,8 @@ class WorkerConnection:
         self._is_closed = False
         self.sent_at = 0.0
         """When the last statement was sent, by `time.monotonic`."""
+        self.silent_at = -math.inf
+        """When this connection or its sibling was last given up as silent."""
         self.sibling: WorkerConnection | None = None
         """A connection to the same server. If this one misses a deadline, the sibling is probably dead, too."""
 
@@ -165,7 +186,7 @@ class WorkerConnection:
             in_block = self._needs_begin and not sleeps
             deadline = min(self._raised_deadlines.pop(sql, self._deadline), self._longest_deadline)
             try:
-                arguments = {**arguments, "lock_timeout": self._lock_timeout}
+                arguments = {"lock_timeout": self._lock_timeout, **arguments}
                 return await self._execute(connection, sql, arguments, deadline + sleeps, in_block=in_block)
             except DeadlineError:
                 if not sleeps:
@@ -177,8 +198,8 @@ class WorkerConnection:
                 self._needs_begin = True
                 await connection.close()
                 raise
-            except LOST_SHARD:
-                # The session stays, with its connections to the other shards.
+            except (*LOST_SHARD, errors.LockNotAvailable):
+                # The session stays, and at a router its connections to the other shards.
                 if in_block:
                     await self._execute(connection, "ROLLBACK", {}, self._deadline)
                 raise
@@ -246,6 +267,7 @@ class WorkerConnection:
             [(is_standby, has_usual_defaults, session_role)] = await self._execute(
                 connection, _SESSION, {}, self._deadline
             )
+            await self._set_server_keepalives(connection)
         except BaseException:
             await connection.close()
             raise
@@ -254,6 +276,19 @@ class WorkerConnection:
             self.role = role
         self._needs_begin |= not (has_usual_defaults or is_standby) or self.role is not None
         return connection, is_standby
+
+    async def _set_server_keepalives(self, connection: AsyncConnection[Any]) -> None:
+        pid = connection.info.backend_pid
+        is_tcp = not connection.info.host.startswith(("/", "@"))
+        if not is_tcp or self._parameters.get("keepalives") == "0" or not 0 < pid <= MAX_PROCESS_ID:
+            return
+        try:
+            for sql in (SET_KEEPALIVES, SET_USER_TIMEOUT):
+                await self._execute(connection, sql, {"pid": pid}, self._deadline)
+        except psycopg.Error as error:
+            # A refusal must not fail the login.
+            if error.sqlstate is None:
+                raise
 
     async def _execute(
         self,
@@ -280,7 +315,9 @@ class WorkerConnection:
             else:
                 await cursor.execute(sql, arguments)
             return [] if cursor.rownumber is None else await cursor.fetchall()
-        except psycopg.Error:
+        except psycopg.Error as error:
+            if error.sqlstate is None and time.monotonic() >= self.sent_at + MIN_SILENCE:
+                self.silent_at = time.monotonic()
             if self._is_cut:
                 raise DeadlineError("the database has not answered in time") from None
             raise
@@ -290,16 +327,13 @@ class WorkerConnection:
 
     def _miss_deadline(self) -> None:
         self._cut()
-        if self.sibling and not self.sibling.is_busy:
-            self.sibling._cut()
+        if self.sibling:
+            self.sibling.silent_at = time.monotonic()
+            if not self.sibling.is_busy:
+                self.sibling._cut()
 
     def _cut(self) -> None:
         """Make the running statement fail. If its task were cancelled instead, psycopg would wait for the server."""
         if self._connection:
             self._is_cut = True
-            with suppress(OSError, psycopg.Error):
-                borrowed = socket.socket(fileno=self._connection.fileno())
-                try:
-                    borrowed.shutdown(socket.SHUT_RDWR)
-                finally:
-                    borrowed.detach()
+            shut_down_socket(self._connection)

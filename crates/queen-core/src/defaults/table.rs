@@ -118,6 +118,8 @@ pub(super) const V0_5: &[Setting] = &[
         .with(Rule::WorkersKeepSharedHistory),
     setting(Worker, "undoneCompletionFails", "true", "false",
         "a handler that calls `complete` but does not commit uses an attempt, so it ends as a dead letter"),
+    setting(Worker, "lostLeasesFailProbe", "true", "false",
+        "the probe fails if the database is back after an outage, but handlers that have lost their leases still hold all worker slots"),
     setting(Worker, "bigIntegersAsStrings", "true", "false",
         "in TypeScript, an integer that is too large for a number arrives as a string, with all its digits"),
     setting(Worker, "convertAllAnnotations", "true", "false",

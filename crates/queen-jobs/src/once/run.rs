@@ -1,18 +1,20 @@
 //! One attempt under `once`: take a connection, ask what is new, call the handler, complete and commit.
 
 use super::statements::{self, Begun};
+use super::transaction_id::TransactionId;
+use super::watchdog::{ANSWER_TIMEOUT, Watchdog};
 use crate::backend::broken;
 use crate::context::Context;
 use crate::error::{Error, JobError};
 use crate::handler::{timed_out, within, without_panic};
 use crate::once_state::{Ending, Lender, Loan, OnceState};
-use crate::once_transaction::{NoConnection, Query, Source, Transaction};
+use crate::once_transaction::{NoConnection, PooledConnection, Query, Source, Transaction};
 use crate::policy::COMMITTED_EARLY;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, Span, info, warn};
 
 const OTHER_TRANSACTION: &str = "QN032";
@@ -28,6 +30,8 @@ const LEASE_NOT_FOUND: &str = "once cannot complete the job, although its lease 
     was cancelled or erased";
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
+/// A pool may hang in its check of a silent connection, so it is asked again after this time.
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
 const POOL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the worker asks about a commit whose answer is lost, while that is in progress.
 const MAX_STATUS_POLLS: usize = 10;
@@ -42,6 +46,8 @@ pub(super) type Work =
 enum Failure {
     BeforeFinish(JobError),
     AtFinish(Error),
+    /// The connection has gone silent before the finish.
+    Silent,
 }
 
 struct Attempt {
@@ -49,7 +55,7 @@ struct Attempt {
     context: Context,
     state: Arc<OnceState>,
     /// The id of the transaction, once `queen.begin_once` has told it.
-    transaction_id: Option<String>,
+    transaction_id: Option<TransactionId>,
 }
 
 pub(super) async fn run(
@@ -63,14 +69,19 @@ pub(super) async fn run(
         return attempt.run_in_test(lender).await;
     }
     loop {
-        let Some(mut transaction) = acquire(&*source, &attempt.context).await? else {
+        let Some(mut connection) = acquire(&*source, &attempt.context).await? else {
             return attempt.end(Ending::GivenBack);
         };
+        let mut transaction = connection.transaction();
         if attempt.context.sql_broker().is_none() {
             return attempt.transact_without_broker(&mut *transaction).await;
         }
         let result = attempt.transact(&mut *transaction).await;
         drop(transaction);
+        drop(connection);
+        if matches!(result, Err(Failure::Silent)) {
+            source.close_idle();
+        }
         match result {
             Err(Failure::AtFinish(error)) if error.sqlstate().as_deref() == Some(MARKED_MEANWHILE) => {
                 attempt.context.delivery().undo_completion();
@@ -81,12 +92,16 @@ pub(super) async fn run(
 }
 
 /// Waits for a connection. Returns `None` if the worker stops before, or loses the job.
-async fn acquire(source: &dyn Source, context: &Context) -> Result<Option<Box<dyn Transaction>>, JobError> {
+async fn acquire(source: &dyn Source, context: &Context) -> Result<Option<Box<dyn PooledConnection>>, JobError> {
     let acquiring = async {
         let mut next_warning = Instant::now();
         loop {
-            match source.acquire().await {
-                Ok(transaction) => return Ok(Some(transaction)),
+            let acquired = timeout(ACQUIRE_TIMEOUT, source.acquire()).await.unwrap_or_else(|_| {
+                source.close_idle();
+                Err(NoConnection::Busy(no_answer()))
+            });
+            match acquired {
+                Ok(connection) => return Ok(Some(connection)),
                 Err(NoConnection::Failed(error)) => return Err(failed("cannot get a connection", &error)),
                 Err(NoConnection::Busy(error)) if Instant::now() >= next_warning => {
                     warn!("the job still waits for a connection of its pool: {}", error.for_log());
@@ -114,6 +129,10 @@ async fn is_leased(context: &Context) -> bool {
     broker.renew(&leases, Duration::from_secs(1)).await.is_ok_and(|leased| !leased.is_empty())
 }
 
+fn no_answer() -> Error {
+    Error::Database("no answer in time".into())
+}
+
 fn failed(step: &str, error: &Error) -> JobError {
     JobError::retryable(format!("once {step}: {}", error.without_detail()))
 }
@@ -138,7 +157,14 @@ impl Attempt {
         let limit = self.state.time_limit;
         let started = Instant::now();
         self.transaction_id = None;
-        let finish = within(limit, self.begin_and_work(transaction)).await.map_err(Failure::BeforeFinish)?;
+        let begun = timeout(ANSWER_TIMEOUT, within(limit, self.begin(transaction))).await;
+        let id = begun.map_err(|_| Failure::Silent)?.map_err(Failure::BeforeFinish)?;
+        let watchdog = Watchdog::new(self.context.sql_broker().cloned(), id.clone());
+        let finish = tokio::select! {
+            biased;
+            finish = within(limit, self.work_on_new(transaction, &id)) => finish.map_err(Failure::BeforeFinish)?,
+            () = watchdog.silence_in_handler() => return Err(Failure::Silent),
+        };
         // A handler that blocks its thread returns although its time or its lease is over.
         if let Some(limit) = limit.filter(|limit| started.elapsed() > *limit) {
             return Err(Failure::BeforeFinish(timed_out(limit)));
@@ -149,25 +175,34 @@ impl Attempt {
         }
         // A renewal that misses the job from here on must not take it for cancelled.
         self.context.delivery().complete();
-        match tokio::time::timeout(limit.unwrap_or(Duration::MAX), transaction.commit_with(&finish)).await {
-            Ok(result) => result.map(drop).map_err(Failure::AtFinish),
-            Err(_) => Err(Failure::AtFinish(Error::Database("no answer within the job's time limit".into()))),
-        }
+        let committed = tokio::select! {
+            biased;
+            result = transaction.commit_with(&finish) => result,
+            () = sleep(limit.unwrap_or(Duration::MAX)) => Err(Error::Database("no answer within the job's time limit".into())),
+            () = watchdog.silence_in_commit() => Err(no_answer()),
+        };
+        committed.map_err(Failure::AtFinish)?;
+        watchdog.dismiss();
+        Ok(())
+    }
+
+    async fn begin(&mut self, transaction: &mut dyn Transaction) -> Result<TransactionId, JobError> {
+        let begun = transaction.open_with(&statements::begin(&self.context)).await.map_err(cannot_begin)?;
+        let begun: Begun = serde_json::from_str(&begun).map_err(broken)?;
+        self.transaction_id = Some(begun.id.clone());
+        self.state.set_new(begun.is_new);
+        Ok(begun.id)
     }
 
     /// Returns the statement that finishes the transaction.
-    async fn begin_and_work(&mut self, transaction: &mut dyn Transaction) -> Result<Query, JobError> {
-        let begun = transaction.open_with(&statements::begin(&self.context)).await.map_err(cannot_begin)?;
-        let begun: Begun = serde_json::from_str(&begun).map_err(broken)?;
-        self.transaction_id = Some(begun.transaction.clone());
-        self.state.set_new(begun.is_new);
+    async fn work_on_new(&mut self, transaction: &mut dyn Transaction, id: &TransactionId) -> Result<Query, JobError> {
         let new_ids = self.state.only_new(self.context.first_ids());
         if new_ids.is_empty() {
             info!("job skipped: it was done before");
         } else {
             self.call_handler(transaction).await?;
         }
-        Ok(statements::finish(&self.context, &begun.transaction, &new_ids)?)
+        Ok(statements::finish(&self.context, &id.transaction, &new_ids)?)
     }
 
     async fn call_handler(&mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
@@ -175,11 +210,16 @@ impl Attempt {
         without_panic(running).await
     }
 
-    async fn conclude(self, result: Result<(), Failure>) -> Result<(), JobError> {
+    async fn conclude(mut self, result: Result<(), Failure>) -> Result<(), JobError> {
         let error = match result {
             Ok(()) => return self.end(Ending::Committed),
             Err(Failure::BeforeFinish(error)) => return self.fail_unless_committed(error).await,
             Err(Failure::AtFinish(error)) => error,
+            Err(Failure::Silent) => {
+                warn!("the job is interrupted: its connection to the database has gone silent");
+                let is_committed = self.status().await.as_deref() == Some("committed");
+                return self.end(if is_committed { Ending::CommittedEarly } else { Ending::GivenBack });
+            }
         };
         match (error.sqlstate().as_deref(), &error) {
             (Some(OTHER_TRANSACTION), _) => self.end(Ending::CommittedEarly),
@@ -214,10 +254,10 @@ impl Attempt {
     }
 
     async fn status(&mut self) -> Option<String> {
-        let (broker, id) = self.context.sql_broker().zip(self.transaction_id.as_deref())?;
+        let (broker, id) = self.context.sql_broker().zip(self.transaction_id.as_ref())?;
         // What has cut the handler's connection may have cut the worker's, which is new for the second call.
-        let mut status = match broker.transaction_status(id).await {
-            Err(_) => broker.transaction_status(id).await,
+        let mut status = match id.status(&**broker).await {
+            Err(_) => id.status(&**broker).await,
             status => status,
         };
         // Only this can show an early commit, so it waits for the end of an outage while the lease lasts.
@@ -225,7 +265,7 @@ impl Attempt {
         let may_wait = self.state.lender.is_none() && !delivery.is_completed();
         while may_wait && status.as_ref().is_err_and(is_outage) && !delivery.is_lost() {
             sleep(POLL_PAUSE).await;
-            status = broker.transaction_status(id).await;
+            status = id.status(&**broker).await;
         }
         status.inspect_err(|error| warn!("cannot ask whether the job has committed: {}", error.for_log())).ok()
     }

@@ -1,5 +1,6 @@
 //! The first and the last statement of the transaction of `once`.
 
+use super::transaction_id::{TransactionId, server};
 use crate::context::Context;
 use crate::error::Error;
 use crate::once_transaction::Query;
@@ -8,20 +9,23 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
 
-const BEGIN: &str = "\
-SELECT queen.begin_once(a.consumer, a.ids, a.group)::text
-  FROM json_to_record($1::json) a (consumer text, ids uuid[], \"group\" text)";
+const BEGIN: &str = concat!(
+    "SELECT (queen.begin_once(a.consumer, a.ids, a.group)::jsonb || jsonb_build_object('server', ",
+    server!(),
+    "))::text FROM json_to_record($1::json) a (consumer text, ids uuid[], \"group\" text)"
+);
 
 const FINISH: &str = "\
 SELECT queen.finish_once(a.transaction, a.consumer, a.ids, a.group, a.lease, a.messages, a.acks::json)::text
   FROM json_to_record($1::json) a (transaction text, consumer text, ids uuid[], \"group\" text, lease uuid, messages int,
                                    acks text)";
 
-/// The result of `queen.begin_once`.
+/// The result of [`BEGIN`].
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Begun {
-    pub transaction: String,
+    #[serde(flatten)]
+    pub id: TransactionId,
     pub is_new: Vec<bool>,
 }
 

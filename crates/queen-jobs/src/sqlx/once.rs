@@ -2,11 +2,14 @@
 //! `begin` into a savepoint.
 
 use super::with_literal;
+use crate::connections;
 use crate::error::{Error, JobError};
+use crate::once::watchdog::ANSWER_TIMEOUT;
 use crate::once::{Borrowing, LendsTo, OncePool};
-use crate::once_transaction::{NoConnection, Query, Source, Transaction};
+use crate::once_transaction::{NoConnection, PooledConnection, Query, Source, Transaction};
 use futures_util::future::BoxFuture;
-use sqlx::{AssertSqlSafe, PgConnection, PgPool, PgTransaction, Row};
+use sqlx::pool::PoolConnection;
+use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool, PgTransaction, Postgres, Row};
 use std::sync::Arc;
 
 impl OncePool for &PgPool {
@@ -32,14 +35,18 @@ where
 }
 
 impl Source for PgPool {
-    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn Transaction>, NoConnection>> {
+    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn PooledConnection>, NoConnection>> {
         Box::pin(async {
-            match self.begin().await {
-                Ok(transaction) => Ok(Box::new(Pooled(Some(transaction))) as Box<dyn Transaction>),
+            match PgPool::acquire(self).await {
+                Ok(connection) => Ok(Box::new(Pooled(connection)) as Box<dyn PooledConnection>),
                 Err(error @ sqlx::Error::PoolTimedOut) => Err(NoConnection::Busy(error.into())),
                 Err(error) => Err(NoConnection::Failed(error.into())),
             }
         })
+    }
+
+    fn close_idle(&self) {
+        connections::Pool::close_idle(self);
     }
 }
 
@@ -52,21 +59,49 @@ async fn run(connection: &mut PgConnection, query: &Query) -> Result<String, Err
     Ok(rows.first().map(|row| row.try_get(0)).transpose()?.unwrap_or_default())
 }
 
-/// `None` after the commit.
-struct Pooled(Option<PgTransaction<'static>>);
+struct Pooled(PoolConnection<Postgres>);
+
+impl PooledConnection for Pooled {
+    fn transaction(&mut self) -> Box<dyn Transaction + '_> {
+        Box::new(OwnTransaction { unopened: Some(&mut *self.0), open: None })
+    }
+}
+
+impl Drop for Pooled {
+    /// sqlx tests a returned connection without a deadline, so a silent one would use up a place of the pool for ever.
+    fn drop(&mut self) {
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(tokio::time::timeout(ANSWER_TIMEOUT, self.0.return_to_pool()));
+        }
+    }
+}
+
+/// Both are `None` after the commit.
+struct OwnTransaction<'c> {
+    unopened: Option<&'c mut PgConnection>,
+    open: Option<PgTransaction<'c>>,
+}
 
 fn ended() -> Error {
     Error::Database("the transaction has ended".into())
 }
 
-impl Transaction for Pooled {
+impl Transaction for OwnTransaction<'_> {
     fn run_query<'a>(&'a mut self, query: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async { run(self.as_sqlx().ok_or_else(ended)?, query).await })
     }
 
+    fn open_with<'a>(&'a mut self, first: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async move {
+            let connection = self.unopened.take().ok_or_else(ended)?;
+            self.open = Some(connection.begin().await?);
+            self.run_query(first).await
+        })
+    }
+
     fn commit_with<'a>(&'a mut self, last: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async {
-            let mut transaction = self.0.take().ok_or_else(ended)?;
+            let mut transaction = self.open.take().ok_or_else(ended)?;
             let result = run(&mut transaction, last).await?;
             transaction.commit().await?;
             Ok(result)
@@ -74,7 +109,7 @@ impl Transaction for Pooled {
     }
 
     fn as_sqlx(&mut self) -> Option<&mut PgConnection> {
-        self.0.as_deref_mut()
+        self.open.as_deref_mut()
     }
 }
 

@@ -1,9 +1,11 @@
 //! The transactions of `once` with tokio-postgres. BEGIN and COMMIT travel with queen's statements, which the driver's own
 //! `Transaction` would not allow.
 
+use crate::connections;
 use crate::error::{BoxError, Error, JobError};
+use crate::once::watchdog::ANSWER_TIMEOUT;
 use crate::once::{Borrowing, LendsTo, OncePool};
-use crate::once_transaction::{NoConnection, Query, Source, Transaction};
+use crate::once_transaction::{NoConnection, PooledConnection, Query, Source, Transaction};
 use deadpool_postgres::{Object, Pool, PoolError, TimeoutType};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};
@@ -35,14 +37,22 @@ impl OncePool for &Pool {
 }
 
 impl Source for Pool {
-    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn Transaction>, NoConnection>> {
+    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn PooledConnection>, NoConnection>> {
         Box::pin(async {
             match self.get().await {
-                Ok(object) => Ok(Pooled::boxed(DeadpoolClient(object))),
+                Ok(object) => {
+                    let client = Arc::new(DeadpoolClient(object));
+                    let pooled = Pooled { client: client.clone(), removable: Some(client), is_open: false };
+                    Ok(Box::new(pooled) as Box<dyn PooledConnection>)
+                }
                 Err(error @ PoolError::Timeout(TimeoutType::Wait)) => Err(NoConnection::Busy(error.into())),
                 Err(error) => Err(NoConnection::Failed(error.into())),
             }
         })
+    }
+
+    fn close_idle(&self) {
+        connections::Pool::close_idle(self);
     }
 }
 
@@ -75,10 +85,10 @@ struct OtherPool<F>(F);
 
 impl<F> Source for OtherPool<F>
 where
-    F: Fn() -> BoxFuture<'static, Result<Box<dyn Transaction>, BoxError>> + Send + Sync,
+    F: Fn() -> BoxFuture<'static, Result<Box<dyn PooledConnection>, BoxError>> + Send + Sync,
 {
     /// Any error of an unknown pool may be its timeout.
-    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn Transaction>, NoConnection>> {
+    fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn PooledConnection>, NoConnection>> {
         Box::pin(self.0().map(|result| result.map_err(|error| NoConnection::Busy(Error::Database(error)))))
     }
 }
@@ -95,17 +105,25 @@ async fn run(client: &Client, query: &Query) -> Result<String, Error> {
 
 struct Pooled {
     client: Arc<dyn Deref<Target = Client> + Send + Sync>,
+    /// The same client, if it can be taken out of its pool.
+    removable: Option<Arc<DeadpoolClient>>,
     is_open: bool,
 }
 
 impl Pooled {
-    fn boxed(client: impl Deref<Target = Client> + Send + Sync + 'static) -> Box<dyn Transaction> {
-        Box::new(Self { client: Arc::new(client), is_open: false })
+    fn boxed(client: impl Deref<Target = Client> + Send + Sync + 'static) -> Box<dyn PooledConnection> {
+        Box::new(Self { client: Arc::new(client), removable: None, is_open: false })
+    }
+}
+
+impl PooledConnection for Pooled {
+    fn transaction(&mut self) -> Box<dyn Transaction + '_> {
+        Box::new(self)
     }
 }
 
 /// The driver sends a statement when its future is first polled, and `join` polls in order.
-impl Transaction for Pooled {
+impl Transaction for &mut Pooled {
     fn run_query<'a>(&'a mut self, query: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(run(&self.client, query))
     }
@@ -137,7 +155,7 @@ impl Transaction for Pooled {
 
 impl Drop for Pooled {
     /// Sends ROLLBACK at once. The pool gets the connection back after the answer, because a statement of a dropped
-    /// handler may still run.
+    /// handler may still run. Without an answer, the pool replaces it.
     fn drop(&mut self) {
         if !self.is_open {
             return;
@@ -147,7 +165,14 @@ impl Drop for Pooled {
         if rollback.as_mut().now_or_never().is_none()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(rollback);
+            let removable = self.removable.take();
+            runtime.spawn(async move {
+                let Some(client) = removable else { return rollback.await };
+                let is_silent = tokio::time::timeout(ANSWER_TIMEOUT, rollback).await.is_err();
+                if is_silent && let Some(DeadpoolClient(object)) = Arc::into_inner(client) {
+                    drop(Object::take(object));
+                }
+            });
         }
     }
 }

@@ -30,6 +30,15 @@ pub(super) struct Leases {
     lost: Arc<Mutex<Vec<Held>>>,
 }
 
+/// Which of the handlers that have lost their leases in an outage count as stuck.
+#[derive(Clone, Copy)]
+pub(super) enum CountLost {
+    None,
+    /// For the probe, which must not restart all workers while the outage lasts.
+    Reported,
+    All,
+}
+
 pub(super) struct Held {
     key: MessageKey,
     task: AbortHandle,
@@ -37,6 +46,10 @@ pub(super) struct Held {
     started: Instant,
     /// When the broker has said that the message has left a lease that was not over yet.
     cancelled: Option<Instant>,
+    /// When the lease was found to have ended, for any reason.
+    lost_at: Option<Instant>,
+    /// Whether the database has answered a report that counted the handler as stuck after the loss of its lease.
+    is_reported_lost: bool,
     /// The end of the lease by our own clock, or `None` if it has passed. It counts from before the call that has begun
     /// or renewed the lease, so it is never later than the broker's.
     ends: Option<Instant>,
@@ -52,20 +65,32 @@ impl Held {
             failures,
             started: Instant::now(),
             cancelled: None,
+            lost_at: None,
+            is_reported_lost: false,
             ends: Some(ends),
             has_abandoned_sibling: false,
         }
     }
 
-    fn is_stuck(&self, timeout: Option<Duration>) -> bool {
+    fn has_outlived_lease(&self) -> bool {
+        self.lost_at.is_some_and(|time| time.elapsed() >= STUCK_AFTER)
+    }
+
+    fn is_stuck(&self, timeout: Option<Duration>, count_lost: CountLost) -> bool {
+        let is_lost = match count_lost {
+            CountLost::None => false,
+            CountLost::Reported => self.is_reported_lost,
+            CountLost::All => self.has_outlived_lease(),
+        };
         let used = self.key.progress.time_used(self.started);
         let is_overdue = timeout.is_some_and(|limit| used >= limit.saturating_add(STUCK_AFTER));
-        (is_overdue || self.cancelled.is_some_and(|time| time.elapsed() >= STUCK_AFTER))
+        (is_overdue || is_lost || self.cancelled.is_some_and(|time| time.elapsed() >= STUCK_AFTER))
             && !self.task.is_finished()
             && !self.key.progress.has_returned()
     }
 
-    fn drop_handler(&self) {
+    fn drop_handler(&mut self) {
+        self.lost_at.get_or_insert_with(Instant::now);
         if !self.task.is_finished() && !self.key.progress.is_lost() {
             let message_id = self.key.message_id;
             warn!(%message_id, "the lease of the job has ended, or the job was cancelled, so its handler is dropped");
@@ -81,18 +106,25 @@ impl Leases {
     }
 
     /// Drops the handler of a message that has left [`Self::held`].
-    fn lose(&self, held: Held) {
+    fn lose(&self, mut held: Held) {
         held.drop_handler();
         self.lost.lock().unwrap_or_else(PoisonError::into_inner).push(held);
     }
 
-    /// Returns the number of handlers that go on after their time limit or their cancellation. A lease that has ended in
-    /// an outage does not count, because all workers would be restarted for that.
-    pub fn stuck(&self, timeout: Option<Duration>) -> usize {
+    /// Returns the number of handlers that go on after their time limit, their cancellation, or the loss of their lease.
+    pub fn stuck(&self, timeout: Option<Duration>, count_lost: CountLost) -> usize {
         let held = self.lock();
         let mut lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
         lost.retain(|one| !one.task.is_finished());
-        held.values().chain(&*lost).filter(|one| one.is_stuck(timeout)).count()
+        held.values().chain(&*lost).filter(|one| one.is_stuck(timeout, count_lost)).count()
+    }
+
+    pub fn note_answered_report(&self) {
+        let mut held = self.lock();
+        let mut lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        for one in held.values_mut().chain(&mut *lost) {
+            one.is_reported_lost = one.has_outlived_lease();
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -199,7 +231,10 @@ impl Leases {
                 }
             }
             if let Err(error) = result {
-                warn!("cannot renew leases: {}", error.for_log());
+                // A lock is usual while a handler commits.
+                if !error.is_locked() {
+                    warn!("cannot renew leases: {}", error.for_log());
+                }
                 next = Instant::now() + DATABASE_RETRY_PAUSE.min(lease / 6);
             }
         }
@@ -220,7 +255,22 @@ impl Leases {
         }
     }
 
+    /// A locked lease does not keep the others from their renewal.
     async fn renew(&self, broker: &dyn Backend, asked: &BTreeSet<Uuid>, lease: Duration) -> Result<(), Error> {
+        let mut result = self.renew_together(broker, asked, lease).await;
+        if asked.len() > 1 && result.as_ref().is_err_and(Error::is_locked) {
+            result = Ok(());
+            for id in asked {
+                match self.renew_together(broker, &BTreeSet::from([*id]), lease).await {
+                    Err(error) if error.is_locked() => result = Err(error),
+                    other => other?,
+                }
+            }
+        }
+        result
+    }
+
+    async fn renew_together(&self, broker: &dyn Backend, asked: &BTreeSet<Uuid>, lease: Duration) -> Result<(), Error> {
         let sent = Instant::now();
         let renewed = broker.renew(&Vec::from_iter(asked.iter().copied()), lease).await?;
         self.extend(asked, renewed, sent + lease);
@@ -301,10 +351,10 @@ mod tests {
             leases.insert(Held::new(job(1).0, task.abort_handle(), 0, Instant::now() + rest_of_lease));
             leases.extend(&leases.live(), Vec::new(), Instant::now());
             tokio::time::advance(2 * STUCK_AFTER).await;
-            assert_eq!([None, Some(STUCK_AFTER)].map(|limit| leases.stuck(limit)), [stuck, 1]);
+            assert_eq!([None, Some(STUCK_AFTER)].map(|limit| leases.stuck(limit, CountLost::Reported)), [stuck, 1]);
             drop(release);
             drop(task.await);
-            assert_eq!(leases.stuck(Some(STUCK_AFTER)), 0);
+            assert_eq!(leases.stuck(Some(STUCK_AFTER), CountLost::All), 0);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tells the broker that the worker is alive, and which leases it holds.
 
 use super::Worker;
-use super::leases::Leases;
+use super::leases::{CountLost, Leases};
 use crate::backend::{Backend, Presence, process_name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -49,8 +49,8 @@ impl Reporter {
             let mut has_warned = false;
             loop {
                 presence.leases = Vec::from_iter(leases.live());
-                presence.stuck = leases.stuck(time_limit);
-                if let Err(error) = broker.report(&presence).await
+                presence.stuck = leases.stuck(time_limit, CountLost::All);
+                if let Err(error) = broker.report(&presence).await.inspect(|()| leases.note_answered_report())
                     && !std::mem::replace(&mut has_warned, true)
                 {
                     warn!("cannot report this worker, so the console may not list it: {}", error.for_log());

@@ -1,7 +1,7 @@
 //! Shows whether a worker can start jobs.
 
 use super::Worker;
-use super::leases::Leases;
+use super::leases::{CountLost, Leases};
 use crate::error::Error;
 use std::convert::Infallible;
 use std::fs::{self, File};
@@ -53,14 +53,14 @@ impl Probe {
     }
 
     /// Touches the file of a worker that is ready, unless all places are stuck.
-    pub async fn watch(&self, timeout: Option<Duration>) -> Infallible {
+    pub async fn watch(&self, timeout: Option<Duration>, count_lost: CountLost) -> Infallible {
         let mut was_stuck = false;
         loop {
-            let is_stuck = self.leases.stuck(timeout) >= self.places;
+            let is_stuck = self.leases.stuck(timeout, count_lost) >= self.places;
             if is_stuck && !was_stuck {
                 error!(
-                    "all {} places are stuck: their handlers block their threads after their time limit or their \
-                     cancellation, so the worker can start no job",
+                    "all {} places are stuck: their handlers block their threads after their time limit, their \
+                     cancellation or the loss of their lease, so the worker can start no job",
                     self.places
                 );
             }

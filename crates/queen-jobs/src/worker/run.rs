@@ -35,7 +35,7 @@ use uuid::Uuid;
 const END_GAP: Duration = Duration::from_millis(1);
 const MAX_END_DELAY: Duration = Duration::from_millis(5);
 /// The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
-/// after a crash. Jobs that wait for a shard may use up this limit, so it is doubled while there are any.
+/// after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any.
 const MAX_UNSETTLED: usize = 16;
 
 /// A job that was lost with its worker this often may kill this process, too. The worker then takes no other jobs for
@@ -156,7 +156,7 @@ struct Run {
     settling: JoinSet<Vec<Ended>>,
     waiting: JoinSet<()>,
     ended: Vec<Ended>,
-    /// The ended jobs whose shard cannot be reached, and when to try again.
+    /// The ended jobs that are locked or whose shard cannot be reached, and when to try again.
     postponed: Vec<Ended>,
     retry_at: Option<Instant>,
     /// A job that may kill this process, and the time until which it runs alone.

@@ -99,12 +99,14 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
         if settlements.is_empty() {
             break;
         }
-        broker.settle(&Settling { group, settlements: &settlements, completed_leases: &[] }).await?;
+        broker
+            .settle(&Settling { group, settlements: &settlements, completed_leases: &[], lock_timeout: None })
+            .await?;
         // An ordered partition delivers its next job only now.
         queues.retain(|queue| queue.mode != Mode::Parallel || shared.worker.events.is_some());
     }
     if !repeated.is_empty() {
-        broker.settle(&Settling { group, settlements: &repeated, completed_leases: &[] }).await?;
+        broker.settle(&Settling { group, settlements: &repeated, completed_leases: &[], lock_timeout: None }).await?;
     }
     Ok(std::mem::take(&mut *attempts.lock().unwrap_or_else(PoisonError::into_inner)))
 }

@@ -1,7 +1,7 @@
 //! Starts and ends what surrounds the loop of a worker: its probe, its queues, its reports and its declarations.
 
 use super::keep::Keepers;
-use super::leases::Leases;
+use super::leases::{CountLost, Leases};
 use super::presence::{Reporter, new_name};
 use super::probe::Probe;
 use super::setup::{Setup, declare_if_allowed};
@@ -45,10 +45,11 @@ async fn serve(
     let mut keepers = Keepers::new(broker, name.clone());
     let declared = declare(&mut worker, &setup, &mut keepers, stop.as_mut()).await;
     if let Ok(Some(())) = declared {
+        let count_lost = if setup.defaults.lost_leases_fail_probe { CountLost::Reported } else { CountLost::None };
         // The probe has no task of its own, so that it fails if the worker's task is held up.
         tokio::select! {
             biased;
-            never = probe.watch(worker.timeout) => match never {},
+            never = probe.watch(worker.timeout, count_lost) => match never {},
             () = run::run(worker, name, database, setup.queues, leases, &probe, stop) => {}
         }
     }
