@@ -8,8 +8,14 @@ from queen_jobs import current_job
 
 QUEUE = "orders_example"
 
+keepalives = {"connect_timeout": 3, "keepalives_idle": 10, "keepalives_interval": 5, "tcp_user_timeout": 15_000}
 pool = ConnectionPool(
-    os.environ["DATABASE_URL"], min_size=0, max_size=4, check=ConnectionPool.check_connection, open=True
+    os.environ["DATABASE_URL"],
+    min_size=0,
+    max_size=4,
+    check=ConnectionPool.check_connection,
+    kwargs=keepalives,
+    open=True,
 )
 
 

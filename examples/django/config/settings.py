@@ -8,7 +8,8 @@ ROOT_URLCONF = "config.urls"
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 INSTALLED_APPS = ["shop"]
 
-_database = conninfo_to_dict(os.environ["DATABASE_URL"])
+_keepalives = {"connect_timeout": 3, "keepalives_idle": 10, "keepalives_interval": 5, "tcp_user_timeout": 15_000}
+_database = _keepalives | conninfo_to_dict(os.environ["DATABASE_URL"])
 DATABASES = {
     "default": {"ENGINE": "django.db.backends.postgresql", "NAME": _database.pop("dbname"), "OPTIONS": _database}
 }

@@ -6,7 +6,9 @@ from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 url = make_url(os.environ["DATABASE_URL"])
-engine = create_async_engine(url.set(drivername="postgresql+asyncpg"), pool_pre_ping=True)
+# asyncpg has no keepalives, so only these timeouts end the wait for a server that has vanished.
+timeouts = {"timeout": 10, "command_timeout": 60}
+engine = create_async_engine(url.set(drivername="postgresql+asyncpg"), pool_pre_ping=True, connect_args=timeouts)
 Session = async_sessionmaker(engine, expire_on_commit=False)
 
 

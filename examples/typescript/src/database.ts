@@ -10,7 +10,12 @@ export const url = process.env.DATABASE_URL ?? "";
 if (!url) throw new Error("set DATABASE_URL");
 
 // Without these listeners, a restart of PostgreSQL would end the process. The second is for clients that are checked out.
-const pool = new pg.Pool({ connectionString: url });
+const pool = new pg.Pool({
+  connectionString: url,
+  connectionTimeoutMillis: 10_000,
+  keepAlive: true,
+  keepAliveInitialDelayMillis: 10_000,
+});
 pool.on("error", (error) => console.error(`an idle connection has failed: ${error.message}`));
 pool.on("connect", (client) => client.on("error", () => {}));
 
