@@ -14,6 +14,7 @@ from uuid import UUID, uuid4
 
 import psycopg
 import pytest
+import sqlmodel
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -126,14 +127,20 @@ class PartlyReadable:
     share: "Fraction | None" = None
 
 
+class Holiday(sqlmodel.SQLModel, table=True):
+    """A table, whose constructor converts nothing."""
+
+    day: date = sqlmodel.Field(primary_key=True)
+
+
 async def test_more_annotations_are_converted_with_the_new_defaults(
     database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
 ) -> None:
-    kinds = tuple[Envelope[date], Dated, PartlyReadable]
-    payload = {"all": [{"day": "2030-01-02"}] * 3}
-    for connection, day, warned in [(recommended, date(2030, 1, 2), 0), (database, "2030-01-02", 3)]:
+    kinds = tuple[Envelope[date], Dated, PartlyReadable, Holiday]
+    payload = {"all": [{"day": "2030-01-02"}] * 4}
+    for connection, day, warned in [(recommended, date(2030, 1, 2), 0), (database, "2030-01-02", 4)]:
         [event] = await received(connection, dict[str, kinds], [json.dumps(payload)])
-        assert [one.day for one in event["all"]] == [day] * 3
+        assert [one.day for one in event["all"]] == [day] * 4
         assert warnings.text.count("a worker converts them") == warned
 
     @job("q", convert=True)
