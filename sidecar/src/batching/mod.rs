@@ -9,8 +9,9 @@
 //! - Unless the database is sharded, a second batch is sent concurrently only if the first has run longer than
 //!   [`SLOW_CALL`], or if at least [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting.
 //! - With a sharded database, each batch goes to a single shard, because one shard could commit while another fails.
-//! - If PostgreSQL refuses a batch, or it meets a locked partition, each request is retried alone, so that only the
-//!   invalid one fails, and only the locked one waits. A batch is not retried if PostgreSQL may have committed it.
+//! - If PostgreSQL refuses a batch, each request is retried alone, so that only the invalid one fails. If it meets a
+//!   locked partition, it is divided by partitions, so that only the locked ones wait.
+//! - A batch is not retried if PostgreSQL may have committed it.
 
 mod ack;
 mod push;
@@ -232,8 +233,12 @@ impl<K: Kind> Dispatcher<K> {
     /// Returns the partitions of the other retries.
     fn start_retries(&mut self) -> HashSet<u64> {
         let mut blocked = HashSet::new();
-        for retry in std::mem::take(&mut self.retries).into_iter().filter(|retry| !retry.waiting.reply.is_closed()) {
-            let keys = &retry.waiting.request.conflict_keys;
+        for mut retry in std::mem::take(&mut self.retries) {
+            retry.batch.retain(|waiting| !waiting.reply.is_closed());
+            if retry.batch.is_empty() {
+                continue;
+            }
+            let keys = &retry.conflict_keys;
             if keys.iter().any(|key| blocked.contains(key) || self.busy_keys.contains(key)) {
                 blocked.extend(keys.iter().copied());
                 self.retries.push(retry);
@@ -241,7 +246,7 @@ impl<K: Kind> Dispatcher<K> {
                 let keys = keys.clone();
                 let (lock_waits, metrics) = (self.lock_waits.clone(), self.metrics.clone());
                 let task = self.tasks.spawn(async move {
-                    send::alone(&lock_waits, &metrics, retry).await;
+                    send::again(&lock_waits, &metrics, retry).await;
                     Vec::new()
                 });
                 self.occupy(task.id(), keys);

@@ -5,16 +5,18 @@ use crate::database::lock_waits::{Attempt, LockWaits, LockingCall};
 use crate::error::CallError;
 use crate::json;
 use crate::metrics::Metrics;
+use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// A request of a batch that PostgreSQL has rolled back.
+/// Requests for the same partitions, from a batch that PostgreSQL has rolled back.
 pub(super) struct Retry<K: Kind> {
-    pub waiting: WaitingRequest<K>,
+    pub conflict_keys: Vec<u64>,
+    pub batch: Vec<WaitingRequest<K>>,
     began: Instant,
 }
 
-/// Sends requests in one call. Returns them if each must be retried alone.
+/// Sends requests in one call. Returns them if they must be retried apart.
 pub(super) async fn together<K: Kind>(
     lock_waits: Arc<LockWaits>,
     metrics: Arc<Metrics>,
@@ -31,19 +33,56 @@ pub(super) async fn together<K: Kind>(
         lock_waits.try_shared(call).await
     };
     metrics.batch(K::OPERATION, requests.iter().map(|request| request.items).sum(), began.elapsed());
-    let result = match attempt {
-        Attempt::Ended(result) if batch.len() == 1 || !matches!(result, Err(CallError::Refused { .. })) => result,
-        _ => return batch.into_iter().map(|waiting| Retry { waiting, began }).collect(),
+    let parts = match attempt {
+        Attempt::Locked => by_partitions(batch, |waiting| &waiting.request.conflict_keys),
+        Attempt::Ended(Err(CallError::Refused { .. })) if batch.len() > 1 => {
+            batch.into_iter().map(|waiting| vec![waiting]).collect()
+        }
+        Attempt::Ended(result) => {
+            answer(&metrics, batch, result);
+            Vec::new()
+        }
     };
-    answer(&metrics, batch, result);
-    Vec::new()
+    parts
+        .into_iter()
+        .map(|batch| Retry { conflict_keys: batch[0].request.conflict_keys.clone(), batch, began })
+        .collect()
 }
 
-pub(super) async fn alone<K: Kind>(lock_waits: &LockWaits, metrics: &Metrics, Retry { waiting, began }: Retry<K>) {
-    let json = waiting.request.json_array();
-    let call = LockingCall { tenant: waiting.request.tenant, sql: K::STATEMENT, params: &[&json] };
-    let result = lock_waits.retry(call, began).await;
-    answer(metrics, vec![waiting], result);
+/// Keeps requests with equal keys together, because each part costs a commit. None overtakes one with which it shares a key.
+fn by_partitions<T>(requests: Vec<T>, keys_of: impl Fn(&T) -> &[u64]) -> Vec<Vec<T>> {
+    let mut parts: Vec<Vec<T>> = Vec::new();
+    let mut last_part_with = HashMap::<u64, usize>::new();
+    for request in requests {
+        let keys = keys_of(&request);
+        match keys.iter().filter_map(|key| last_part_with.get(key).copied()).max() {
+            Some(last) if keys_of(&parts[last][0]) == keys => parts[last].push(request),
+            _ => {
+                last_part_with.extend(keys.iter().map(|&key| (key, parts.len())));
+                parts.push(vec![request]);
+            }
+        }
+    }
+    parts
+}
+
+/// Repeats the requests in one call, and one by one if PostgreSQL refuses that.
+pub(super) async fn again<K: Kind>(lock_waits: &LockWaits, metrics: &Metrics, Retry { batch, began, .. }: Retry<K>) {
+    let Some(tenant) = batch.first().map(|first| first.request.tenant) else { return };
+    let retry = |json: String| async move {
+        lock_waits.retry(LockingCall { tenant, sql: K::STATEMENT, params: &[&json] }, began).await
+    };
+    let json = json::array(batch.iter().map(|waiting| waiting.request.json.as_str()));
+    let result = retry(json).await;
+    if batch.len() == 1 || !matches!(result, Err(CallError::Refused { .. })) {
+        return answer(metrics, batch, result);
+    }
+    for waiting in batch {
+        if !waiting.reply.is_closed() {
+            let result = retry(waiting.request.json_array()).await;
+            answer(metrics, vec![waiting], result);
+        }
+    }
 }
 
 fn answer<K: Kind>(metrics: &Metrics, batch: Vec<WaitingRequest<K>>, result: Result<String, CallError>) {
@@ -60,5 +99,17 @@ fn answer<K: Kind>(metrics: &Metrics, batch: Vec<WaitingRequest<K>>, result: Res
                 _ = waiting.reply.send(Err(error.clone()));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_share_a_retry_unless_one_would_overtake_another() {
+        let keys: [&'static [u64]; 8] = [&[1], &[2], &[1], &[1, 2], &[3], &[1, 2], &[1], &[1, 2]];
+        let parts = by_partitions((0..keys.len()).collect(), |&request| keys[request]);
+        assert_eq!(parts, [vec![0, 2], vec![1], vec![3, 5], vec![4], vec![6], vec![7]]);
     }
 }

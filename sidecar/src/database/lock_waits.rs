@@ -11,8 +11,10 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep};
 use tokio_postgres::error::SqlState;
 
-/// Long enough for the commits of others, so that a busy partition does not count as locked.
-const FIRST_LOCK_TIMEOUT: Duration = Duration::from_millis(500);
+/// A first attempt waits for so many commits of others, so that a busy partition does not count as locked.
+const AWAITED_COMMITS: u32 = 8;
+/// They are few, because each makes a prepared statement.
+const FIRST_LOCK_TIMEOUTS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(5)];
 const RETRY_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A call that locks partitions or cursors. Its statement has no `FROM`.
@@ -29,16 +31,39 @@ pub enum Attempt {
     Locked,
 }
 
+/// The durations of the last successful calls. The shortest stands for a commit, because others may have waited for a lock.
+#[derive(Default)]
+struct RecentCalls([Duration; 3]);
+
+impl RecentCalls {
+    fn add(&mut self, duration: Duration) {
+        self.0.rotate_right(1);
+        self.0[0] = duration;
+    }
+
+    fn first_lock_timeout(&self) -> Duration {
+        let commit = self.0.into_iter().min().unwrap_or_default();
+        let [shorter @ .., longest] = FIRST_LOCK_TIMEOUTS;
+        shorter.into_iter().find(|limit| *limit >= AWAITED_COMMITS * commit).unwrap_or(longest)
+    }
+}
+
 pub struct LockWaits {
     database: Database,
     may_wait: Semaphore,
     /// Retries that may not wait share one connection.
     retrying: Mutex<()>,
+    recent: Mutex<RecentCalls>,
 }
 
 impl LockWaits {
     pub fn new(database: Database, max_waiting_calls: usize) -> LockWaits {
-        LockWaits { database, may_wait: Semaphore::new(max_waiting_calls), retrying: Mutex::default() }
+        LockWaits {
+            database,
+            may_wait: Semaphore::new(max_waiting_calls),
+            retrying: Mutex::default(),
+            recent: Mutex::default(),
+        }
     }
 
     pub async fn call(&self, call: LockingCall<'_>) -> Result<String, CallError> {
@@ -59,7 +84,8 @@ impl LockWaits {
 
     /// Makes the first attempt of a call whose wait would delay others.
     pub async fn try_shared(&self, call: LockingCall<'_>) -> Attempt {
-        self.run_with_lock_timeout(call, FIRST_LOCK_TIMEOUT).await
+        let limit = self.recent.lock().await.first_lock_timeout();
+        self.run_with_lock_timeout(call, limit).await
     }
 
     /// Repeats a call that was rolled back, at least once, and with growing pauses until it may wait in PostgreSQL.
@@ -84,7 +110,17 @@ impl LockWaits {
     }
 
     async fn run(&self, call: LockingCall<'_>) -> Result<String, CallError> {
-        self.database.call(call.tenant, call.sql, call.params).await
+        self.run_as(call, call.sql).await
+    }
+
+    async fn run_as(&self, call: LockingCall<'_>, sql: &str) -> Result<String, CallError> {
+        let began = Instant::now();
+        let result = self.database.call(call.tenant, sql, call.params).await?;
+        let duration = began.elapsed();
+        if duration < RETRY_LOCK_TIMEOUT || !reports_rollback(&result) {
+            self.recent.lock().await.add(duration);
+        }
+        Ok(result)
     }
 
     async fn run_with_lock_timeout(&self, call: LockingCall<'_>, limit: Duration) -> Attempt {
@@ -94,7 +130,7 @@ impl LockWaits {
         }
         let sql = format!("{} FROM set_config('lock_timeout', '{}', true)", call.sql, limit.as_millis());
         let began = Instant::now();
-        match self.database.call(call.tenant, &sql, call.params).await {
+        match self.run_as(call, &sql).await {
             Err(CallError::Refused { state, .. }) if state == SqlState::LOCK_NOT_AVAILABLE.code() => Attempt::Locked,
             Ok(result) if began.elapsed() >= limit && reports_rollback(&result) => Attempt::Locked,
             result => Attempt::Ended(result),
@@ -114,5 +150,20 @@ fn still_locked() -> CallError {
     CallError::Refused {
         state: SqlState::LOCK_NOT_AVAILABLE.code().to_owned(),
         message: format!("another transaction holds a lock (the time limit is {seconds} seconds); nothing was changed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_series_of_slow_calls_lengthens_the_first_wait() {
+        let mut recent = RecentCalls::default();
+        let timeouts = [3, 20_000, 200, 700, 700, 700, 3].map(|milliseconds| {
+            recent.add(Duration::from_millis(milliseconds));
+            recent.first_lock_timeout().as_millis()
+        });
+        assert_eq!(timeouts, [500, 500, 500, 2000, 2000, 5000, 500]);
     }
 }
