@@ -15,8 +15,8 @@ use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
-    first_poll, flow_turn, hold, job_value, maintenance_progress, partition, replay_plan, schedule_run, stored_time,
-    subscription, timer,
+    first_poll, flow_turn, hold, job_value, maintenance_progress, partition, replay_plan, schedule_run, signs_of_life,
+    stored_time, subscription, timer,
 };
 use queen_core::id;
 
@@ -60,6 +60,7 @@ fn adapt_to(tables: &Tables, step: i64, now: i64) {
         job_value::date_back(now);
         cron::forget_wrong_clock(now);
         schedule_run::date_back(step, now);
+        signs_of_life::date_back(now);
         timer::make_late_ones_due(now);
         replay_plan::restart_paces(now);
         transaction::wake_worker();

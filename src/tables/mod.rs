@@ -59,6 +59,7 @@ pub mod restored_table;
 mod scan_starts;
 pub mod schedule_run;
 pub mod segment;
+pub mod signs_of_life;
 pub mod start_offset;
 mod stored_record;
 pub mod stored_time;

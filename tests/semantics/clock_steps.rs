@@ -209,3 +209,34 @@ async fn schedules_go_on_after_a_clock_that_was_far_ahead_and_repeat_no_time_aft
         assert_eq!(db.rows("SELECT count(*) FROM queen.schedule_run WHERE run_at > now()").await, "0");
     }
 }
+
+#[tokio::test]
+async fn only_a_living_worker_keeps_its_claims_after_a_step_back() {
+    for (living, expected) in [(1, "all|1|changed"), (2, "none|0|superseded")] {
+        let (db, clock) = queue("{}").await;
+        let workers = [
+            ("old", 1, r#"{"handlers": [{"types": ["a"]}], "ordered": false}"#, r#"["a"]"#),
+            ("new", 2, r#"{"handlers": [{"types": ["b"]}]}"#, r#"["b"]"#),
+        ];
+        let reports = workers.map(|(name, _, settings, types)| {
+            format!(r#"SELECT queen.report_worker('{name}', 'g', '{{events}}', '{{"subscriber": {settings}, "jobTypes": {types}}}')"#)
+        });
+        for ((name, rate, settings, _), report) in workers.iter().zip(&reports) {
+            db.run(&format!("SELECT queen.declare_events('events', 'g', '{settings}'); {report}")).await;
+            db.run(&format!("SELECT queen.keep_rate('{name}', true, 'q', {rate}, 1), pg_sleep(1)")).await;
+        }
+        clock.step(HOURS_BACK);
+        for _ in 0..10 {
+            db.run(&reports[..living].join(";")).await;
+            housekeeping_after(&db, 10).await;
+        }
+        db.run(r#"SELECT queen.push('events', '{"type": "b"}')"#).await;
+        let for_old = format!(
+            "SELECT options ->> 'parallel', (SELECT count(*) FROM queen.pop_events('events', 'g', '{}')),
+                    (SELECT status FROM queen.keep_rate('old', false, 'q', 1, 1))
+               FROM queen.consumer_groups WHERE queue = 'events'",
+            workers[0].2
+        );
+        assert_eq!(db.rows(&for_old).await, expected);
+    }
+}

@@ -58,7 +58,7 @@ impl Claim {
 /// Returns since when a worker has reached the database without a pause, given its first and its last report.
 pub fn heard_since(reports: Option<(i64, i64)>, now: i64) -> i64 {
     match reports {
-        Some((first, last)) if now - last < SILENCE => first,
+        Some((first, last)) if now - last < SILENCE => first.min(now),
         Some(_) => now,
         None => i64::MIN,
     }
