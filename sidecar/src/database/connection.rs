@@ -5,7 +5,7 @@
 //! transaction sets what it needs. `TimeZone` stays, because a time without a zone means the database's zone, and the
 //! driver sets `client_encoding` at the login.
 
-use super::probe::ServerSession;
+use super::server_session::ServerSession;
 use super::shards::MissingShards;
 use super::{Param, Target, typed};
 use deadpool_postgres::ClientWrapper;

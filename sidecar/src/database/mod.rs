@@ -15,6 +15,7 @@ mod health;
 pub mod lock_waits;
 mod param;
 mod probe;
+mod server_session;
 pub mod shards;
 mod statement;
 mod target;

@@ -1,6 +1,7 @@
 //! Asks through a new connection whether the server still works on the call of a quiet one.
 
 use super::connection::Connection;
+use super::server_session::ServerSession;
 use super::typed;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -8,10 +9,6 @@ use tokio_postgres::Error;
 
 /// Time for the login, and again for the queries.
 const TIMEOUT: Duration = Duration::from_secs(10);
-
-const READ_SESSION: &str = "\
-    SELECT pg_catalog.pg_backend_pid(), extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text, \
-           pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT FROM pg_catalog.pg_foreign_server WHERE srvname = 'queen')";
 
 /// A session that waits for its client has not got our statement, or its answer does not reach us.
 const SESSION_WORKS: &str = "\
@@ -32,29 +29,6 @@ pub enum Finding {
     Unclear,
 }
 
-/// Where the statements of a connection run.
-#[derive(Default)]
-pub struct ServerSession {
-    /// `None` behind a pooler.
-    pid: Option<i32>,
-    /// Tells servers apart, also a standby from its primary.
-    server_start: String,
-    /// Several standbys or routers can serve at the same time. Another primary means a failover.
-    may_have_peers: bool,
-}
-
-impl ServerSession {
-    pub async fn read(connection: &Connection) -> Result<ServerSession, Error> {
-        let row = connection.client.query_typed_one(READ_SESSION, &[]).await?;
-        let pid: i32 = row.try_get(0)?;
-        Ok(ServerSession {
-            pid: queen_connect::announced_process_id(&connection.client).await.filter(|announced| *announced == pid),
-            server_start: row.try_get(1)?,
-            may_have_peers: row.try_get(2)?,
-        })
-    }
-}
-
 pub async fn run(quiet: &Connection) -> Finding {
     let _turn = quiet.target.probing.lock().await;
     let probe = match timeout(TIMEOUT, quiet.target.log_in()).await {
@@ -72,7 +46,7 @@ pub async fn run(quiet: &Connection) -> Finding {
 }
 
 async fn look_for(session: &ServerSession, probe: &Connection) -> Result<Finding, Error> {
-    let reached = ServerSession::read(probe).await?;
+    let reached = ServerSession::read(&probe.client).await?;
     let is_same_server = reached.server_start == session.server_start;
     let is_working = match session.pid {
         Some(pid) if is_same_server => {

@@ -1,7 +1,7 @@
 //! Opens connections to PostgreSQL, for the pool and outside of it.
 
 use super::connection::Connection;
-use super::probe::ServerSession;
+use super::server_session::ServerSession;
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
 use queen_connect::{ConnectError, Connector, Environment, Settings};
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl Target {
         let mut connection = self.log_in().await?;
         let first_queries = async {
             connection.read_defaults().await?;
-            ServerSession::read(&connection).await
+            ServerSession::read(&connection.client).await
         };
         connection.session = timeout(FIRST_QUERY_TIMEOUT, first_queries).await.map_err(|_| OpenError::Silence)??;
         Ok(connection)
