@@ -12241,7 +12241,7 @@ COMMENT ON COLUMN queen.workers.running IS 'Number of its leases at its last rep
 COMMENT ON COLUMN queen.workers.started_at IS 'Since when it has reported without a stop or a silence.';
 COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';
 COMMENT ON COLUMN queen.workers.state IS 'alive; silent, if it has not reported for 30 seconds; or stopped, if it has said so.';
-COMMENT ON COLUMN queen.workers.stuck IS 'How many of its places are held by functions that go on after their time limit or their cancellation. If these are all, status does not count the worker.';
+COMMENT ON COLUMN queen.workers.stuck IS 'How many of its places are held by functions that go on after their time limit, their cancellation or the loss of their lease. If these are all, status does not count the worker.';
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints,

@@ -5,7 +5,7 @@ use crate::broker::consume::claim::{Batch, ClaimRequest};
 use crate::broker::consume::read::POP_BYTES;
 use crate::broker::consume::read::events::Selection;
 use crate::broker::groups::start::Wish;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::table::Tables;
 use crate::tables::missed_count;
@@ -38,7 +38,8 @@ impl EventPop<'_> {
             let mut search = Search::new(tables, self.group, self.request(selection, leases), Ok(self.start), 0, None)?;
             search.of_known_group(self.tenant, self.queue, self.gid)?;
             let may_find_more = search.may_find_more();
-            selection = search.take_selection().expect("the request has a selection");
+            selection =
+                search.take_selection().ok_or_else(|| error(ErrorKind::Internal, "a search has lost its events"))?;
             for batches in search.found.chunk_by(|one, next| one.lease == next.lease) {
                 bytes += deliver(batches, &selection.subscriber)?;
                 leases += 1;
