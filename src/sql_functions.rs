@@ -150,6 +150,7 @@ sql_functions! {
     queen_declare_events => Confirms api::events::declare_events;
     queen_pop_events => Writes api::events::pop_events;
     queen_erase => Confirms api::queue::erase;
+    queen_oldest_live_lease => Reads api::stalls::oldest_live_lease;
     queen_overdue_leases => Reads api::stalls::overdue_leases;
     queen_stalls => Reads api::stalls::stalls;
     queen_configure_flow => Writes api::flows::configure_flow;

@@ -3861,13 +3861,17 @@ REVOKE ALL ON PROCEDURE queen.wait_job(text, uuid, int, text, text) FROM PUBLIC;
 
 -- Lists the transactions that have been open for a minute and hold up messages, each with the statement that ends it.
 --
--- The client of such a transaction has usually vanished or hangs. A transaction is listed if it holds messages whose
--- lease has ended, or if it has used queen and another session that uses queen waits for its locks. Only the default
--- tenant gets the second kind, which has no queue.
+-- The client of such a transaction has usually vanished or hangs. A transaction is listed in three cases, of which the
+-- last two have no queue, and only the default tenant gets them:
+--
+-- - It holds messages whose lease has ended.
+-- - It has used queen, and another session that uses queen waits for its locks.
+-- - It has called begin_once or process_once, and has been idle for a minute, and since before any live lease began. So
+--   it belongs to a handler that has lost its lease.
 --
 -- Result: The oldest first. pid is NULL for a prepared transaction. since is when it began or was prepared. waiting is the
 --         number of sessions that wait for it. statement rolls it back, and does nothing to a later transaction of the
---         same session. It needs a superuser or the transaction's own login.
+--         same session. It needs a superuser, the transaction's own login or, for a session, pg_signal_backend.
 -- Errors: None.
 -- Example: SELECT pid, login, since, queue, statement FROM queen.blocking_transactions();
 -- Tables: pg_stat_activity, pg_prepared_xacts and pg_locks; queen.ready, queen.cursor, queen.delivery (read).
@@ -3887,27 +3891,29 @@ DECLARE
     is_default_tenant constant boolean := queen.current_tenant() = '00000000-0000-0000-0000-000000000001';
 BEGIN
     RETURN QUERY
-    WITH old(pid, transaction, login, since, statement) AS MATERIALIZED (
-        SELECT a.pid, a.backend_xid, a.usename, a.xact_start,
-               format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = %s AND xact_start = %L;',
-                      a.pid, to_json(a.xact_start) #>> '{}')
+    WITH old(pid, transaction, login, since, idle_since, statement) AS MATERIALIZED (
+        SELECT a.pid, a.backend_xid, a.usename, a.xact_start, CASE a.state WHEN 'idle in transaction' THEN a.state_change END,
+               -- Every login sees backend_xid, so one without the right gets an error instead of no row.
+               format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = %s AND backend_xid %s;',
+                      a.pid, coalesce('= ' || quote_literal(a.backend_xid), 'IS NULL'))
           FROM pg_stat_activity a
          WHERE a.datname = current_database() AND a.backend_type = 'client backend' AND a.xact_start < long_ago
            AND a.pid <> pg_backend_pid()
          UNION ALL
-        SELECT NULL, p.transaction, p.owner, p.prepared, format('ROLLBACK PREPARED %L;', p.gid)
+        SELECT NULL, p.transaction, p.owner, p.prepared, NULL, format('ROLLBACK PREPARED %L;', p.gid)
           FROM pg_prepared_xacts p WHERE p.database = current_database() AND p.prepared < long_ago),
     -- The rest is read only if there is an old transaction.
     held AS MATERIALIZED (SELECT l.* FROM pg_locks l WHERE EXISTS (SELECT FROM old)),
     -- A prepared transaction has no pid, so the lock on its own id tells which other locks it has.
     user_of_queen AS MATERIALIZED (
         SELECT l.virtualtransaction, l.pid, array_agg(l.transactionid::text) FILTER (WHERE l.granted) AS transactions,
-               bool_or(NOT l.granted) AS waits
+               bool_or(NOT l.granted) AS waits,
+               bool_or(c.oid = 'queen.processed_in_group'::regclass AND l.mode = 'RowExclusiveLock') AS is_handler
           FROM held l LEFT JOIN pg_class c
             ON c.oid = l.relation AND l.database = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
          GROUP BY 1, 2 HAVING bool_or(c.relnamespace = 'queen'::regnamespace)),
     suspect AS MATERIALIZED (
-        SELECT o.*, u.waits,
+        SELECT o.*, u.waits, u.is_handler,
                (SELECT count(DISTINCT w.pid)
                   FROM held w JOIN user_of_queen waiter ON waiter.pid = w.pid
                   JOIN held h ON h.virtualtransaction = u.virtualtransaction AND h.granted
@@ -3918,7 +3924,9 @@ BEGIN
     overdue AS MATERIALIZED (SELECT l.* FROM queen.overdue_leases() l WHERE EXISTS (SELECT FROM suspect))
     SELECT s.pid, s.login::text COLLATE "default", s.since, l.queue, l.consumer_group, s.waiting, s.statement
       FROM suspect s LEFT JOIN overdue l ON l.transaction::text = s.transaction::text
-     WHERE l.queue IS NOT NULL OR is_default_tenant AND s.waiting > 0 AND NOT s.waits
+     WHERE l.queue IS NOT NULL OR is_default_tenant AND NOT s.waits
+       AND (s.waiting > 0 OR s.is_handler AND s.idle_since < long_ago
+                             AND s.idle_since < (SELECT coalesce(queen.oldest_live_lease(), 'infinity')))
      ORDER BY s.since, s.pid, l.queue, l.consumer_group;
 END
 $$;
@@ -4931,7 +4939,9 @@ BEGIN
                                         ELSE 'Session %s of %s has had a transaction open for %s seconds, and %s. '
                                              'If its client has vanished or hangs, roll it back: %s' END,
                                    b.pid, b.login, round(extract(epoch FROM now - b.since)),
-                                   CASE WHEN b.queue IS NULL THEN 'other sessions wait for it' ELSE 'holds messages whose lease has ended' END,
+                                   CASE WHEN b.queue IS NOT NULL THEN 'holds messages whose lease has ended'
+                                        WHEN b.waiting > 0 THEN 'other sessions wait for it'
+                                        ELSE 'keeps the locks of a handler that has lost its lease' END,
                                    b.statement))
            FROM queen.blocking_transactions() b LIMIT 10)
          UNION ALL
@@ -10682,6 +10692,24 @@ COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
 'Part of the views: returns the offset of the last message of a partition that was stored before a given time.
 Example: SELECT queen.offset_before(1, -1, 100, now());';
 REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
+
+-- functions/internal/oldest_live_lease.sql
+
+-- Part of blocking_transactions: returns when the oldest lease of any tenant began that has not ended, or NULL.
+--
+-- Errors: None.
+-- Example: SELECT queen.oldest_live_lease();
+-- Tables: queen.ready, queen.cursor, queen.delivery (read).
+-- Locks: None.
+CREATE FUNCTION queen.oldest_live_lease()
+    RETURNS timestamptz
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_oldest_live_lease';
+
+COMMENT ON FUNCTION queen.oldest_live_lease() IS
+'Part of blocking_transactions: returns when the oldest lease of any tenant began that has not ended, or NULL.
+Example: SELECT queen.oldest_live_lease();';
+REVOKE ALL ON FUNCTION queen.oldest_live_lease() FROM PUBLIC;
 
 -- functions/internal/overdue_leases.sql
 

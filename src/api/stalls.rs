@@ -1,5 +1,6 @@
 //! The SQL functions that list stalls of consumers and of producers.
 
+use crate::broker::inspect::lease_holders;
 use crate::broker::inspect::stalls::{self, Stall};
 use crate::broker::outcomes::watch::Lookouts;
 use crate::error::Result;
@@ -84,10 +85,14 @@ pub fn overdue_leases(call: &Call, _: NoArguments) -> Result<Datum> {
     let (tables, mut rows) = (&Tables::default(), call.rows());
     for queue in queue::of_tenant(tables, settings::tenant()?)? {
         for group in subscription::one_per_name(tables, queue.qid) {
-            for transaction in stalls::transactions_with_overdue_leases(tables, &group) {
+            for transaction in lease_holders::overdue_transactions(tables, &group) {
                 rows.put(&[Value::Int8(transaction.into()), Value::Text(&queue.name), Value::Text(&group.name)]);
             }
         }
     }
     rows.done()
+}
+
+pub fn oldest_live_lease(call: &Call, _: NoArguments) -> Result<Datum> {
+    Ok(call.value(Value::opt_time(lease_holders::oldest_live_start(&Tables::default()))))
 }

@@ -129,6 +129,7 @@ async fn problems_names_an_old_transaction_only_while_another_waits_for_it() {
         let clock = Clock::stop(cluster, &database);
         let (operator, first, second) = (open().await, open().await, open().await);
         operator.run("SELECT queen.push('q', '1')").await;
+        operator.run("SELECT queen.pop('q', lease_seconds => 3600)").await;
         first.run(&format!("BEGIN; {call}")).await;
         clock.advance(Duration::from_secs(61));
         assert_eq!(problems(&operator).await, 0);
@@ -144,6 +145,25 @@ async fn problems_names_an_old_transaction_only_while_another_waits_for_it() {
         assert!(operator.rows(&statement).await.is_empty(), "the statement ends a later transaction");
         waiting.result().await;
     }
+}
+
+#[tokio::test]
+async fn problems_names_a_handler_that_has_lost_its_lease_although_nobody_waits() {
+    let cluster = shared_cluster();
+    let database = cluster.fresh_database().await;
+    let clock = Clock::stop(cluster, &database);
+    let (operator, handler) = (Session::open(cluster, &database).await, Session::open(cluster, &database).await);
+    operator.run("SELECT queen.push('q', '1')").await;
+    let id = handler.one("SELECT message_id FROM queen.pop('q', lease_seconds => 100)").await;
+    handler.run(&format!("BEGIN; SELECT queen.begin_once('c', '{{{id}}}', 'g')")).await;
+    clock.advance(Duration::from_secs(90));
+    assert_eq!(problems(&operator).await, 0, "the lease lasts");
+    clock.advance(Duration::from_secs(30));
+    assert_eq!(operator.pop("'q'").await.len(), 1);
+    let statement = operator.one(&format!("SELECT details ->> 'statement' {PROBLEM}")).await;
+    let refusal = operator.try_rows(&format!("SET ROLE queen_admin; {statement}")).await.unwrap_err();
+    assert_eq!(queen_tests::session::sqlstate(&refusal), "42501");
+    assert_eq!(operator.one(&statement).await, "t");
 }
 
 #[tokio::test]

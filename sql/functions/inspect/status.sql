@@ -322,7 +322,9 @@ BEGIN
                                         ELSE 'Session %s of %s has had a transaction open for %s seconds, and %s. '
                                              'If its client has vanished or hangs, roll it back: %s' END,
                                    b.pid, b.login, round(extract(epoch FROM now - b.since)),
-                                   CASE WHEN b.queue IS NULL THEN 'other sessions wait for it' ELSE 'holds messages whose lease has ended' END,
+                                   CASE WHEN b.queue IS NOT NULL THEN 'holds messages whose lease has ended'
+                                        WHEN b.waiting > 0 THEN 'other sessions wait for it'
+                                        ELSE 'keeps the locks of a handler that has lost its lease' END,
                                    b.statement))
            FROM queen.blocking_transactions() b LIMIT 10)
          UNION ALL

@@ -6,6 +6,7 @@ pub mod depth;
 pub mod group_lag;
 pub mod job_outcome;
 pub mod job_state;
+pub mod lease_holders;
 pub mod live_jobs;
 pub mod message_redaction;
 pub mod partition_list;

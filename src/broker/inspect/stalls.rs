@@ -11,9 +11,8 @@ use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::watched_job::{self, Watched};
-use crate::tables::{delivery, delivery_hint, group_pace, job_value, open_lease, partition, segment};
+use crate::tables::{delivery, group_pace, job_value, partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME};
-use std::collections::BTreeSet;
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
 const MAX_SEARCHED: usize = 200;
@@ -82,16 +81,6 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<
         cause,
         since,
     }))
-}
-
-/// Returns the open transactions that hold messages of the group beyond the end of their lease.
-pub fn transactions_with_overdue_leases(tables: &Tables, group: &Subscription) -> BTreeSet<u32> {
-    let mut pids = busy_partitions(tables, group);
-    // The group's first cursor in a partition may be uncommitted.
-    pids.extend(delivery_hint::partitions(tables, group.gid));
-    let ordered = pids.into_iter().flat_map(|pid| open_lease::of_cursor(tables, group.gid, pid));
-    let leases = ordered.chain(open_lease::of_deliveries(tables, group.gid));
-    leases.filter(|lease| lease.ends_at < clock::now()).map(|lease| lease.transaction).collect()
 }
 
 /// Notes how far the groups are that may be stalled.

@@ -1,0 +1,33 @@
+//! Tells which open transactions have outlasted their leases, without visiting idle partitions.
+
+use crate::broker::position::busy_partitions;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::tables::stored_lease::{self, StoredLease};
+use crate::tables::subscription::{self, Subscription};
+use crate::tables::{delivery_hint, queue};
+use queen_core::id;
+use std::collections::BTreeSet;
+
+fn leases(tables: &Tables, group: &Subscription) -> Vec<StoredLease> {
+    let mut pids = busy_partitions(tables, group);
+    // The group's first cursor in a partition may be uncommitted.
+    pids.extend(delivery_hint::partitions(tables, group.gid));
+    let ordered = pids.into_iter().flat_map(|pid| stored_lease::of_cursor(tables, group.gid, pid));
+    ordered.chain(stored_lease::of_deliveries(tables, group.gid)).collect()
+}
+
+/// Returns the open transactions that hold messages of the group beyond the end of their lease.
+pub fn overdue_transactions(tables: &Tables, group: &Subscription) -> BTreeSet<u32> {
+    leases(tables, group).iter().filter(|lease| lease.ends_at < clock::now()).filter_map(|lease| lease.writer).collect()
+}
+
+/// Returns when the oldest live lease of any tenant began. A handler that has been idle since before that has lost its own.
+pub fn oldest_live_start(tables: &Tables) -> Option<i64> {
+    let qids = std::iter::successors(queue::next_qid(tables, 0), |qid| queue::next_qid(tables, qid + 1));
+    let all = qids.flat_map(|qid| subscription::of_queue(tables, qid)).flat_map(|group| leases(tables, &group));
+    all.filter(|lease| lease.ends_at >= clock::now())
+        .filter_map(|lease| id::unix_micros(lease.id))
+        .min()
+        .map(clock::from_unix)
+}
