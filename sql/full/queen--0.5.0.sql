@@ -10701,6 +10701,7 @@ REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) 
 -- Example: SELECT queen.oldest_live_lease();
 -- Tables: queen.ready, queen.cursor, queen.delivery (read).
 -- Locks: None.
+-- Read-only: yes
 CREATE FUNCTION queen.oldest_live_lease()
     RETURNS timestamptz
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
@@ -10720,6 +10721,7 @@ REVOKE ALL ON FUNCTION queen.oldest_live_lease() FROM PUBLIC;
 -- Example: SELECT queen.overdue_leases();
 -- Tables: queen.ready, queen.cursor, queen.delivery (read).
 -- Locks: None.
+-- Read-only: yes
 CREATE FUNCTION queen.overdue_leases()
     RETURNS TABLE (transaction bigint, queue text, consumer_group text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10

@@ -4,6 +4,7 @@
 -- Example: SELECT queen.oldest_live_lease();
 -- Tables: queen.ready, queen.cursor, queen.delivery (read).
 -- Locks: None.
+-- Read-only: yes
 CREATE FUNCTION queen.oldest_live_lease()
     RETURNS timestamptz
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100

@@ -5,6 +5,7 @@
 -- Example: SELECT queen.overdue_leases();
 -- Tables: queen.ready, queen.cursor, queen.delivery (read).
 -- Locks: None.
+-- Read-only: yes
 CREATE FUNCTION queen.overdue_leases()
     RETURNS TABLE (transaction bigint, queue text, consumer_group text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
