@@ -45,21 +45,6 @@ export function messageOf(queue: string, row: Row, reader: JsonReader): Message 
 export const ORIGINALS = `SELECT queen.original_message(id, at)
   FROM unnest($2::uuid[], $3::bigint[]) WITH ORDINALITY AS asked (id, at, n) WHERE ${LOCK_TIMEOUT} ORDER BY n`;
 
-/** The server ends the session a minute after this host has vanished, unless somebody has chosen other values. */
-export const SET_KEEPALIVES = `SELECT set_config(name, wanted::text, false)
-  FROM (VALUES ('tcp_keepalives_idle', 30), ('tcp_keepalives_interval', 10), ('tcp_keepalives_count', 3))
-       w (name, wanted)
- WHERE pg_backend_pid() = $1 AND current_setting(name)::int > wanted
-   AND NOT EXISTS (SELECT FROM pg_settings s WHERE s.name ~ '^tcp_keepalives_' AND s.source <> 'default')`;
-
-/** No keepalive is sent while data is unacknowledged. This timeout overrides their count, so it is their total time. */
-export const SET_USER_TIMEOUT = `SELECT set_config(name, least(2147483647, 1000 * (current_setting('tcp_keepalives_idle')::bigint
-           + current_setting('tcp_keepalives_interval')::bigint * current_setting('tcp_keepalives_count')::bigint
-       ))::text, false)
-  FROM pg_settings
- WHERE pg_backend_pid() = $1 AND name = 'tcp_user_timeout' AND source = 'default'
-   AND current_setting('tcp_keepalives_idle')::int BETWEEN 1 AND 600`;
-
 /** It changes with a failover or a crash, after which another transaction can get the same id. */
 export const SERVER = `concat(extract(epoch FROM pg_postmaster_start_time()), ' ',
   extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()))`;
