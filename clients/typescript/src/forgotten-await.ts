@@ -7,10 +7,11 @@ const FORGOTTEN_AWAIT =
   "before each call that uses `tx`, and write `for … of` instead of `forEach(async …)`";
 
 // Taken now, because the fake timers of a test may replace it.
-const { nextTick } = process;
+// A producer may be bundled for a runtime without `process`.
+const nextTick: (next: () => void) => unknown = globalThis.process?.nextTick ?? ((next: () => void) => setTimeout(next));
 
 /** An ORM passes a statement through several promises before it sends it. */
-const afterReadyPromises = () => new Promise((resolve) => nextTick(resolve));
+const afterReadyPromises = () => new Promise<void>((resolve) => nextTick(resolve));
 
 /** Returns the object and its method that the statements of a transaction pass. postgres.js shows none. */
 function senderOf(tx: unknown): [owner: object, method: string] | undefined {
