@@ -129,11 +129,23 @@ def test_the_tables_have_exactly_the_options_of_each_entry_point() -> None:
     ("language", "files", "definition"),
     [
         ("Rust", "crates/queen-jobs/src/*.rs", r"^ *(?:pub )?(?:async )?fn (\w+)"),
+        ("Python", "clients/python/src/queen_jobs/*.py", r"^ *def (\w+)"),
+        ("TypeScript", "clients/typescript/src/*.ts", r"^(?:export async function|  async|  readonly) (\w+)"),
+    ],
+)
+def test_each_library_defines_its_names_for_results_and_flows(language: str, files: str, definition: str) -> None:
+    defined = {name for file in ROOT.glob(files) for name in found(definition, str(file))}
+    assert listed()["Results and flows"][language] <= defined
+
+
+@pytest.mark.parametrize(
+    ("language", "files", "definition"),
+    [
+        ("Rust", "crates/queen-jobs/src/*.rs", r"^ *(?:pub )?(?:async )?fn (\w+)"),
         ("Python", "clients/python/src/queen_jobs/*.py", r"^ *(?:def |(?=\w+: .* = field\())(\w+)"),
         ("TypeScript", "clients/typescript/src/*.ts", r"^(?:export (?:async )?function|  async|  readonly) (\w+)"),
     ],
 )
-def test_each_library_defines_the_listed_functions(language: str, files: str, definition: str) -> None:
+def test_each_library_defines_its_names_for_exactly_once(language: str, files: str, definition: str) -> None:
     defined = {name for file in ROOT.glob(files) for name in found(definition, str(file))}
-    for title in FUNCTIONS:
-        assert listed()[title][language] <= defined
+    assert listed()["Exactly once"][language] <= defined
