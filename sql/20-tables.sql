@@ -61,6 +61,54 @@ CREATE TABLE queen.trimmed (
 ) USING heap;
 CREATE INDEX trimmed_pid_upto_idx ON queen.trimmed (pid, upto);
 
+-- The sum of a queue's rows in partition_summary. Without a row here, all its partitions are active, and housekeeping
+-- begins anew. See docs/internals/summaries.md.
+-- Bounded by: ends with its queue
+-- Dumped: no
+CREATE TABLE queen.queue_summary (
+    qid                      bigint CONSTRAINT queue_summary_pkey PRIMARY KEY,
+    upto_pid                 bigint NOT NULL,       -- later partitions have no summary
+    horizon                  timestamptz NOT NULL,  -- no idle partition was created or written later
+    partitions               bigint NOT NULL,
+    partitions_with_messages bigint NOT NULL,
+    messages                 bigint NOT NULL,
+    appended                 bigint NOT NULL,
+    segments                 bigint NOT NULL,
+    bytes                    bigint NOT NULL
+) USING heap;
+ALTER TABLE queen.queue_summary SET (vacuum_truncate = off, fillfactor = 50);
+
+-- What an idle partition holds. A row is outdated while changed_partition names its partition.
+-- Bounded by: housekeeping deletes it after its partition
+-- Dumped: no
+CREATE TABLE queen.partition_summary (
+    qid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    oldest_at timestamptz NOT NULL,        -- both times are -infinity without messages
+    newest_at timestamptz NOT NULL,
+    messages  bigint NOT NULL,
+    appended  bigint NOT NULL,             -- with the deleted messages
+    segments  bigint NOT NULL,
+    bytes     bigint NOT NULL,
+    CONSTRAINT partition_summary_pkey PRIMARY KEY (qid, pid)
+) USING heap;
+CREATE INDEX partition_summary_oldest_idx ON queen.partition_summary (qid, oldest_at, pid);
+CREATE INDEX partition_summary_newest_idx ON queen.partition_summary (qid, newest_at, pid);
+ALTER TABLE queen.partition_summary SET (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0.03);
+
+-- The partitions whose summary is missing or outdated.
+-- Bounded by: housekeeping leaves one row for each active partition
+-- Dumped: no
+CREATE TABLE queen.changed_partition (
+    qid              bigint NOT NULL,
+    pid              bigint NOT NULL,
+    deleted_segments bigint NOT NULL,
+    deleted_bytes    bigint NOT NULL
+) USING heap;
+CREATE INDEX changed_partition_idx ON queen.changed_partition (qid, pid);
+ALTER TABLE queen.changed_partition SET (vacuum_truncate = off);
+ALTER TABLE queen.changed_partition REPLICA IDENTITY FULL;
+
 -- The age of messages that are dated ahead of the clock. The messages up to an offset were stored by this time, although
 -- they are dated later, because the clock was set back.
 -- Bounded by: housekeeping, with its messages or when the clock has caught up
@@ -959,7 +1007,9 @@ CREATE TABLE queen.maintenance_progress (
     audit_days integer NOT NULL DEFAULT 0, -- the value of queen.audit_log_days that the audit log last recorded
     audit_seq  bigint NOT NULL DEFAULT 0,  -- up to here, the audit log has only entries that stay for ever
     clock_lead bigint,                     -- microseconds by which the clock was ahead of the monotonic one,
-    server_started_at timestamptz          -- on the server that has started at this time
+    server_started_at timestamptz,         -- on the server that has started at this time
+    summarized_qid bigint NOT NULL DEFAULT 0,     -- the summaries continue in this queue, after this partition
+    summarized_pid bigint NOT NULL DEFAULT 0
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 

@@ -25,6 +25,7 @@ static ZSTD_LEVEL: Number = Number::new(1);
 static MIN_COMPRESS_BYTES: Number = Number::new(512);
 static MAX_PAYLOAD_BYTES: Number = Number::new(64 << 20);
 static PROCESSED_MESSAGE_DAYS: Number = Number::new(30);
+static SUMMARY_MIN_PARTITIONS: Number = Number::new(100);
 static TRACE_DAYS: Number = Number::new(0);
 static AUDIT_LOG_DAYS: Number = Number::new(0);
 static BACKGROUND_WORKER: Switch = Switch::new(true);
@@ -178,6 +179,15 @@ pub fn declare() {
         0,
     );
     number(
+        &SUMMARY_MIN_PARTITIONS,
+        c"queen.summary_min_partitions",
+        c"From this number of partitions on, housekeeping summarizes the idle ones of a queue.",
+        c"Set it for the database, so that housekeeping sees it.",
+        (1, 10_000),
+        ChangeableBy::Superuser,
+        0,
+    );
+    number(
         &TRACE_DAYS,
         c"queen.trace_days",
         c"How long traces and the notes of jobs are kept, in days. 0 means for ever.",
@@ -292,6 +302,10 @@ pub fn is_timer_horizon_chosen() -> bool {
 /// Returns for how many days `queen.process_once` remembers that a consumer has processed a message.
 pub fn processed_message_days() -> i32 {
     PROCESSED_MESSAGE_DAYS.get().max(1)
+}
+
+pub fn summary_min_partitions() -> usize {
+    SUMMARY_MIN_PARTITIONS.get() as usize
 }
 
 pub fn trace_days() -> i32 {

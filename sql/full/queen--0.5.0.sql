@@ -670,6 +670,54 @@ CREATE TABLE queen.trimmed (
 ) USING heap;
 CREATE INDEX trimmed_pid_upto_idx ON queen.trimmed (pid, upto);
 
+-- The sum of a queue's rows in partition_summary. Without a row here, all its partitions are active, and housekeeping
+-- begins anew. See docs/internals/summaries.md.
+-- Bounded by: ends with its queue
+-- Dumped: no
+CREATE TABLE queen.queue_summary (
+    qid                      bigint CONSTRAINT queue_summary_pkey PRIMARY KEY,
+    upto_pid                 bigint NOT NULL,       -- later partitions have no summary
+    horizon                  timestamptz NOT NULL,  -- no idle partition was created or written later
+    partitions               bigint NOT NULL,
+    partitions_with_messages bigint NOT NULL,
+    messages                 bigint NOT NULL,
+    appended                 bigint NOT NULL,
+    segments                 bigint NOT NULL,
+    bytes                    bigint NOT NULL
+) USING heap;
+ALTER TABLE queen.queue_summary SET (vacuum_truncate = off, fillfactor = 50);
+
+-- What an idle partition holds. A row is outdated while changed_partition names its partition.
+-- Bounded by: housekeeping deletes it after its partition
+-- Dumped: no
+CREATE TABLE queen.partition_summary (
+    qid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    oldest_at timestamptz NOT NULL,        -- both times are -infinity without messages
+    newest_at timestamptz NOT NULL,
+    messages  bigint NOT NULL,
+    appended  bigint NOT NULL,             -- with the deleted messages
+    segments  bigint NOT NULL,
+    bytes     bigint NOT NULL,
+    CONSTRAINT partition_summary_pkey PRIMARY KEY (qid, pid)
+) USING heap;
+CREATE INDEX partition_summary_oldest_idx ON queen.partition_summary (qid, oldest_at, pid);
+CREATE INDEX partition_summary_newest_idx ON queen.partition_summary (qid, newest_at, pid);
+ALTER TABLE queen.partition_summary SET (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0.03);
+
+-- The partitions whose summary is missing or outdated.
+-- Bounded by: housekeeping leaves one row for each active partition
+-- Dumped: no
+CREATE TABLE queen.changed_partition (
+    qid              bigint NOT NULL,
+    pid              bigint NOT NULL,
+    deleted_segments bigint NOT NULL,
+    deleted_bytes    bigint NOT NULL
+) USING heap;
+CREATE INDEX changed_partition_idx ON queen.changed_partition (qid, pid);
+ALTER TABLE queen.changed_partition SET (vacuum_truncate = off);
+ALTER TABLE queen.changed_partition REPLICA IDENTITY FULL;
+
 -- The age of messages that are dated ahead of the clock. The messages up to an offset were stored by this time, although
 -- they are dated later, because the clock was set back.
 -- Bounded by: housekeeping, with its messages or when the clock has caught up
@@ -1568,7 +1616,9 @@ CREATE TABLE queen.maintenance_progress (
     audit_days integer NOT NULL DEFAULT 0, -- the value of queen.audit_log_days that the audit log last recorded
     audit_seq  bigint NOT NULL DEFAULT 0,  -- up to here, the audit log has only entries that stay for ever
     clock_lead bigint,                     -- microseconds by which the clock was ahead of the monotonic one,
-    server_started_at timestamptz          -- on the server that has started at this time
+    server_started_at timestamptz,         -- on the server that has started at this time
+    summarized_qid bigint NOT NULL DEFAULT 0,     -- the summaries continue in this queue, after this partition
+    summarized_pid bigint NOT NULL DEFAULT 0
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -11459,6 +11509,54 @@ COMMENT ON FUNCTION queen.time_key(timestamptz) IS
 'Part of the lists of jobs: writes a time as 19 digits of microseconds since 1970, which sort as a text.
 Example: SELECT queen.time_key(now());';
 REVOKE ALL ON FUNCTION queen.time_key(timestamptz) FROM PUBLIC;
+
+-- functions/internal/verify_summaries.sql
+
+-- Part of verify: compares the summaries of idle partitions with their messages, and adds them up again.
+--
+-- Arguments:
+--   of_tenant   The tenant.
+--   only_queue  Name of a queue, or NULL for all.
+-- Result: A text for each queue with a wrong summary.
+-- Example: SELECT * FROM queen.verify_summaries(queen.current_tenant(), NULL);
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.queue_summary, queen.partition_summary,
+--         queen.changed_partition (read).
+-- Locks: None.
+CREATE FUNCTION queen.verify_summaries(of_tenant uuid, only_queue text)
+    RETURNS SETOF text
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+SELECT format('the summaries of idle partitions in queue "%s" differ from its messages, so counts may be wrong. '
+              'Housekeeping writes them again after: DELETE FROM queen.queue_summary WHERE qid = %s', q.name, q.qid)
+  FROM queen.queue q
+  JOIN queen.queue_summary t USING (qid)
+ WHERE q.tenant = of_tenant AND (only_queue IS NULL OR q.name = only_queue)
+   AND ((t.partitions, t.partitions_with_messages, t.messages, t.appended, t.segments, t.bytes) <> (
+            SELECT count(*), count(*) FILTER (WHERE s.messages > 0), coalesce(sum(s.messages), 0), coalesce(sum(s.appended), 0),
+                   coalesce(sum(s.segments), 0), coalesce(sum(s.bytes), 0)
+              FROM queen.partition_summary s WHERE s.qid = q.qid)
+        OR EXISTS (
+            SELECT FROM (SELECT p.pid FROM queen.partition p WHERE p.qid = q.qid AND p.pid <= t.upto_pid) p
+              FULL JOIN (SELECT * FROM queen.partition_summary s WHERE s.qid = q.qid) s ON s.pid = p.pid
+             CROSS JOIN LATERAL (SELECT coalesce(max(d.upto) + 1, 0) AS deleted FROM queen.trimmed d WHERE d.pid = p.pid) d
+             CROSS JOIN LATERAL (
+                   SELECT coalesce(min(g.created_at), '-infinity') AS oldest_at, coalesce(max(g.created_at), '-infinity') AS newest_at,
+                          coalesce(max(g.base + g.frames), d.deleted) AS appended, count(*) AS segments,
+                          coalesce(sum(octet_length(g.data)), 0) AS bytes
+                     FROM queen.segment g WHERE g.pid = p.pid) g
+             WHERE ((s.pid, s.oldest_at, s.newest_at, s.messages, s.appended, s.segments, s.bytes)
+                        IS DISTINCT FROM (p.pid, g.oldest_at, g.newest_at, g.appended - d.deleted, g.appended, g.segments, g.bytes)
+                    OR s.newest_at > t.horizon)
+               AND NOT EXISTS (SELECT FROM queen.changed_partition c WHERE c.qid = q.qid AND c.pid = coalesce(p.pid, s.pid))))
+ ORDER BY q.name
+$$;
+
+COMMENT ON FUNCTION queen.verify_summaries(uuid, text) IS
+'Part of verify: compares the summaries of idle partitions with their messages, and adds them up again.
+Example: SELECT * FROM queen.verify_summaries(queen.current_tenant(), NULL);';
+REVOKE ALL ON FUNCTION queen.verify_summaries(uuid, text) FROM PUBLIC;
 
 -- functions/internal/verify_tables.sql
 

@@ -53,10 +53,15 @@ fn from_row(row: Row<'_>) -> Hint {
 impl Hint {
     /// If this hint tells pops to check all partitions with an id above N for messages, returns N.
     pub fn sweep_after(&self) -> Option<i64> {
-        match self.pid {
-            SWEEP_AFTER_CHANGE => Some(0),
-            pid => (pid < 0).then(|| -1 - pid),
-        }
+        swept_after(self.pid)
+    }
+}
+
+/// Like [`Hint::sweep_after`], for the `pid` of a hint.
+pub fn swept_after(pid: i64) -> Option<i64> {
+    match pid {
+        SWEEP_AFTER_CHANGE => Some(0),
+        pid => (pid < 0).then(|| -1 - pid),
     }
 }
 

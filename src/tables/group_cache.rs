@@ -1,9 +1,10 @@
-//! Remembers the groups of a queue for appends, and which of them are behind.
+//! Remembers the groups of a queue for appends, which of them are behind, and the horizon of its summaries.
 
 use crate::pg::process::clock;
 use crate::pg::rows::invalidation::queue_generation;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::group_changes;
+use crate::tables::queue_summary;
 use crate::tables::subscription::{self, Subscription};
 use foldhash::HashMap;
 use std::cell::RefCell;
@@ -16,6 +17,8 @@ const MAX_AGE: i64 = 1_000_000;
 
 pub struct Groups {
     pub all: Vec<Subscription>,
+    /// See [`queue_summary::horizon`].
+    pub horizon: Option<i64>,
     /// The [`queue_generation`] and the count of changes from before they were read.
     version: (u64, Option<u64>),
     read_at: i64,
@@ -37,7 +40,8 @@ pub fn for_hints(tables: &Tables, qid: i64) -> Rc<Groups> {
     let lasting = version.1.and_then(|_| subscription::unless_changing(tables, qid));
     let may_keep = lasting.is_some();
     let all = lasting.unwrap_or_else(|| subscription::for_hints(tables, qid));
-    let groups = Rc::new(Groups { all, version, read_at: now, behind: RefCell::default() });
+    let horizon = queue_summary::horizon(tables, qid);
+    let groups = Rc::new(Groups { all, horizon, version, read_at: now, behind: RefCell::default() });
     if may_keep {
         CACHE.with_borrow_mut(|cache| {
             if cache.len() >= MAX_QUEUES {

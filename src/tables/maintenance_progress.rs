@@ -40,6 +40,8 @@ pub struct Progress {
     /// Id of the queue with which maintenance continues, or 0 if maintenance starts again with the first queue.
     pub qid: i64,
     pub pid: i64,
+    /// The same for the summaries, which follow retention.
+    pub summarized: (i64, i64),
     pub due_at: i64,
     /// Time that maintenance has spent so far on its current round through all queues.
     pub spent: i64,
@@ -64,7 +66,7 @@ impl Progress {
     /// time run maintenance.
     pub fn read() -> Progress {
         let statement = "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at, deleting, has_left_some, \
-                tidied_parts, held_so_far, held FROM queen.maintenance_progress";
+                tidied_parts, held_so_far, held, summarized_qid, summarized_pid FROM queen.maintenance_progress";
         let progress = spi::select("reading the progress of maintenance", statement, &[], |row| {
             let list =
                 |n: usize| row[n].value().map(|text| serde_json::from_str(text.unwrap_or("")).unwrap_or_default());
@@ -81,6 +83,7 @@ impl Progress {
                 tidied_parts: row[10].value()?.unwrap_or_default(),
                 held_so_far: list(11)?,
                 held: list(12)?,
+                summarized: (row[13].value()?.unwrap_or_default(), row[14].value()?.unwrap_or_default()),
             })
         });
         progress.into_iter().next().unwrap_or_else(|| pgrx::error!("queen.maintenance_progress has no row"))
@@ -89,7 +92,7 @@ impl Progress {
     pub fn write(&self) {
         let statement = "UPDATE queen.maintenance_progress SET qid = $1, pid = $2, due_at = $3, spent = $4, last_spent = $5, \
                 ended_at = $6, tidied_at = $7, deleting = $8, has_left_some = $9, tidied_parts = $10, \
-                held_so_far = $11, held = $12";
+                held_so_far = $11, held = $12, summarized_qid = $13, summarized_pid = $14";
         let args = [
             self.qid.into(),
             self.pid.into(),
@@ -103,6 +106,8 @@ impl Progress {
             self.tidied_parts.into(),
             serde_json::json!(self.held_so_far).to_string().into(),
             serde_json::json!(self.held).to_string().into(),
+            self.summarized.0.into(),
+            self.summarized.1.into(),
         ];
         spi::execute("writing the progress of maintenance", statement, &args);
     }

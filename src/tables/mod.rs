@@ -1,6 +1,7 @@
 //! Reads, writes and locks the rows of the broker's tables. Each table has its own file in this folder.
 
 pub mod added_columns;
+pub mod changed_partition;
 pub mod compatible_release;
 pub mod cron;
 pub mod cursor;
@@ -44,9 +45,11 @@ pub mod overlap;
 pub mod parallel_cursor;
 pub mod partition;
 pub mod partition_cache;
+pub mod partition_summary;
 pub mod planned_repair;
 pub mod processed_mark;
 pub mod queue;
+pub mod queue_summary;
 mod rare_feature;
 pub mod rate_window;
 pub mod refused_job;

@@ -14,7 +14,7 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::hash::hashtext;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
 use crate::tables::new_name;
-use crate::tables::{queue, segment, transaction_id};
+use crate::tables::{changed_partition, queue, segment, transaction_id};
 use queen_core::id::{PartitionTag, partition_id};
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
@@ -65,6 +65,18 @@ pub fn by_pid(tables: &Tables, pid: i64) -> Option<Partition> {
     table.find_unique(1, &[KeyColumn::Int8(0, pid)], from_row)
 }
 
+/// Like [`by_pid`], with a chosen visibility.
+pub fn by_pid_as(tables: &Tables, pid: i64, visibility: Visibility) -> Option<Partition> {
+    let table = tables.partition().borrow();
+    table.scan(1, &[eq(1, Value::Int8(pid))], visibility).forward().map(|row| from_row(&row))
+}
+
+pub fn has_at_least(tables: &Tables, qid: i64, partitions: usize) -> bool {
+    let table = tables.partition().borrow();
+    let mut scan = table.scan(3, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+    (0..partitions).all(|_| scan.forward().is_some())
+}
+
 pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
     let table = tables.partition().borrow();
     table.find_unique(2, &[KeyColumn::Uuid(3, id)], from_row)
@@ -94,7 +106,8 @@ pub fn all_with_uncommitted(tables: &Tables, qid: i64) -> impl Iterator<Item = P
     in_pages(tables, qid, 0, Visibility::IncludingUncommitted)
 }
 
-fn in_pages(tables: &Tables, qid: i64, after: i64, visibility: Visibility) -> impl Iterator<Item = Partition> {
+/// Like [`all_after`], with a chosen visibility.
+pub fn in_pages(tables: &Tables, qid: i64, after: i64, visibility: Visibility) -> impl Iterator<Item = Partition> {
     let mut next = Some(after);
     let pages = std::iter::from_fn(move || {
         let page = page(tables, qid, next?, PAGE, visibility);
@@ -253,6 +266,7 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
     segment::forget_trimmed(tables, partition.pid);
     transaction_id::delete_of_partition(tables, partition.pid);
     tables.partition().borrow().delete(partition.tid);
+    changed_partition::note_deletion(tables, partition.qid, partition.pid, segment::Size::default());
 }
 
 /// Deletes the rows of `table` that belong to partitions that no longer exist. Skips rows that other transactions have

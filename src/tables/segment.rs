@@ -389,13 +389,41 @@ pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, Opt
     {}
 }
 
-/// Deletes the segments that begin at the offsets `from` to `upto`. The transaction must then call [`set_trimmed`].
-pub fn delete(tables: &Tables, pid: i64, from: i64, upto: i64) {
-    let segments = open(tables);
-    let mut scan = segments.scan(pid, from, upto, Visibility::CommittedNow);
-    let old: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
-    drop(scan);
+#[derive(Clone, Copy, Default)]
+pub struct Size {
+    pub segments: i64,
+    pub bytes: i64,
+}
+
+impl std::ops::AddAssign for Size {
+    fn add_assign(&mut self, other: Size) {
+        self.segments += other.segments;
+        self.bytes += other.bytes;
+    }
+}
+
+/// Measures the segments that begin at the offsets `from` to `upto`.
+pub fn size(tables: &Tables, pid: i64, from: i64, upto: i64) -> Size {
+    size_of_rows(open(tables).scan(pid, from, upto, Visibility::CommittedNow), |_| {})
+}
+
+fn size_of_rows(mut scan: Scan<'_>, mut visit: impl FnMut(Tid)) -> Size {
+    let mut size = Size::default();
+    while let Some(row) = scan.forward() {
+        size += Size { segments: 1, bytes: row.length(4) };
+        visit(row.tid);
+    }
+    size
+}
+
+/// Deletes the segments that begin at the offsets `from` to `upto`. The transaction must then call [`set_trimmed`], and
+/// pass the result to [`note_deletion`](super::changed_partition::note_deletion).
+#[must_use]
+pub fn delete(tables: &Tables, pid: i64, from: i64, upto: i64) -> Size {
+    let (segments, mut old) = (open(tables), Vec::new());
+    let size = size_of_rows(segments.scan(pid, from, upto, Visibility::CommittedNow), |tid| old.push(tid));
     old.into_iter().for_each(|tid| segments.table.delete(tid));
+    size
 }
 
 /// Stores `upto` as the highest offset that retention has deleted.

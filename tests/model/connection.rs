@@ -28,6 +28,7 @@ impl Connection {
             Self { session: driver.runtime.block_on(Session::open(cluster, database)), driver: driver.clone() };
         // Timers fire only in the steps that expect them.
         connection.read("SET queen.fire_timers = off");
+        connection.read("SET queen.summary_min_partitions = 1");
         connection
     }
 

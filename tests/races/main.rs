@@ -46,6 +46,7 @@ mod random_consumers;
 mod schedules;
 mod shared_append;
 mod shared_keys;
+mod summaries;
 mod table_commands;
 mod timers;
 mod uncommitted_progress;

@@ -127,6 +127,7 @@ mod status;
 mod stored_data;
 mod stored_position;
 mod subscription;
+mod summaries;
 mod table_changes;
 mod table_shape;
 mod tenancy;

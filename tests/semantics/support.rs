@@ -247,7 +247,8 @@ impl Db {
     pub async fn age(&self, queue: &str, seconds: i32) {
         self.run(&format!(
             "UPDATE queen.segment s SET created_at = s.created_at - make_interval(secs => {seconds})
-               FROM queen.partition p JOIN queen.queue q USING (qid) WHERE p.pid = s.pid AND q.name = {}",
+               FROM queen.partition p JOIN queen.queue q USING (qid) WHERE p.pid = s.pid AND q.name = {};
+             DELETE FROM queen.queue_summary",
             quote(queue)
         ))
         .await;

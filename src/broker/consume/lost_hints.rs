@@ -1,14 +1,16 @@
 //! Finds due messages to which no delivery hint leads, and writes the hint. Only a fault loses one.
 
 use crate::broker::consume::next_delivery;
-use crate::broker::position::{ConsumerRows, Position, Redeliveries};
+use crate::broker::position::{Consumer, ConsumerRows, Position, Redeliveries};
 use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::maintenance_progress::HintCheck;
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
-use crate::tables::{delivery, delivery_hint, partition, queue};
+use crate::tables::{delivery, delivery_hint};
 use queen_core::names::cut;
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
@@ -52,6 +54,45 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
     }
     if at != before || lost > 0 {
         at.write(lost);
+    }
+}
+
+/// The partitions that are about to become idle, although a group has not read them to their end. Counts will rely on
+/// their hints, so these are checked out of turn.
+pub struct Backlogs<'a> {
+    tables: &'a Tables,
+    queue: &'a Queue,
+    of_groups: Vec<(Subscription, Vec<i64>)>,
+}
+
+impl<'a> Backlogs<'a> {
+    pub fn new(tables: &'a Tables, queue: &'a Queue) -> Self {
+        let groups = subscription::one_per_name(tables, queue.qid).into_iter();
+        let of_groups = groups.filter(|group| group.registered && !group.paused).map(|group| (group, Vec::new()));
+        Backlogs { tables, queue, of_groups: of_groups.collect() }
+    }
+
+    /// Partitions must come in the order of their ids. `last` is the last offset.
+    pub fn note(&mut self, partition: &Partition, last: i64) {
+        for (group, pids) in &mut self.of_groups {
+            let consumer = Consumer { tables: self.tables, queue: self.queue, partition, group };
+            let position = match consumer.position() {
+                Position::Unread => consumer.start(),
+                Position::Ordered(cursor) => cursor.committed,
+                Position::Parallel(received) => received.upto,
+            };
+            if position < last {
+                pids.push(partition.pid);
+            }
+        }
+    }
+
+    pub fn heal(self) {
+        let heal = |(group, pids)| heal_group(self.tables, self.queue.qid, &group, pids, None);
+        let lost: i64 = self.of_groups.into_iter().map(heal).sum();
+        if lost > 0 {
+            HintCheck::read().write(lost);
+        }
     }
 }
 

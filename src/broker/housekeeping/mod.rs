@@ -6,3 +6,4 @@ pub mod losses;
 mod old_records;
 pub mod retention;
 pub mod round;
+mod summaries;

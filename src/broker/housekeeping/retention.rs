@@ -14,6 +14,7 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
+use crate::tables::changed_partition;
 use crate::tables::maintenance_progress::Held;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
@@ -314,7 +315,8 @@ fn trim(
             removed.segments += 1;
             removed.messages += head.end - head.base + 1;
         }
-        segment::delete(tables, partition.pid, next, last.end);
+        let deleted = segment::delete(tables, partition.pid, next, last.end);
+        changed_partition::note_deletion(tables, queue.qid, partition.pid, deleted);
         for group in subscription::of_queue(tables, queue.qid) {
             group_offsets::delete_range(tables, group.gid, partition.pid, next..=last.end);
         }

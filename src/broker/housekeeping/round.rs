@@ -10,6 +10,7 @@ use crate::broker::dead_letters::plan;
 use crate::broker::groups::idle;
 use crate::broker::housekeeping::old_records;
 use crate::broker::housekeeping::retention::{self, EmptyPartition, Removed};
+use crate::broker::housekeeping::summaries;
 use crate::broker::inspect::stalls;
 use crate::broker::position;
 use crate::broker::storage::delivery_hints;
@@ -100,9 +101,11 @@ pub fn step_of(length: Duration) -> Duration {
     let until = began + micros(length);
     let tidies = began_at - progress.tidied_at >= micros(TIDY_INTERVAL);
     let has_passed_all = (scope == Scope::NoQueues || apply_retention(&mut progress, until))
+        && (scope == Scope::NoQueues || summaries::step(&mut progress, until))
         && (!tidies || tidy_until(&mut progress, scope, until));
     if has_passed_all {
         (progress.qid, progress.pid) = (0, 0);
+        progress.summarized = (0, 0);
         progress.held = std::mem::take(&mut progress.held_so_far);
         lost_hints::heal(&Tables::default(), None);
     }
@@ -155,6 +158,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     }
     reserve::release_if_full();
     record_held(tables, &visited, &removed.held);
+    summaries::write_all(tables, visited.iter().copied());
     lost_hints::heal(tables, Some(tenant));
     let [processed, ..] = old_records::KINDS.map(old_records::delete_all);
     Ok(Some((removed, Tidied { orphans: scope.tidy_parts().iter().map(|part| part()).sum(), processed })))

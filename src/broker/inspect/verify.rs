@@ -5,6 +5,7 @@ use crate::broker::position::Consumer;
 use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::error::Result;
 use crate::pg::calls::spi;
+use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
@@ -48,6 +49,7 @@ pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut repor
     if let Some(hold) = hold::current().filter(|hold| !matches!(hold, Hold::Subscription(_))) {
         report(Problem { partition_id: None, base: None, text: hold.to_string() });
     }
+    wrong_summaries(tenant, only_queue).into_iter().for_each(&mut report);
     compare_tables(tenant, only_queue).into_iter().chain(missing_keys(tenant, only_queue)).for_each(report);
     Ok(())
 }
@@ -63,6 +65,16 @@ fn missing_keys(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
         WHERE v.is_encrypted AND v.place <> 'schedules' AND v.tenant = $1 AND ($2 IS NULL OR v.queue = $2) AND k.key_id IS NULL \
         GROUP BY v.queue, v.place ORDER BY v.queue, v.place";
     spi::select("looking for missing keys", statement, &[spi::uuid(tenant).into(), queue.into()], |row| {
+        Ok(Problem { partition_id: None, base: None, text: row[1].value()?.unwrap_or_default() })
+    })
+}
+
+fn wrong_summaries(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
+    // An old snapshot can show this transaction's append without an earlier one, which has made the partition active.
+    let statement =
+        "SELECT * FROM queen.verify_summaries($1, $2) WHERE NOT $3 OR pg_current_xact_id_if_assigned() IS NULL";
+    let args = [spi::uuid(tenant).into(), queue.into(), transaction::old_snapshot().into()];
+    spi::select("checking summaries", statement, &args, |row| {
         Ok(Problem { partition_id: None, base: None, text: row[1].value()?.unwrap_or_default() })
     })
 }

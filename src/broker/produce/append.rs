@@ -14,7 +14,8 @@ use crate::pg::rows::invalidation::queue_generation;
 use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{group_cache, partition_cache, start_offset};
+use crate::tables::segment::Size;
+use crate::tables::{changed_partition, group_cache, partition_cache, start_offset};
 use std::rc::Rc;
 
 /// Maximum number of attempts to append to a queue that other transactions keep dropping.
@@ -76,6 +77,18 @@ fn hold_all(tables: &Tables, targets: &[(&[usize], Target<'_>)]) {
             hold(tables, &target.queue, partition, IfBusy::Wait);
         }
     }
+}
+
+/// Makes the partitions active that may have been idle before their appends. Returns whether there was one.
+fn outdate_summaries(tables: &Tables, horizon: i64, appended: &[(Rc<Partition>, delivery_hints::Appended)]) -> bool {
+    let mut has_written = false;
+    for (partition, written) in appended {
+        if written.before.written_at.unwrap_or(partition.created_at) <= horizon {
+            changed_partition::insert(tables, partition.qid, partition.pid, Size::default());
+            has_written = true;
+        }
+    }
+    has_written
 }
 
 /// A queue to which a call of [`append`] adds messages.
@@ -220,7 +233,11 @@ impl Append<'_> {
         // Write delivery hints, which tell each consumer group which partitions have new messages. List the groups only
         // after writing all messages, so that a group created meanwhile is either listed or finds the messages itself.
         if !appended.is_empty() {
-            let groups = group_cache::for_hints(tables, queue.qid);
+            let mut groups = group_cache::for_hints(tables, queue.qid);
+            // A new group looks for open appends only in active partitions, so list the groups after these rows, too.
+            if groups.horizon.is_some_and(|horizon| outdate_summaries(tables, horizon, &appended)) {
+                groups = group_cache::for_hints(tables, queue.qid);
+            }
             for (partition, written) in &appended {
                 // The group has subscribed during this append, or the clock was set back. See `groups::start`.
                 for group in

@@ -15,7 +15,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
     cron, dead_letter, discard_request, dlq_event, first_wait, flow, group_offsets, kept_outcome, partition,
-    rate_window, schedule_run, subscription, timer,
+    queue_summary, rate_window, schedule_run, subscription, timer,
 };
 use queen_core::options::QueueOptions;
 
@@ -92,6 +92,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
             "DELETE FROM queen.queue WHERE qid = $1",
         ],
     );
+    queue_summary::forget(tables, queue.qid);
     kept_outcome::erase_results(queue.tenant, &queue.name, None);
     records += dead_letter::purge(queue.tenant, &queue.name, None, deletable)?;
     // Record sensitive options, such as those for replay approval and retention, in the audit log, because dropping and

@@ -7,3 +7,4 @@ pub mod late_ids;
 pub mod original;
 pub mod partitions;
 pub mod segment_cache;
+pub mod survey;

@@ -41,6 +41,7 @@ pub struct Key<'a> {
 
 #[derive(Clone, Copy)]
 pub enum Compare {
+    Less,
     LessOrEqual,
     Equal,
     GreaterOrEqual,
@@ -61,10 +62,12 @@ fn procedure(key: &Key<'_>) -> u32 {
     use Compare::*;
     match (&key.value, key.compare) {
         (Value::Bool(_), Equal) => pg_sys::F_BOOLEQ,
+        (Value::Int8(_), Less) => pg_sys::F_INT8LT,
         (Value::Int8(_), LessOrEqual) => pg_sys::F_INT8LE,
         (Value::Int8(_), Equal) => pg_sys::F_INT8EQ,
         (Value::Int8(_), GreaterOrEqual) => pg_sys::F_INT8GE,
         (Value::Int8(_), Greater) => pg_sys::F_INT8GT,
+        (Value::Time(_), Less) => pg_sys::F_TIMESTAMPTZ_LT,
         (Value::Time(_), LessOrEqual) => pg_sys::F_TIMESTAMPTZ_LE,
         (Value::Time(_), Equal) => pg_sys::F_TIMESTAMPTZ_EQ,
         (Value::Time(_), GreaterOrEqual) => pg_sys::F_TIMESTAMPTZ_GE,
@@ -80,6 +83,7 @@ fn procedure(key: &Key<'_>) -> u32 {
 
 fn strategy(compare: Compare) -> u16 {
     (match compare {
+        Compare::Less => pg_sys::BTLessStrategyNumber,
         Compare::LessOrEqual => pg_sys::BTLessEqualStrategyNumber,
         Compare::Equal => pg_sys::BTEqualStrategyNumber,
         Compare::GreaterOrEqual => pg_sys::BTGreaterEqualStrategyNumber,
@@ -100,10 +104,10 @@ pub struct Scan<'t> {
 /// A snapshot, registered so that VACUUM keeps the rows that the snapshot sees. [`Scan`] checks the visibility of each
 /// row itself, because PostgreSQL's index scan would take predicate locks in SERIALIZABLE transactions if it were given
 /// an MVCC snapshot.
-struct LatestSnapshot(pg_sys::Snapshot);
+pub struct LatestSnapshot(pg_sys::Snapshot);
 
 impl LatestSnapshot {
-    fn take() -> LatestSnapshot {
+    pub fn take() -> LatestSnapshot {
         // SAFETY: `RegisterSnapshot` returns a copy of the snapshot, and the fields of the copy may be changed. A
         // snapshot with the highest possible command id (`curcid`) sees all changes of the current transaction.
         unsafe {
@@ -159,7 +163,7 @@ pub fn seen_transactions() -> SeenTransactions {
 impl Drop for LatestSnapshot {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            // SAFETY: `LatestSnapshot::take` has registered the snapshot, and this code unregisters it once.
+            // SAFETY: the snapshot was registered for this value, and this code unregisters it once.
             unsafe { pg_sys::UnregisterSnapshot(self.0) };
         }
     }
@@ -169,6 +173,13 @@ impl Table {
     pub fn scan(&self, index: usize, keys: &[Key<'_>], visibility: Visibility) -> Scan<'_> {
         let snapshot = (visibility == Visibility::LatestSnapshot).then(LatestSnapshot::take);
         Scan::new(self, index, keys, visibility, snapshot)
+    }
+
+    /// Scans with a snapshot that several scans share.
+    pub fn scan_in(&self, index: usize, keys: &[Key<'_>], snapshot: &LatestSnapshot) -> Scan<'_> {
+        // SAFETY: the snapshot is registered, so this only counts one more use of it.
+        let shared = LatestSnapshot(unsafe { pg_sys::RegisterSnapshot(snapshot.0) });
+        Scan::new(self, index, keys, Visibility::LatestSnapshot, Some(shared))
     }
 
     /// Looks up a row by its index keys, and converts it with the closure `read`. Returns `None` if the index lookup

@@ -391,6 +391,7 @@ impl Tables {
             self.dropped_duplicate(),
             self.start_offset(),
             self.stored_time(),
+            self.changed_partition(),
         ] {
             let table = written.borrow();
             // SAFETY: the table is open.
@@ -401,7 +402,14 @@ impl Tables {
                 table.writer();
             }
         }
-        for read in [self.queue(), self.trimmed(), self.subscription(), self.cursor(), self.parallel_cursor()] {
+        for read in [
+            self.queue(),
+            self.trimmed(),
+            self.subscription(),
+            self.cursor(),
+            self.parallel_cursor(),
+            self.queue_summary(),
+        ] {
             read.borrow().index(0);
         }
         true

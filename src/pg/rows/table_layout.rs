@@ -70,6 +70,11 @@ layouts! {
          c"partition_tag_idx"];
     segment: [INT8, INT8, INT4, TIME, BYTEA], [c"segment_pkey"];
     trimmed: [INT8, INT8], [c"trimmed_pid_upto_idx"];
+    queue_summary: [INT8, INT8, TIME, INT8, INT8, INT8, INT8, INT8, INT8], [c"queue_summary_pkey"];
+    partition_summary:
+        [INT8, INT8, TIME, TIME, INT8, INT8, INT8, INT8],
+        [c"partition_summary_pkey", c"partition_summary_oldest_idx", c"partition_summary_newest_idx"];
+    changed_partition: [INT8, INT8, INT8, INT8], [c"changed_partition_idx"];
     transaction_id: [INT8, INT8, INT8], [c"transaction_id_pid_hash_idx"];
     subscription:
         [INT8, INT8, TEXT, BOOL, TEXT, TIME, TIME, BOOL, TIME, TEXT, TIME],

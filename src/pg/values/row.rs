@@ -123,6 +123,11 @@ impl<'s> Row<'s> {
     pub fn opt_bytes(&self, column: usize) -> Option<&'s [u8]> {
         (!self.nulls[column]).then(|| self.bytes(column))
     }
+    /// Returns the length of a bytea value, without reading it from TOAST.
+    pub fn length(&self, column: usize) -> i64 {
+        // SAFETY: callers pass the number of a bytea column that is not NULL, and the index scan pins the row's page.
+        (unsafe { pg_sys::toast_raw_datum_size(self.values[column]) } - pg_sys::VARHDRSZ) as i64
+    }
     /// Returns a bytea value, or `None` if it is stored in TOAST, where that of an uncommitted row can vanish.
     pub fn inline_bytes(&self, column: usize) -> Option<&'s [u8]> {
         // SAFETY: callers pass the number of a bytea column that is not NULL, and the index scan pins the row's page.

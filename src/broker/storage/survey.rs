@@ -1,0 +1,138 @@
+//! Divides a queue's partitions into the **active** ones, which a caller visits, and the **idle** ones, for which their
+//! summaries answer (`docs/internals/summaries.md`).
+
+use crate::pg::rows::index_scan::{LatestSnapshot, Visibility};
+use crate::pg::rows::table::Tables;
+use crate::tables::partition::{self, Partition};
+use crate::tables::partition_summary::{self, Order, Summary, Totals};
+use crate::tables::queue_summary::{self, QueueSummary};
+use crate::tables::subscription::Subscription;
+use crate::tables::{changed_partition, cursor, delivery, delivery_hint, parallel_cursor};
+use std::collections::BTreeSet;
+
+/// Many callers want only the first few summaries, so pages begin small.
+const FIRST_PAGE: usize = 4;
+const LARGEST_PAGE: usize = 256;
+
+/// All summaries come from one snapshot, so each partition counts once, whatever housekeeping does meanwhile.
+pub struct Survey<'t> {
+    tables: &'t Tables,
+    qid: i64,
+    snapshot: LatestSnapshot,
+    summary: QueueSummary,
+    /// All later partitions are active.
+    idle_upto: i64,
+    /// The other active partitions. Some may be removed.
+    listed: BTreeSet<i64>,
+    visibility: Visibility,
+}
+
+impl<'t> Survey<'t> {
+    pub fn of(tables: &'t Tables, qid: i64) -> Self {
+        let snapshot = LatestSnapshot::take();
+        let summary = queue_summary::in_snapshot(tables, &snapshot, qid).unwrap_or_default();
+        let idle_upto = summary.upto_pid;
+        let listed =
+            if idle_upto > 0 { changed_partition::in_snapshot(tables, &snapshot, qid) } else { BTreeSet::new() };
+        Survey { tables, qid, snapshot, summary, idle_upto, listed, visibility: Visibility::CommittedNow }
+    }
+
+    /// Uncommitted partitions are active too, and so are those whose open append has already read the queue's groups.
+    pub fn with_uncommitted(tables: &'t Tables, qid: i64) -> Self {
+        // In the other order, an append could commit and be summarized between the two reads.
+        let open = changed_partition::with_uncommitted(tables, qid);
+        let mut survey = Survey { visibility: Visibility::IncludingUncommitted, ..Survey::of(tables, qid) };
+        survey.also_visit(open);
+        survey
+    }
+
+    /// Returns `false` if all partitions are active.
+    pub fn has_summaries(&self) -> bool {
+        self.idle_upto > 0
+    }
+
+    pub fn also_visit(&mut self, pids: impl IntoIterator<Item = i64>) {
+        self.listed.extend(pids.into_iter().filter(|pid| (1..=self.idle_upto).contains(pid)));
+    }
+
+    pub fn also_visit_after(&mut self, pid: i64) {
+        self.idle_upto = self.idle_upto.min(pid.max(0));
+    }
+
+    pub fn also_visit_written_since(&mut self, time: i64) {
+        /// Beyond this share of the summaries, a list saves little, and its memory would grow with the queue.
+        const LISTED_SHARE: usize = 8;
+        let most = (self.summary.totals.partitions as usize / LISTED_SHARE).max(LARGEST_PAGE);
+        let written = self.idle_newest_first((i64::MAX, i64::MAX)).take_while(|summary| summary.newest_at >= time);
+        let pids: Vec<i64> = written.map(|summary| summary.pid).take(most + 1).collect();
+        if pids.len() > most { self.also_visit_after(0) } else { self.also_visit(pids) }
+    }
+
+    /// Adds each partition in which the group may have unsettled messages.
+    pub fn also_visit_unsettled(&mut self, group: &Subscription) {
+        if !self.has_summaries() {
+            return;
+        }
+        let (tables, gid) = (self.tables, group.gid);
+        if group.registered {
+            let hinted = delivery_hint::partitions(tables, gid);
+            hinted.iter().map_while(|&pid| delivery_hint::swept_after(pid)).for_each(|pid| self.also_visit_after(pid));
+            self.also_visit(hinted);
+            self.also_visit(delivery::partitions(tables, gid));
+        } else {
+            self.also_visit(parallel_cursor::of_group(tables, gid));
+            self.also_visit(cursor::of_group(tables, gid));
+        }
+    }
+
+    pub fn is_active(&self, pid: i64) -> bool {
+        pid > self.idle_upto || self.listed.contains(&pid)
+    }
+
+    /// Returns the active partitions in the order of their ids.
+    pub fn active(&self) -> impl Iterator<Item = Partition> + use<'t> {
+        self.active_after(0)
+    }
+
+    pub fn active_after(&self, after: i64) -> impl Iterator<Item = Partition> + use<'t> {
+        let Survey { tables, qid, idle_upto, visibility, .. } = *self;
+        let listed: Vec<i64> = self.listed.range(..=idle_upto).copied().filter(|&pid| pid > after).collect();
+        let listed = listed.into_iter().filter_map(move |pid| partition::by_pid_as(tables, pid, visibility));
+        listed.chain(partition::in_pages(tables, qid, after.max(idle_upto), visibility))
+    }
+
+    /// Adds up the partitions that [`Self::active`] leaves out.
+    pub fn idle_totals(&self) -> Totals {
+        if !self.has_summaries() {
+            return Totals::default();
+        }
+        let sum = |first, last| partition_summary::sum(self.tables, &self.snapshot, self.qid, first, last);
+        let mut totals = self.summary.totals;
+        if self.idle_upto < self.summary.upto_pid {
+            totals -= sum(self.idle_upto + 1, self.summary.upto_pid);
+        }
+        self.listed.range(..=self.idle_upto).for_each(|&pid| totals -= sum(pid, pid));
+        totals
+    }
+
+    /// Returns the idle partitions whose `oldest_at` and `pid` follow `after`. Those without messages come first.
+    pub fn idle_oldest_first(&self, after: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {
+        self.idle(Order::OldestFirst, after)
+    }
+
+    /// Returns the idle partitions whose `newest_at` and `pid` precede `before`. Those without messages come last.
+    pub fn idle_newest_first(&self, before: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {
+        self.idle(Order::NewestFirst, before)
+    }
+
+    fn idle(&self, order: Order, start: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {
+        let (mut next, mut limit) = (self.has_summaries().then_some(start), FIRST_PAGE);
+        let pages = std::iter::from_fn(move || {
+            let page = partition_summary::page(self.tables, &self.snapshot, self.qid, order, next?, limit);
+            next = page.last().filter(|_| page.len() == limit).map(|last| order.place_of(last));
+            limit = (2 * limit).min(LARGEST_PAGE);
+            Some(page)
+        });
+        pages.flatten().filter(|summary| !self.is_active(summary.pid))
+    }
+}
