@@ -263,6 +263,20 @@ impl Cluster {
         name
     }
 
+    /// Copies a database that has no sessions, and returns the name of the copy.
+    pub fn copy_database(&self, original: &str) -> String {
+        let name = format!("t{}", self.database_number());
+        self.create_database(&name, &format!("TEMPLATE {original} STRATEGY FILE_COPY"));
+        name
+    }
+
+    /// Drops a database before its test ends.
+    pub fn drop_database(&self, name: &str) {
+        self.databases.lock().unwrap_or_else(|e| e.into_inner()).retain(|other| other != name);
+        let sql = format!("DROP DATABASE {name} WITH (FORCE)");
+        self.administer(async |client| client.batch_execute(&sql).await.expect("the database is dropped"));
+    }
+
     /// Creates a database without the extension, and returns its name.
     pub fn empty_database(&self) -> String {
         let name = format!("e{}", self.database_number());

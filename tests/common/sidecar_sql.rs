@@ -13,7 +13,11 @@ pub fn folder() -> PathBuf {
 pub fn read(name: &str) -> String {
     let path = folder().join(format!("{name}.sql"));
     let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-    let mut expanded = vec![0; time_macros::expand(&text, &mut [])];
-    time_macros::expand(&text, &mut expanded);
+    expand_macros(&text)
+}
+
+pub fn expand_macros(text: &str) -> String {
+    let mut expanded = vec![0; time_macros::expand(text, &mut [])];
+    time_macros::expand(text, &mut expanded);
     String::from_utf8(expanded).expect("UTF-8")
 }

@@ -7,6 +7,7 @@ mod cancel_and_timers;
 mod dead_letters;
 mod dedup;
 mod groups;
+mod idle_keys;
 mod job_lists;
 mod limits;
 mod maintain;
