@@ -13,12 +13,15 @@ from typing import Any
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Worker
 
 ROOT = Path(__file__).parents[3]
 README = "clients/python/README.md"
+GUIDES = ["graceful-shutdown", "job-states", "middleware", "ordering", "results-and-flows", "retries", "unique-jobs"]
+"""The Python blocks of each of these pages are one program, and the text block below each is what it prints."""
 
 
 def examples(page: str | Path) -> list[str]:
@@ -36,6 +39,17 @@ def examples(page: str | Path) -> list[str]:
 )
 def test_example_programs_run_and_survive_a_restart(page: str, output: list[str]) -> None:
     check_program(examples(page)[0], output)
+
+
+@pytest.mark.parametrize("guide", GUIDES)
+def test_a_guide_shows_what_its_examples_print(guide: str, recommended: psycopg.Connection) -> None:
+    page = ROOT / f"docs/guides/{guide}.md"
+    outputs = re.findall(r"^```python\n[^`]*```\s+```text\n([^`]*)```$", page.read_text(), re.MULTILINE)
+    assert len(outputs) == len(examples(page)) > 0
+    environment = {**os.environ, "DATABASE_URL": make_conninfo(URL, dbname=recommended.info.dbname)}
+    command = [sys.executable, "-c", "".join(examples(page))]
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
+    assert (result.returncode, result.stdout) == (0, "".join(outputs)), result.stderr
 
 
 def test_the_example_of_hooks_runs() -> None:
