@@ -5,6 +5,7 @@ use queen_tests::shared_cluster;
 
 const PRODUCERS: i64 = 3;
 const PUSHES: i64 = 300;
+const PROBLEMS: &str = "SELECT ARRAY(SELECT problem FROM queen.verify())";
 const STORED: &str = "SELECT coalesce(sum(frames), 0) FROM queen.segment";
 
 #[tokio::test]
@@ -36,7 +37,7 @@ async fn no_append_escapes_the_summaries() {
         };
         let compare = async {
             while is_running() {
-                observer.check_storage().await;
+                assert_eq!(observer.one(PROBLEMS).await, "{}");
                 let before = observer.number(STORED).await;
                 let pending = observer.number("SELECT pending FROM queen.consumer_groups").await;
                 // An open append before a committed one counts, too.
@@ -45,7 +46,7 @@ async fn no_append_escapes_the_summaries() {
         };
         tokio::join!(summarize, compare);
         keeper.run("SELECT queen.maintain()").await;
-        observer.check_storage().await;
+        assert_eq!(observer.one(PROBLEMS).await, "{}");
         assert_eq!(observer.number("SELECT messages FROM queen.queue_summary").await, PRODUCERS * PUSHES * 9 / 10);
     }
 }

@@ -10,6 +10,7 @@ mod busy;
 pub mod ordered;
 pub mod parallel;
 pub mod progress;
+mod unsettled;
 
 use crate::error::Result;
 use crate::pg::commit::turn;
