@@ -4,7 +4,7 @@
 #   all.sh [PART...]             runs these parts, or all: sql rivals events libraries many-clients http libraries-under-stress
 #   all.sh --prepare [PART...]   only builds and installs what they need
 #   all.sh --check [PART...]     runs them briefly to see whether they work, and writes to target/benchmarks/check/
-# The parts `sql` and `many-clients` also rewrite their sections of the page. AGAINST adds another build to the second.
+# The parts `sql` and `many-clients` also rewrite their sections of the page. AGAINST adds another build to the second, and to `events`.
 # shellcheck disable=SC2317 # $action calls the functions
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
@@ -55,7 +55,7 @@ check() {
     case $1 in
     # A run of all cases would rewrite the page.
     sql) measure sql --rounds 1 --seconds 0.5 --cases push-one,pop-100,full-speed,full-speed-as-text ;;
-    events) measure events --rounds 1 --events 1000 ;;
+    events) measure events --rounds 1 --scale 0.1 ;;
     libraries*) measure "$1" --rounds 1 --libraries queen-jobs,queen-jobs-ts,queen-jobs-py ;;
     many-clients) measure "$1" --rounds 1 --cases 'push-16$|python-8' ;;
     *) measure "$1" --rounds 1 --seconds 1 ;;

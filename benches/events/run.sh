@@ -1,6 +1,7 @@
 #!/bin/bash
 # Compares the installed queen with an outbox and NATS JetStream (see README.md), with servers that are removed at the end.
-# Its arguments are those of rounds.py. The servers listen on 127.0.0.1, on EVENTS_PORT (default: 6450) and the next.
+# Its arguments are those of rounds.py. The servers listen on 127.0.0.1, on EVENTS_PORT (default: 6450) and the next two.
+# AGAINST names the programs of a PostgreSQL with another build of queen, which then runs in the same rounds.
 set -euo pipefail
 # shellcheck source=scripts/cluster.sh
 source "$(dirname "$0")/../../scripts/cluster.sh"
@@ -12,28 +13,39 @@ nats=$root/target/rivals/nats node=$root/target/job-libraries/node
     mkdir -p "$nats"
     if [ ! -d "$nats/usr" ]; then (cd "$nats" && apt-get download nats-server && dpkg -x nats-server_*.deb .); fi
     "$root/scripts/conda.sh" "$node" nodejs=22
-    make --silent -C "$root" typescript-packages
+    make --silent -C "$root" clients/typescript/node_modules/.package-lock.json
     PATH=$node/bin:$nats/usr/sbin:$bin:$PATH
+    (cd "$root/clients/typescript" && node_modules/.bin/tsc)
     (cd "$here" && npm ci --ignore-scripts --no-audit --no-fund)
 } >&2
 
-cluster=$(server mktemp -d /var/tmp/queen-events-XXXXXX)
 folder=$(mktemp -d /var/tmp/queen-events-XXXXXX)
-pids=()
+nats-server --jetstream --store_dir "$folder" --addr 127.0.0.1 --port $((port + 1)) --log "$folder/log" &
+nats_pid=$!
+clusters=() urls=()
 finish() {
-    kill "${pids[@]}" || true
+    kill "$nats_pid" || true
     wait
-    if is_up "$cluster"; then stop_cluster "$cluster" immediate; fi
-    server rm -rf "$cluster"
+    for cluster in "${clusters[@]}"; do
+        if is_up "$cluster"; then stop_cluster "$cluster" immediate; fi
+        server rm -rf "$cluster"
+    done
     rm -rf "$folder"
 }
 trap finish EXIT
 
-nats-server --jetstream --store_dir "$folder" --addr 127.0.0.1 --port $((port + 1)) --log "$folder/log" &
-pids+=($!)
-password=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
-new_cluster "$cluster" "$password"
-start_cluster "$cluster" "port=$port" listen_addresses=127.0.0.1 shared_buffers=2GB max_wal_size=4GB checkpoint_timeout=30min jit=off
+# add_server PROGRAMS PORT
+add_server() {
+    local bin=$1 cluster password
+    cluster=$(server mktemp -d /var/tmp/queen-events-XXXXXX)
+    clusters+=("$cluster")
+    password=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
+    new_cluster "$cluster" "$password"
+    start_cluster "$cluster" "port=$2" listen_addresses=127.0.0.1 shared_buffers=2GB max_wal_size=4GB checkpoint_timeout=30min jit=off
+    urls+=("postgres://postgres:$password@127.0.0.1:$2")
+}
+
+add_server "$bin" "$port"
+if [ -n "${AGAINST:-}" ]; then add_server "$(realpath "$AGAINST")" $((port + 2)); fi
 nats-server --version
-POSTGRES_URL=postgres://postgres:$password@127.0.0.1:$port NATS_PORT=$((port + 1)) PYTHONPATH=$root/benches \
-    SERVER_PIDS="$(server head -n 1 "$cluster/data/postmaster.pid") ${pids[*]}" python3 "$here/rounds.py" "$@"
+POSTGRES_URLS="${urls[*]}" NATS_PORT=$((port + 1)) NATS_PID=$nats_pid PYTHONPATH=$root/benches python3 "$here/rounds.py" "$@"

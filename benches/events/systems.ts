@@ -1,62 +1,144 @@
-// Each system starts three groups, and returns the function that publishes in a transaction.
+// Each system starts three groups, and returns the functions that publish.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { AckPolicy, jetstream, jetstreamManager } from "@nats-io/jetstream";
+import { AckPolicy, type JsMsg, jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import pg from "pg";
-import { publish, Subscriber } from "../../clients/typescript/dist/index.js";
+import type * as Library from "../../clients/typescript/dist/index.js";
 
+/** A case of cases.py, and where it runs. */
+type Options = {
+  system: "queen" | "outbox" | "select" | "none";
+  url: string;
+  library: string;
+  handler: "single" | "batch" | "paced" | "once";
+  events: number;
+  bulk: boolean;
+  partitions: number;
+  steady: number;
+  backlog: "" | "own" | "foreign";
+};
 export type Event = { type: string; n: number; at: number; text: string };
 type Handle = (group: string, event: Event) => void;
-type Publish = (client: pg.PoolClient, key: number, event: Event) => Promise<unknown>;
+type Publisher = {
+  one(client: pg.PoolClient, event: Event): Promise<unknown>;
+  many?(client: pg.PoolClient, events: Event[]): Promise<unknown>;
+};
 
 export const GROUPS = ["a", "b", "c"];
-export const url = `${process.env.POSTGRES_URL}/events`;
-export const pool = new pg.Pool({ connectionString: url, max: 30 });
+export const KEYS = 1000;
+export const PRODUCERS = 20;
+/** Handlers that one group runs at once. It is the default of a `Subscriber`. */
+const CONCURRENCY = 16;
 
-export function subscriber(group: string, options: { untilEmpty?: true; concurrency?: number } = {}): Subscriber {
+export const options: Options = JSON.parse(process.argv[2]);
+const library: typeof Library = await import(options.library);
+export const pool = new pg.Pool({
+  connectionString: options.url,
+  max: PRODUCERS + 1 + CONCURRENCY * GROUPS.length,
+  idleTimeoutMillis: 0,
+});
+
+const partitionOf = ({ n }: Event) => (n % KEYS) % options.partitions;
+const itemsOf = (events: Event[]) =>
+  JSON.stringify(events.map((payload) => ({ queue: "shop", partition: String(partitionOf(payload)), payload })));
+
+async function inTransaction(work: (client: pg.PoolClient) => Promise<void>): Promise<void> {
+  const client = await pool.connect();
+  await client.query("BEGIN");
+  await work(client);
+  await client.query("COMMIT");
+  client.release();
+}
+
+/** Returns the work of an exactly-once handler. */
+function effectOf(group: string, handle: Handle) {
+  return async (event: Event, client: Pick<pg.PoolClient, "query">) => {
+    await client.query("INSERT INTO effect VALUES ($1, $2)", [group, event.n]);
+    handle(group, event);
+  };
+}
+
+export function subscriber(group: string, more: { untilEmpty?: true; concurrency?: number } = {}): Library.Subscriber {
   const fail = (text: string) => {
     console.error(text);
     process.exit(1);
   };
-  return new Subscriber({ queue: "shop", group, logger: { info() {}, warn: fail, error: fail }, ...options });
+  return new library.Subscriber({ queue: "shop", group, logger: { info() {}, warn: fail, error: fail }, ...more });
 }
 
-export async function queen(mode: string, handle: Handle): Promise<Publish> {
-  for (const group of GROUPS) {
-    const one = subscriber(group, mode === "paced" ? { concurrency: 1 } : {});
-    const handleAll = async (events: Event[]) => {
+function subscriberWithHandler(group: string, handle: Handle): Library.Subscriber {
+  const one = subscriber(group, options.handler === "paced" ? { concurrency: 1 } : {});
+  if (options.handler === "single") return one.on<Event>("own", (event) => handle(group, event));
+  if (options.handler !== "once") {
+    return one.onBatch<Event>({ type: "own", size: 100 }, async (events) => {
       for (const event of events) handle(group, event);
-      if (mode === "paced") await sleep(20);
-    };
-    if (mode === "single") one.on<Event>("own", (event) => handle(group, event));
-    else one.onBatch<Event>({ type: "own", size: 100 }, handleAll);
-    await one.declare(url);
-    void one.run(url);
+      if (options.handler === "paced") await sleep(20);
+    });
   }
-  await sleep(300);
-  return (client, key, event) => publish(client, "shop", event, { key });
+  const effect = effectOf(group, handle);
+  if (library.once) return one.on<Event>("own", library.once(pool, effect));
+  // The library of 0.4.0 has only the manual steps.
+  return one.on<Event>("own", (event, { firstTime, complete }) =>
+    inTransaction(async (client) => {
+      if (await firstTime(client)) await effect(event, client);
+      await complete(client);
+    }),
+  );
 }
 
-export function none(handle: Handle): Publish {
-  return async (_client, _key, event) => GROUPS.map((group) => handle(group, event));
+async function queen(handle: Handle): Promise<Publisher> {
+  for (const group of GROUPS) {
+    const one = subscriberWithHandler(group, handle);
+    await one.declare(options.url);
+    void one.run(options.url);
+  }
+  return {
+    one: (client, event) => library.publish(client, "shop", event, { key: partitionOf(event) }),
+    many: (client, events) => client.query("SELECT count(*) FROM queen.push_items($1)", [itemsOf(events)]),
+  };
 }
 
-export async function outbox(port: number, handle: Handle): Promise<Publish> {
-  await pool.query("CREATE TABLE outbox (id bigserial PRIMARY KEY, key int, payload text)");
-  const connection = await connect({ servers: `127.0.0.1:${port}` });
-  const [stream, manager] = [jetstream(connection, { timeout: 60_000 }), await jetstreamManager(connection)];
+async function withoutEvents(handle: Handle): Promise<Publisher> {
+  return {
+    async one(client, event) {
+      if (options.system === "select") await client.query("SELECT $1::text IS NULL", [JSON.stringify(event)]);
+      for (const group of GROUPS) handle(group, event);
+    },
+  };
+}
+
+/** Returns a consumer that skips the events in its inbox table. Each key stays in one lane, which keeps its order. */
+function withInbox(group: string, handle: Handle): (message: JsMsg) => void {
+  const lanes = Array.from({ length: CONCURRENCY }, () => Promise.resolve());
+  const effect = effectOf(group, handle);
+  return (message) => {
+    const event = message.json<Event>();
+    const lane = partitionOf(event) % CONCURRENCY;
+    lanes[lane] = lanes[lane].then(async () => {
+      await inTransaction(async (client) => {
+        const mark = await client.query("INSERT INTO inbox VALUES ($1, $2) ON CONFLICT DO NOTHING", [group, event.n]);
+        if (mark.rowCount) await effect(event, client);
+      });
+      message.ack();
+    });
+  };
+}
+
+async function outbox(handle: Handle): Promise<Publisher> {
+  const connection = await connect({ servers: `127.0.0.1:${process.env.NATS_PORT}` });
+  const stream = jetstream(connection, { timeout: 60_000 });
+  const manager = await jetstreamManager(connection);
   for await (const name of manager.streams.names()) await manager.streams.delete(name);
   await manager.streams.add({ name: "shop", subjects: ["shop.*"] });
   for (const group of GROUPS) {
     await manager.consumers.add("shop", { durable_name: group, ack_policy: AckPolicy.Explicit });
     const consumer = await stream.consumers.get("shop", group);
-    await consumer.consume({
-      callback(message) {
-        handle(group, message.json());
-        message.ack();
-      },
-    });
+    const plain = (message: JsMsg) => {
+      handle(group, message.json());
+      message.ack();
+    };
+    await consumer.consume({ callback: options.handler === "once" ? withInbox(group, handle) : plain });
   }
   const relay = async (client: pg.PoolClient) => {
     for (;;) {
@@ -67,6 +149,12 @@ export async function outbox(port: number, handle: Handle): Promise<Publish> {
     }
   };
   void relay(await pool.connect());
-  return (client, key, event) =>
-    client.query("INSERT INTO outbox (key, payload) VALUES ($1, $2)", [key, JSON.stringify(event)]);
+  const insert = "INSERT INTO outbox (key, payload)";
+  return {
+    one: (client, event) => client.query(`${insert} VALUES ($1, $2)`, [partitionOf(event), JSON.stringify(event)]),
+    many: (client, events) =>
+      client.query(`${insert} SELECT * FROM json_to_recordset($1) t (partition int, payload text)`, [itemsOf(events)]),
+  };
 }
+
+export const start = { queen, outbox, select: withoutEvents, none: withoutEvents }[options.system];
