@@ -15,7 +15,6 @@ from waiting import SECONDS, WAITING, measure_waiting
 
 PAGE = Path(__file__).parents[2] / "docs/reference/benchmarks.md"
 BEGIN, END = "<!-- against_table.py: begin -->\n", "<!-- against_table.py: end -->"
-WAITING_ROUNDS = 3
 
 
 def row(*cells: str) -> str:
@@ -34,19 +33,33 @@ def ratio(run: Run, other: Run) -> str:
     return f"**{median(ratios):.2f}** ({min(ratios):.2f} to {max(ratios):.2f})"
 
 
+def compare_builds(builds: list[Cluster], options: argparse.Namespace) -> Iterator[str]:
+    """Measure the chosen cases on two builds alone, and yield the lines of their table."""
+    names = [one.version() for one in builds]
+    yield head(*names, "CPU µs of both", " ÷ ".join(names))
+    for case in (one for one in cases() if re.search(options.cases, one.name)):
+        runs = [Run(name, build, case.queen) for name, build in zip(names, builds, strict=True)]
+        measure(case, runs, options.rounds, options.seconds)
+        rates = [f"{median(run.rates):,.0f}" for run in runs]
+        yield row(f"`{case.name}`", *rates, "; ".join(f"{run.cpu:,.0f}" for run in runs), ratio(*runs))
+
+
 def report(table: Cluster, builds: list[Cluster], options: argparse.Namespace) -> Iterator[str]:
     """Measure the chosen cases, and yield the lines of their tables."""
     names = [one.version() for one in builds]
     processor = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or ["an unknown processor"]
     postgres = table.sql("postgres", "SHOW server_version").split()[0]
     yield f"queen {names[0]} on PostgreSQL {postgres}, with {os.cpu_count()} cores of {processor[0]}."
-    yield f"\n**Waiting workers.** Medians of {WAITING_ROUNDS} rounds of {SECONDS} s."
+    yield f"\n**Waiting workers.** Medians of {options.waiting_rounds} rounds of {SECONDS} s."
     yield head(*(f"{name}: {title}" for name in names for title in ("jobs/s", "CPU ms per job", "p50 ms")))
     for waiting in (one for one in WAITING if re.search(options.cases, one.name)):
-        rounds = [[n for one in builds for n in measure_waiting(one, waiting)] for _ in range(WAITING_ROUNDS)]
+        rounds = [[n for one in builds for n in measure_waiting(one, waiting)] for _ in range(options.waiting_rounds)]
         medians = [median(column) for column in zip(*rounds, strict=True)]
         yield row(f"`{waiting.name}`", *(f"{n:,.{2 if i % 3 else 0}f}" if n else "" for i, n in enumerate(medians)))
     yield f"\n**Transactions per second.** Medians of {options.rounds} rounds of {options.seconds} s."
+    if options.without_table:
+        yield from compare_builds(builds, options)
+        return
     yield head(
         "clients", "job table", "queen", "CPU µs, table and queen", "queen ÷ table", *(f"÷ {n}" for n in names[1:])
     )
@@ -64,7 +77,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog=f"The cases: {', '.join(names)}")
     parser.add_argument("--bindir", type=Path, default=INSTALLED, help="PostgreSQL's programs, with queen installed")
     parser.add_argument("--against", type=Path, help="those of another build, to measure it in the same rounds")
+    parser.add_argument("--without-table", action="store_true", help="compare only the two builds, which is quicker")
     parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--waiting-rounds", type=int, default=3, help="the rounds of the cases idle-…")
     parser.add_argument("--seconds", type=float, default=0.35, help="of each slice")
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--cases", default="", help="a regular expression")
@@ -72,6 +87,8 @@ def main() -> None:
     options = parser.parse_args()
     if not any(re.search(options.cases, name) for name in names):
         parser.error(f"--cases matches none of these: {', '.join(names)}")
+    if options.without_table and (options.write or not options.against):
+        parser.error("--without-table needs --against, and excludes --write")
     text = ""
     with ExitStack() as cleanup:
         folders = filter(None, [options.bindir, options.bindir, options.against])
