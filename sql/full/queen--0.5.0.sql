@@ -2565,6 +2565,34 @@ COMMENT ON FUNCTION queen.ack_lease(uuid) IS
 Example: SELECT queen.ack_lease(lease_id) FROM (SELECT DISTINCT lease_id FROM queen.pop(''orders'', ''billing'', batch => 10)) p;';
 REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
 
+-- functions/consume/ack_leases.sql
+
+-- Completes all messages of several leases. It is cheaper than a call of queen.ack_lease for each.
+--
+-- The order of the ids does not matter: the call takes its locks in the same order as queen.ack_batch and queen.renew_leases.
+-- A pop that runs later in the same statement gets the next messages of the completed partitions.
+--
+-- Arguments:
+--   lease_ids  The lease ids that pops have returned.
+-- Result: One row for each id that is not NULL, in the order of the array. messages is the number of completed messages. It is 0 if
+--         the lease has ended or expired, or stands earlier in the array.
+-- Example: SELECT * FROM queen.ack_leases(ARRAY(SELECT lease_id FROM queen.pop_each('emails', batch => 10)));
+-- Tables: Those of ack_lease.
+-- Locks: Those of ack_lease.
+-- Read-only: no
+-- Router: refused; its leases may be on several shards, which would not commit together
+-- Inherits: ack_lease, pop_events since 0.5.0
+-- Test: SELECT queen.ack_leases(ARRAY[:id]);
+CREATE FUNCTION queen.ack_leases(lease_ids uuid[])
+    RETURNS TABLE (lease_id uuid, messages bigint)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_ack_leases';
+
+COMMENT ON FUNCTION queen.ack_leases(uuid[]) IS
+'Completes all messages of several leases. It is cheaper than a call of queen.ack_lease for each.
+Example: SELECT * FROM queen.ack_leases(ARRAY(SELECT lease_id FROM queen.pop_each(''emails'', batch => 10)));';
+REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
+
 -- functions/consume/begin_once.sql
 
 -- Tells an exactly-once handler which of its messages are new. Call it first in the handler's transaction.
@@ -3119,6 +3147,7 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 --         that stays the same through replays, for queen.process_once. others has {"partitionId", "transactionId"} of each
 --         event of the lease but the first, also of the foreign ones between those of a batch.
 --         If the handler takes batches, event also has "events", with {"messageId", "key", "type", "headers"} for each id.
+--         It has "more": true if the call has seen a further event that waits for this lease, so pop again when you complete it.
 --         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
@@ -8184,7 +8213,7 @@ BEGIN
     WITH task(n, title, names) AS (VALUES
         (0, 'Start with these', 'push push_items pop wait ack_lease nack renew_lease configure schedule cancel dlq problems'),
         (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule keep_schedule run_timers'),
-        (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases begin_once finish_once fail_once process_once original_message declare_events has_handler has_work job_setup pop_each pop_events pop_jobs refuse_job report_worker'),
+        (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases begin_once finish_once fail_once process_once original_message declare_events has_handler has_work job_setup pop_each pop_events pop_jobs refuse_job report_worker'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group declare_jobs drop_consumer_group drop_queue erase keep_rate run_jobs_now run_now'),
@@ -12462,6 +12491,7 @@ GRANT EXECUTE ON FUNCTION queen.unschedule(text, text) TO queen_producer, queen_
 GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_leases(uuid[]) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer;

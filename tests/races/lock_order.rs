@@ -191,7 +191,9 @@ async fn calls_for_ordered_and_parallel_partitions(db: &Session) -> Vec<String> 
     let of_group: Value = acks.iter().filter(|ack| ack["consumerGroup"] == "g").cloned().collect();
     let mut one_without_lease = of_group.clone();
     one_without_lease[4]["leaseId"] = Value::Null;
+    let leases: Vec<&str> = acks.iter().filter_map(|ack| ack["leaseId"].as_str()).collect();
     vec![
+        format!("SELECT queen.ack_leases('{{{}}}')", leases.join(",")),
         format!("SELECT queen.ack_batch('{of_group}', 'g')"),
         format!("SELECT queen.ack_batch('{one_without_lease}', 'g')"),
         format!("SELECT queen.ack_many_json('{requests}')"),
@@ -251,7 +253,11 @@ async fn calls_lock_the_replacement_of_a_delivery_before_later_deliveries() {
         )
     };
     let lease = observer.one(&lock(0)).await;
-    for call in [format!("queen.ack_lease('{lease}')"), "queen.drop_consumer_group('g')".to_owned()] {
+    for call in [
+        format!("queen.ack_lease('{lease}')"),
+        format!("queen.ack_leases('{{{lease}}}')"),
+        "queen.drop_consumer_group('g')".to_owned(),
+    ] {
         holder.run(&format!("BEGIN; {}", lock(2))).await;
         renewer.run(&format!("BEGIN; SELECT queen.renew_lease('{lease}', 86400)")).await;
         let (started, _) = caller.start_and_watch(observer, &format!("BEGIN; SELECT {call}; ROLLBACK")).await;

@@ -26,6 +26,7 @@ mod support;
 mod ack;
 mod ack_budget;
 mod ack_functions;
+mod ack_leases;
 mod alarms;
 mod arguments;
 mod behind;

@@ -143,6 +143,7 @@ async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
         .await;
     }
     check_treated_as_unknown(&theirs, |l| format!("SELECT queen.ack_lease('{l}')"), lease).await;
+    check_treated_as_unknown(&theirs, |l| format!("SELECT messages FROM queen.ack_leases('{{{l}}}')"), lease).await;
     check_treated_as_unknown(&theirs, |p| format!("SELECT queen.original_message('{p}', 0)"), partition).await;
     check_treated_as_unknown(
         &theirs,

@@ -20,6 +20,7 @@
 --         that stays the same through replays, for queen.process_once. others has {"partitionId", "transactionId"} of each
 --         event of the lease but the first, also of the foreign ones between those of a batch.
 --         If the handler takes batches, event also has "events", with {"messageId", "key", "type", "headers"} for each id.
+--         It has "more": true if the call has seen a further event that waits for this lease, so pop again when you complete it.
 --         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');

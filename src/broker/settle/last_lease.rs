@@ -1,8 +1,11 @@
-//! Remembers the partitions of this session's last lease. Most consumers pop and acknowledge in the same session, so an
+//! Remembers the partitions of this session's last leases. Most consumers pop and acknowledge in the same session, so an
 //! acknowledgment usually finds its lease's partitions in the session's memory, without searching the tables.
 
 use crate::tables::delivery::Delivery;
-use std::cell::Cell;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
+const MAX_LEASES: usize = 256;
 
 /// The partitions from which the messages of a lease were popped.
 #[derive(Clone, Copy)]
@@ -22,23 +25,30 @@ pub enum LeasedFrom {
 }
 
 thread_local! {
-    static LAST_LEASE: Cell<(u128, LeasedFrom)> = const { Cell::new((0, LeasedFrom::Any)) };
+    /// Oldest first. A pop fills one lease after the other, so only the last one can still grow.
+    static LAST_LEASES: RefCell<VecDeque<(u128, LeasedFrom)>> = const { RefCell::new(VecDeque::new()) };
 }
 
 /// Records that a pop has added messages of a partition to a lease.
 pub fn record(lease: u128, partition: LeasedFrom) {
     use LeasedFrom::{Any, OneDelivery, OnlyParallel};
-    let (last, so_far) = LAST_LEASE.get();
-    let all = match (so_far, partition) {
-        _ if last != lease => partition,
-        (OneDelivery { .. } | OnlyParallel, OneDelivery { .. }) => OnlyParallel,
-        _ => Any,
-    };
-    LAST_LEASE.set((lease, all));
+    LAST_LEASES.with_borrow_mut(|leases| {
+        if let Some((_, so_far)) = leases.back_mut().filter(|(last, _)| *last == lease) {
+            *so_far = match (*so_far, partition) {
+                (OneDelivery { .. } | OnlyParallel, OneDelivery { .. }) => OnlyParallel,
+                _ => Any,
+            };
+            return;
+        }
+        if leases.len() == MAX_LEASES {
+            leases.pop_front();
+        }
+        leases.push_back((lease, partition));
+    });
 }
 
-/// Returns the partitions of a lease, or [`LeasedFrom::Any`] if it is not the session's last lease.
+/// Returns the partitions of a lease, or [`LeasedFrom::Any`] if the session does not remember it.
 pub fn partitions_of(lease: u128) -> LeasedFrom {
-    let (last, partitions) = LAST_LEASE.get();
-    if last == lease { partitions } else { LeasedFrom::Any }
+    LAST_LEASES
+        .with_borrow(|leases| leases.iter().rfind(|(id, _)| *id == lease).map_or(LeasedFrom::Any, |&(_, from)| from))
 }

@@ -8,6 +8,7 @@ pub mod fail_batch;
 mod failure;
 pub mod last_lease;
 pub mod lease;
+pub mod many_leases;
 mod ordered;
 mod parallel;
 pub mod refusal;

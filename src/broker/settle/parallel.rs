@@ -173,7 +173,7 @@ pub(super) fn remove(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &BTr
 }
 
 /// Deletes a locked delivery. Under a limit, or on the way back to order, that makes room for waiting consumers.
-fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
+pub(super) fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
     delivery::delete(consumer.tables, delivery);
     transaction::require_durable();
     if consumer.options().concurrency_limits().partition > 0 {

@@ -87,6 +87,17 @@ impl History {
         }
     }
 
+    pub(super) fn ack_leases(&mut self) {
+        let ids: Vec<Rc<str>> = (0..3).filter_map(|_| self.random_ticket()).map(|ticket| ticket.lease).collect();
+        let sql = format!("SELECT lease_id, messages FROM queen.ack_leases('{{{}}}')", ids.join(","));
+        let Some(rows) = self.call_for_rows(&sql) else { return };
+        ensure!(rows.len() == ids.len(), "{} leases get {} rows", ids.len(), rows.len());
+        for (id, row) in ids.iter().zip(rows) {
+            ensure!(row["lease_id"] == **id, "the rows are not in the order of the leases");
+            self.judge_ack_lease(id, row["messages"].number());
+        }
+    }
+
     /// Takes only a lease whose end is far, because a refusal would roll back the state by which to judge it.
     pub(super) fn finish_once(&mut self) {
         let Some(ticket) = self.random_ticket() else { return };

@@ -58,6 +58,7 @@ const STEPS: &[Step] = &[
     ("nack", 35, AnyMode, History::nack),
     ("transaction", 6, FreshSnapshots, History::ack_and_push),
     ("ack_lease", 30, AnyMode, History::ack_lease),
+    ("ack_leases", 10, AnyMode, History::ack_leases),
     ("finish_once", 10, AnyMode, History::finish_once),
     ("release", 12, AnyMode, History::release),
     ("renew", 14, AnyMode, History::renew),

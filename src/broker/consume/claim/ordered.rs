@@ -111,5 +111,9 @@ fn lease(
         None => cursor.skip_to(found.last),
     }
     store(cursor, found.written_at);
-    Batch::new(consumer, found, cursor.lease.as_ref().map(|lease| lease.id), attempt, failures)
+    let holds_up_more = found.has_more() == Some(true);
+    Batch {
+        holds_up_more,
+        ..Batch::new(consumer, found, cursor.lease.as_ref().map(|lease| lease.id), attempt, failures)
+    }
 }

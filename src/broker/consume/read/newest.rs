@@ -70,6 +70,7 @@ impl Reader<'_> {
             leased_after: from - 1,
             written_at,
             events: Vec::new(),
+            seen_upto: None,
         }))
     }
 }
