@@ -43,10 +43,10 @@ async fn lost_hints_are_replaced_counted_and_logged() {
     }
     assert!(cluster.log().contains(r#"lost delivery hint in 2 partition(s) for group "__QUEUE_MODE__" of queue "q""#));
 
-    // Each partition is checked when it gets its summary.
+    // Each partition is checked when it gets its summary, also for a paused group.
     let (_, session) = open(&cluster, r#"{"parallel": "none"}"#).await;
     session.run("SELECT queen.push('q', '1', 'p' || n) FROM generate_series(1, 1010) n").await;
-    session.run("DELETE FROM queen.ready").await;
+    session.run("SELECT queen.pause_group('q', '__QUEUE_MODE__'); DELETE FROM queen.ready").await;
     assert_eq!(lost_after_maintain(&session).await, 1010);
 
     // A round checks 1,000 partitions, and the next one continues.

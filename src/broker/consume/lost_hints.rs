@@ -36,7 +36,7 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
             at = HintCheck { qid, gid: 0, pid: 0 };
         }
         let mut groups = subscription::of_queue(tables, qid);
-        groups.retain(|group| group.gid >= at.gid && group.registered && !group.paused);
+        groups.retain(|group| group.gid >= at.gid && group.registered);
         groups.sort_unstable_by_key(|group| group.gid);
         for group in &groups {
             let after = if group.gid == at.gid { at.pid } else { 0 };
@@ -68,7 +68,7 @@ pub struct Backlogs<'a> {
 impl<'a> Backlogs<'a> {
     pub fn new(tables: &'a Tables, queue: &'a Queue) -> Self {
         let groups = subscription::one_per_name(tables, queue.qid).into_iter();
-        let of_groups = groups.filter(|group| group.registered && !group.paused).map(|group| (group, Vec::new()));
+        let of_groups = groups.filter(|group| group.registered).map(|group| (group, Vec::new()));
         Backlogs { tables, queue, of_groups: of_groups.collect() }
     }
 
@@ -137,11 +137,13 @@ struct DueMessage {
 
 /// Returns `None` unless a pop that reached the partition would get a message, and no open transaction is using it.
 fn due_message(tables: &Tables, tenant: u128, gid: i64, pid: i64) -> Option<DueMessage> {
-    let rows = ConsumerRows::find(tables, tenant, gid, pid).ok()??;
+    let mut rows = ConsumerRows::find(tables, tenant, gid, pid).ok()??;
+    // A paused group needs its hints, too: for its counts, and when it is resumed.
+    rows.group.paused = false;
     let (consumer, now) = (rows.consumer(tables), clock::now());
     let outlook = consumer.outlook(now, Redeliveries::Due);
     let is_due = next_delivery::time_of(&consumer, &outlook, now).ok()?? <= now;
-    let is_open = rows.group.registered && !rows.group.paused && !outlook.is_in_use;
+    let is_open = rows.group.registered && !outlook.is_in_use;
     if !is_due || !is_open || delivery_hints::partition_limit(&consumer).is_some() {
         return None;
     }

@@ -211,7 +211,9 @@ impl Pass<'_> {
             end = overlap::end(tables, pid);
         }
         let (last, newest_at) = (end.tail.offset, end.tail.written_at.unwrap_or(i64::MIN));
-        if end.open_from.is_some() || newest_at.max(partition.created_at) > self.quiet_since {
+        // After a step of the clock, messages can be older than their partition. A search by `newest_at` would miss it.
+        let used_at = end.tail.written_at.unwrap_or(partition.created_at);
+        if end.open_from.is_some() || !(partition.created_at..=self.quiet_since).contains(&used_at) {
             return None;
         }
         let first = segment::trimmed(tables, pid) + 1;

@@ -10,7 +10,6 @@ mod busy;
 pub mod ordered;
 pub mod parallel;
 pub mod progress;
-mod unsettled;
 
 use crate::error::Result;
 use crate::pg::commit::turn;
@@ -285,4 +284,9 @@ impl<'a> Consumer<'a> {
         let held = HeldCursor::lock(self, IfLocked::Skip, |_| false).map(HeldCursor::keep_locked);
         held.is_some_and(|cursor| cursor.is_stored() || !parallel_cursor::exists(self.tables, gid, pid))
     }
+}
+
+/// Returns the partitions in which a group has a cursor of either kind, committed or not. Some may come twice.
+pub fn partitions_with_cursor(tables: &Tables, gid: i64) -> Vec<i64> {
+    [parallel_cursor::of_group(tables, gid), cursor::of_group(tables, gid)].concat()
 }

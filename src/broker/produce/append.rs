@@ -7,6 +7,7 @@ use crate::broker::produce::prepared;
 use crate::broker::produce::shared_append::LonePushes;
 use crate::broker::produce::write_segments::Writer;
 pub use crate::broker::produce::write_segments::forget_first_offsets;
+use crate::broker::storage::delivery_hints::Appended;
 use crate::broker::storage::{delivery_hints, encryption};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -16,6 +17,7 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment::Size;
 use crate::tables::{changed_partition, group_cache, partition_cache, start_offset};
+use std::cell::LazyCell;
 use std::rc::Rc;
 
 /// Maximum number of attempts to append to a queue that other transactions keep dropping.
@@ -79,16 +81,13 @@ fn hold_all(tables: &Tables, targets: &[(&[usize], Target<'_>)]) {
     }
 }
 
-/// Makes the partitions active that may have been idle before their appends. Returns whether there was one.
-fn outdate_summaries(tables: &Tables, horizon: i64, appended: &[(Rc<Partition>, delivery_hints::Appended)]) -> bool {
-    let mut has_written = false;
-    for (partition, written) in appended {
-        if written.before.written_at.unwrap_or(partition.created_at) <= horizon {
-            changed_partition::insert(tables, partition.qid, partition.pid, Size::default());
-            has_written = true;
-        }
+/// Makes a partition active if it may have been idle before this append. Returns whether it has written a row for that.
+fn outdate_summary(tables: &Tables, horizon: Option<i64>, partition: &Partition, written: &Appended) -> bool {
+    let may_be_idle = Some(written.before.written_at.unwrap_or(partition.created_at)) <= horizon;
+    if may_be_idle {
+        changed_partition::insert(tables, partition.qid, partition.pid, Size::default());
     }
-    has_written
+    may_be_idle
 }
 
 /// A queue to which a call of [`append`] adds messages.
@@ -183,6 +182,7 @@ impl Append<'_> {
         let mut queue = target.queue.clone();
         let mut sealer = encryption::sealer(&queue.name, &queue.options)?;
         let mut appended = Vec::with_capacity(target.partitions.len());
+        let early_horizon = LazyCell::new(|| group_cache::for_hints(tables, target.queue.qid).horizon);
         for (n, (of_partition, partition)) in target.partitions.iter().enumerate() {
             let mut partition = partition.clone();
             // A shared append cannot be cancelled, so its transaction must need no other partition.
@@ -227,18 +227,25 @@ impl Append<'_> {
             let writer = Writer { tables, pushes, queue: &queue, partition: &partition, sealer, phase, may_share };
             if let Some(written) = writer.append(of_partition, results)? {
                 transaction::wake_some_consumers(queue.qid, written.messages as usize);
-                appended.push((partition, written));
+                // The next partition may keep this append waiting. Others look for it only in active partitions.
+                let is_outdated =
+                    n + 1 < target.partitions.len() && outdate_summary(tables, *early_horizon, &partition, &written);
+                appended.push((partition, written, is_outdated));
             }
         }
         // Write delivery hints, which tell each consumer group which partitions have new messages. List the groups only
         // after writing all messages, so that a group created meanwhile is either listed or finds the messages itself.
         if !appended.is_empty() {
             let mut groups = group_cache::for_hints(tables, queue.qid);
-            // A new group looks for open appends only in active partitions, so list the groups after these rows, too.
-            if groups.horizon.is_some_and(|horizon| outdate_summaries(tables, horizon, &appended)) {
+            let mut has_outdated = false;
+            for (partition, written, is_outdated) in &appended {
+                has_outdated |= !is_outdated && outdate_summary(tables, groups.horizon, partition, written);
+            }
+            // A group that was created before these rows could not find the messages by them.
+            if has_outdated {
                 groups = group_cache::for_hints(tables, queue.qid);
             }
-            for (partition, written) in &appended {
+            for (partition, written, _) in &appended {
                 // The group has subscribed during this append, or the clock was set back. See `groups::start`.
                 for group in
                     groups.all.iter().filter(|group| group.starts_with_new && written.created_at < group.start_at)

@@ -1,12 +1,14 @@
 //! Divides a queue's partitions into the **active** ones, which a caller visits, and the **idle** ones, for which their
 //! summaries answer (`docs/internals/summaries.md`).
 
+use crate::broker::position;
 use crate::pg::rows::index_scan::{LatestSnapshot, Visibility};
 use crate::pg::rows::table::Tables;
-use crate::tables::changed_partition;
 use crate::tables::partition::{self, Partition};
 use crate::tables::partition_summary::{self, Order, Summary, Totals};
 use crate::tables::queue_summary::{self, QueueSummary};
+use crate::tables::subscription::Subscription;
+use crate::tables::{changed_partition, delivery, delivery_hint};
 use std::collections::BTreeSet;
 
 /// Many callers want only the first few summaries, so pages begin small.
@@ -15,7 +17,7 @@ const LARGEST_PAGE: usize = 256;
 
 /// All summaries come from one snapshot, so each partition counts once, whatever housekeeping does meanwhile.
 pub struct Survey<'t> {
-    pub tables: &'t Tables,
+    tables: &'t Tables,
     qid: i64,
     snapshot: LatestSnapshot,
     summary: QueueSummary,
@@ -65,6 +67,22 @@ impl<'t> Survey<'t> {
         let written = self.idle_newest_first((i64::MAX, i64::MAX)).take_while(|summary| summary.newest_at >= time);
         let pids: Vec<i64> = written.map(|summary| summary.pid).take(most + 1).collect();
         if pids.len() > most { self.also_visit_after(0) } else { self.also_visit(pids) }
+    }
+
+    /// Adds each partition in which the group may have unsettled messages.
+    pub fn also_visit_unsettled(&mut self, group: &Subscription) {
+        if !self.has_summaries() {
+            return;
+        }
+        let (tables, gid) = (self.tables, group.gid);
+        if group.registered {
+            let hinted = delivery_hint::partitions(tables, gid);
+            hinted.iter().map_while(|&pid| delivery_hint::swept_after(pid)).for_each(|pid| self.also_visit_after(pid));
+            self.also_visit(hinted);
+            self.also_visit(delivery::partitions(tables, gid));
+        } else {
+            self.also_visit(position::partitions_with_cursor(tables, gid));
+        }
     }
 
     pub fn is_active(&self, pid: i64) -> bool {
