@@ -2,9 +2,8 @@
 -- current tenant. They are security barriers, so that PostgreSQL does not evaluate a user's condition on rows of other
 -- tenants.
 --
--- The views are exact, and fast even with 100,000 partitions. For each partition and group, they read only the last
--- entry of an index, and not all segments. More expensive columns are separate subqueries, so the planner skips them if
--- the column is not selected.
+-- The views are exact. Those without a row for each partition take the idle partitions from their summaries. More expensive
+-- columns are separate subqueries, so the planner skips them if the column is not selected.
 
 -- Internal: every stored value that can be encrypted. A test compares this list with the catalog. No role may select from
 -- this view. is_encrypted is NULL for a segment, whose messages say so themselves.
@@ -158,20 +157,44 @@ SELECT g.qid,
         WHERE v.last_offset >= g.log_start) d ON true;
 COMMENT ON VIEW queen.group_position IS 'Part of the other views: position of each consumer group in each partition that it reads.';
 
+-- Internal: the sums of these rows are the size of a queue. No role may select from this view.
+CREATE VIEW queen.queue_size_part AS
+SELECT s.qid, s.partitions, s.segments, s.bytes FROM queen.queue_summary s
+ UNION ALL
+-- Each active partition adds what it has now, less what its outdated summary has added above.
+SELECT q.qid,
+       a.partitions,
+       (SELECT count(*) FROM queen.segment s WHERE s.pid = a.pid) - a.summarized_segments,
+       (SELECT coalesce(sum(octet_length(s.data)), 0) FROM queen.segment s WHERE s.pid = a.pid) - a.summarized_bytes
+  FROM queen.queue q
+ CROSS JOIN LATERAL (SELECT coalesce(max(s.upto_pid), 0) AS upto_pid FROM queen.queue_summary s WHERE s.qid = q.qid) u
+ CROSS JOIN LATERAL (
+       -- The planner cannot know how few rows these are. The order and a limit that it cannot see make it use the index.
+       (SELECT p.pid, 1::bigint AS partitions, 0::bigint AS summarized_segments, 0::bigint AS summarized_bytes
+          FROM queen.partition p
+         WHERE (p.qid, p.pid) > (q.qid, u.upto_pid) AND p.qid <= q.qid
+         ORDER BY p.qid, p.pid LIMIT (SELECT NULL::bigint))
+        UNION ALL
+       SELECT c.pid, (SELECT count(*) FROM queen.partition p WHERE p.pid = c.pid) - (s.pid IS NOT NULL)::int,
+              coalesce(s.segments, 0), coalesce(s.bytes, 0)
+         FROM (SELECT DISTINCT w.pid FROM queen.changed_partition w WHERE w.qid = q.qid AND w.pid <= u.upto_pid) c
+         LEFT JOIN LATERAL (SELECT w.pid, w.segments, w.bytes FROM queen.partition_summary w
+                             WHERE w.qid = q.qid AND w.pid = c.pid LIMIT 1) s ON true) a;
+COMMENT ON VIEW queen.queue_size_part IS 'Part of the other views: rows that add up to the partitions, segments and bytes of each queue.';
+
 -- The columns pending and processing count the messages of the slowest consumer group in each partition. __QUEUE_MODE__
 -- counts only if no other group reads the partition. If no group reads the partition, all its messages are pending.
 CREATE VIEW queen.queues WITH (security_barrier) AS
 SELECT q.name                                   AS queue,
        q.options::jsonb ->> 'namespace'         AS namespace,
        q.options::jsonb ->> 'task'              AS task,
-       (SELECT count(*) FROM queen.partition p WHERE p.qid = q.qid) AS partitions,
+       (SELECT coalesce(sum(p.partitions), 0)::bigint FROM queen.queue_size_part p
+         WHERE p.qid = q.qid)                   AS partitions,
        d.messages,
        d.pending,
        d.processing,
        coalesce(f.dead_letters, 0)::bigint      AS dead_letters,
-       (SELECT coalesce(sum(b.bytes), 0)::bigint
-          FROM queen.partition p
-         CROSS JOIN LATERAL (SELECT sum(octet_length(s.data)) AS bytes FROM queen.segment s WHERE s.pid = p.pid) b
+       (SELECT coalesce(sum(p.bytes), 0)::bigint FROM queen.queue_size_part p
          WHERE p.qid = q.qid)                   AS retained_bytes,
        d.oldest_pending_at,
        q.options::jsonb - 'jobSetup'            AS options,
@@ -179,7 +202,7 @@ SELECT q.name                                   AS queue,
          WHERE c.qid = q.qid)                   AS duplicates_dropped,
        lpad(to_hex(q.qid), 32, '0')::uuid       AS id,
        q.created_at,
-       (SELECT count(*) FROM queen.partition p JOIN queen.segment s ON s.pid = p.pid
+       (SELECT coalesce(sum(p.segments), 0)::bigint FROM queen.queue_size_part p
          WHERE p.qid = q.qid)                   AS segments
   FROM queen.queue q
   -- Use aggregates, which always return one row, so that the planner can skip this join if none of its columns is
@@ -200,13 +223,13 @@ COMMENT ON COLUMN queen.queues.messages IS 'Stored messages, consumed or not.';
 COMMENT ON COLUMN queen.queues.pending IS 'Messages that wait for delivery, without those in processing. Each partition counts for the named consumer group that is furthest behind; if no named group reads it, for __QUEUE_MODE__. All messages are pending if no group reads the partition.';
 COMMENT ON COLUMN queen.queues.processing IS 'Messages under an active lease of the same consumer group.';
 COMMENT ON COLUMN queen.queues.dead_letters IS 'Pending and approved dead letters of all consumer groups.';
-COMMENT ON COLUMN queen.queues.retained_bytes IS 'Compressed size of the stored messages in bytes. The cost of this column grows with the number of stored segments.';
+COMMENT ON COLUMN queen.queues.retained_bytes IS 'Compressed size of the stored messages in bytes. The cost of this column grows with the segments of recently written partitions.';
 COMMENT ON COLUMN queen.queues.oldest_pending_at IS 'When the oldest pending message was stored. NULL if none is pending.';
 COMMENT ON COLUMN queen.queues.options IS 'All options of the queue with their values.';
 COMMENT ON COLUMN queen.queues.duplicates_dropped IS 'Number of pushed messages that were found to be duplicates only at commit, and dropped. Their push had returned the status queued.';
 COMMENT ON COLUMN queen.queues.id IS 'Id of the queue. If the queue is dropped and created again, it gets another id.';
 COMMENT ON COLUMN queen.queues.created_at IS 'When the queue was created.';
-COMMENT ON COLUMN queen.queues.segments IS 'Number of stored segments. The cost of this column grows with it.';
+COMMENT ON COLUMN queen.queues.segments IS 'Number of stored segments. It costs as much as retained_bytes.';
 GRANT SELECT ON queen.queues TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.partitions WITH (security_barrier) AS

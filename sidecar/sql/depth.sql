@@ -1,8 +1,7 @@
 -- GET /api/v1/resources/queues/:queue/depth: the number of messages that a consumer group has not settled. $1 is the
 -- queue, $2 the group or NULL for the slowest group, $3 the last partition on the previous page or NULL, and $4 the
 -- maximum number of partitions on the page. Returns no row if the queue does not exist. For a new group, all messages
--- are pending. `totals` counts the messages of the listed partitions. For more than 10,000 partitions, which are never
--- on one page, only `totals` is returned.
+-- are pending. `totals` counts the messages of the listed partitions. depth_totals.sql counts those of all.
 /* of queue $1 */
 WITH own AS MATERIALIZED (
     SELECT count(*) > 0 AS known,
@@ -54,7 +53,7 @@ SELECT json_build_object(
            'partitions', (SELECT coalesce(json_agg(json_build_object(
                                      'partition', p.partition, 'pending', p.pending, 'processing', p.processing,
                                      'ready', p.pending - p.processing) ORDER BY p.ordinality), '[]')
-                            FROM page p WHERE $4::int <= 10000),
+                            FROM page p),
            'next', (SELECT l.partition FROM listed l
                      WHERE l.ordinality = $4::int AND EXISTS (SELECT FROM listed m WHERE m.ordinality > $4::int)))::text
   FROM own o

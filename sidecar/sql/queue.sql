@@ -1,7 +1,7 @@
 -- GET /api/v1/resources/queues/:queue and /api/v1/status/queues/:queue: returns a queue with one page of its
 -- partitions. $1 is the queue, $2 the last partition on the previous page or NULL, and $3 the maximum number of
 -- partitions on the page. Returns no row if the queue does not exist. `totals` counts the messages of the listed
--- partitions. For more than 10,000 partitions, which are never on one page, only `totals` is returned.
+-- partitions. queue_totals.sql counts those of all.
 /* of queue $1 */
 WITH listed AS MATERIALIZED (
     -- Read one partition more than the page contains, to know whether there is another page.
@@ -52,8 +52,7 @@ SELECT json_build_object(
                             FROM page p
                            CROSS JOIN LATERAL (SELECT json_build_object(
                                  'total', p.total, 'pending', p.pending, 'processing', p.processing, 'completed', p.completed,
-                                 'failed', NULL, 'deadLetter', p.dead_letters) AS counts) c
-                           WHERE $3::int <= 10000),
+                                 'failed', NULL, 'deadLetter', p.dead_letters) AS counts) c),
            'next', (SELECT l.partition FROM listed l
                      WHERE l.ordinality = $3::int AND EXISTS (SELECT FROM listed m WHERE m.ordinality > $3::int)))::text
   FROM queen.queues q

@@ -1,5 +1,4 @@
--- GET /api/v1/resources/queues: returns every queue with the size of its stored segments. Slow, because it reads every
--- segment's row. Has no parameters.
+-- GET /api/v1/resources/queues: returns every queue with the size of its stored segments. Has no parameters.
 SELECT json_build_object('queues', coalesce(json_agg(json_build_object(
            'id', q.id,
            'name', q.queue,

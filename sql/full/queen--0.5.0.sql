@@ -4050,8 +4050,10 @@ REVOKE ALL ON FUNCTION queen.count_jobs(jsonb, int, boolean) FROM PUBLIC;
 
 -- Counts the messages of all queues (consumer_group is NULL) and of all consumer groups by state.
 --
--- The function reads each partition once for all groups, so it costs less than the views queues and consumer_groups
--- together. The function always sees the latest committed state, even in a REPEATABLE READ transaction.
+-- The counts are exact, and idle partitions cost nothing. The function reads a partition only if it was written since
+-- housekeeping last summarized it, if a group may have unsettled messages in it, or if a group that pops only by partition
+-- name reads it. It reads each once for all groups, so it costs less than the views queues and consumer_groups together.
+-- It always sees the latest committed state, even in a REPEATABLE READ transaction.
 --
 -- Result: One row for each queue of the current tenant, with consumer_group NULL, and one for each group of a queue.
 --         The counts are the same as in the views. partitions_pending counts partitions with a pending message, and
@@ -4067,7 +4069,7 @@ REVOKE ALL ON FUNCTION queen.count_jobs(jsonb, int, boolean) FROM PUBLIC;
 --           includes transactions that were rolled back. NULL if queen is not preloaded.
 -- Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
---         queen.worker_report (read).
+--         queen.ready, queen.queue_summary, queen.partition_summary, queen.changed_partition, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.all_shards()
@@ -4468,7 +4470,7 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 
 -- Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
 --
--- The cost of a page that is sorted by name does not depend on the number of partitions. In contrast, the views
+-- The cost of a page does not depend on the number of idle partitions. In contrast, the views
 -- partitions and group_partitions compute all partitions of the queue before they return the first partition.
 --
 -- Arguments:
@@ -4476,8 +4478,8 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 --   consumer_group  Return the position of this group, and only partitions that the group reads. NULL means the slowest
 --                   group in each partition, as in the view partitions.
 --   sort            The order. name: by name. last_write: latest write first. lag: oldest unsettled message first,
---                   without partitions that have no unsettled messages. last_write and lag read all partitions of the
---                   queue.
+--                   without partitions that have no unsettled messages. last_write and lag read the same partitions as
+--                   queen.depths. They also search the idle ones for a prefix that 1000 or more names have.
 --   after           Return only partitions whose name comes after this name. For the next page, pass the last name of
 --                   the previous page.
 --   max_rows        Return at most this many rows.
@@ -4487,7 +4489,7 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 -- Result: The partitions, with the columns of the views partitions and group_partitions.
 -- Errors: 22023 (queue is NULL, unknown sort, after with a sort other than name, or negative max_rows).
 -- Example: SELECT partition, pending FROM queen.partition_list('orders', after => 'customer-17', max_rows => 100);
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -8701,7 +8703,7 @@ REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 
 -- Returns how far the consumer groups of a queue are behind, and in how many partitions.
 --
--- The function reads each partition once for all groups.
+-- The function reads the same partitions as queen.depths, and those that it lists.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -8715,7 +8717,7 @@ REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 --         columns are those of queen.depths.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
 -- Example: SELECT consumer_group, pending, distribution FROM queen.group_lag('orders');
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -9063,7 +9065,7 @@ REVOKE ALL ON FUNCTION queen.message_outcomes(uuid, bigint) FROM PUBLIC;
 
 -- Returns the consumer groups of a queue, its options, and the partitions in which a group is furthest behind.
 --
--- The cost grows with the number of partitions and groups: about a second for 100,000 partitions.
+-- It costs about as much as queen.group_lag.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -9084,8 +9086,7 @@ REVOKE ALL ON FUNCTION queen.message_outcomes(uuid, bigint) FROM PUBLIC;
 --           The last four are as in queen.status. "ownOptions" has the options that the group does not take from the queue.
 -- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
 -- Example: SELECT queen.queue_status('orders') -> 'distribution';
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
---         queen.dead_letter_record, queen.dlq_event (read).
+-- Tables: Those of depths; queen.dlq_tally, queen.dead_letter_record, queen.dlq_event (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -9132,7 +9133,7 @@ BEGIN
     SELECT json_build_object(
                'queue', this.name,
                'group', coalesce($2, (SELECT c.consumer_group FROM chosen c)),
-               'total', (SELECT count(*) FROM queen.partition p WHERE p.qid = this.qid),
+               'total', (SELECT coalesce(sum(p.partitions), 0) FROM queen.queue_size_part p WHERE p.qid = this.qid),
                'next', CASE WHEN $3 = 'name' AND $7 IS NULL THEN (SELECT p.partition FROM page p WHERE p.ordinality = $6) END,
                'distribution', coalesce((SELECT c.distribution FROM chosen c), '{0,0,0,0,0,0,0}'),
                'partitions', (
@@ -9987,7 +9988,11 @@ BEGIN
       FROM (SELECT array_agg(f.error ORDER BY f.failed_at DESC) AS errors, CASE WHEN min(f.job) = max(f.job) THEN min(f.job) END AS job
               FROM (SELECT d.pid, d.first_offset, d.last_offset, d.failures FROM queen.delivery d WHERE d.gid = of_gid AND d.failures > 0
                      UNION ALL
-                    SELECT c.pid, c.committed + 1, 9223372036854775807, c.retries FROM queen.cursor c WHERE c.gid = of_gid AND c.retries > 0
+                    SELECT c.pid, c.committed + 1, 9223372036854775807, c.retries
+                      FROM (SELECT DISTINCT a.pid FROM queen.failed_attempt a WHERE a.gid = of_gid) failed
+                     -- OFFSET 0 keeps the planner from reading the cursors of idle partitions.
+                     CROSS JOIN LATERAL (SELECT * FROM queen.cursor w
+                                          WHERE w.gid = of_gid AND w.pid = failed.pid AND w.retries > 0 OFFSET 0) c
                      LIMIT 200) m
              CROSS JOIN LATERAL (SELECT left(a.error, 200) AS error, a.job, a.failed_at FROM queen.failed_attempt a
                                   WHERE (a.gid, a.pid, a.failures) = (of_gid, m.pid, m.failures) AND a.error IS NOT NULL
@@ -10031,7 +10036,7 @@ ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed
 
 -- Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
 --
--- The function reads the last offset of each partition and the group's cursor (its position) there, but no messages.
+-- The function reads the last offset and the group's position in the same partitions as queen.depths, but no messages.
 -- The function always sees the latest committed state, even in a REPEATABLE READ transaction.
 --
 -- Arguments:
@@ -10041,7 +10046,7 @@ ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed
 --           group of consumers that do not name a group. If no group reads the partition, all messages are pending.
 -- Result: The same counts as in the views. All counts are NULL if the queue belongs to another tenant.
 -- Example: SELECT pending FROM queen.depth(1, NULL);
--- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
 -- Router: local
@@ -11700,9 +11705,8 @@ REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
 -- current tenant. They are security barriers, so that PostgreSQL does not evaluate a user's condition on rows of other
 -- tenants.
 --
--- The views are exact, and fast even with 100,000 partitions. For each partition and group, they read only the last
--- entry of an index, and not all segments. More expensive columns are separate subqueries, so the planner skips them if
--- the column is not selected.
+-- The views are exact. Those without a row for each partition take the idle partitions from their summaries. More expensive
+-- columns are separate subqueries, so the planner skips them if the column is not selected.
 
 -- Internal: every stored value that can be encrypted. A test compares this list with the catalog. No role may select from
 -- this view. is_encrypted is NULL for a segment, whose messages say so themselves.
@@ -11856,20 +11860,44 @@ SELECT g.qid,
         WHERE v.last_offset >= g.log_start) d ON true;
 COMMENT ON VIEW queen.group_position IS 'Part of the other views: position of each consumer group in each partition that it reads.';
 
+-- Internal: the sums of these rows are the size of a queue. No role may select from this view.
+CREATE VIEW queen.queue_size_part AS
+SELECT s.qid, s.partitions, s.segments, s.bytes FROM queen.queue_summary s
+ UNION ALL
+-- Each active partition adds what it has now, less what its outdated summary has added above.
+SELECT q.qid,
+       a.partitions,
+       (SELECT count(*) FROM queen.segment s WHERE s.pid = a.pid) - a.summarized_segments,
+       (SELECT coalesce(sum(octet_length(s.data)), 0) FROM queen.segment s WHERE s.pid = a.pid) - a.summarized_bytes
+  FROM queen.queue q
+ CROSS JOIN LATERAL (SELECT coalesce(max(s.upto_pid), 0) AS upto_pid FROM queen.queue_summary s WHERE s.qid = q.qid) u
+ CROSS JOIN LATERAL (
+       -- The planner cannot know how few rows these are. The order and a limit that it cannot see make it use the index.
+       (SELECT p.pid, 1::bigint AS partitions, 0::bigint AS summarized_segments, 0::bigint AS summarized_bytes
+          FROM queen.partition p
+         WHERE (p.qid, p.pid) > (q.qid, u.upto_pid) AND p.qid <= q.qid
+         ORDER BY p.qid, p.pid LIMIT (SELECT NULL::bigint))
+        UNION ALL
+       SELECT c.pid, (SELECT count(*) FROM queen.partition p WHERE p.pid = c.pid) - (s.pid IS NOT NULL)::int,
+              coalesce(s.segments, 0), coalesce(s.bytes, 0)
+         FROM (SELECT DISTINCT w.pid FROM queen.changed_partition w WHERE w.qid = q.qid AND w.pid <= u.upto_pid) c
+         LEFT JOIN LATERAL (SELECT w.pid, w.segments, w.bytes FROM queen.partition_summary w
+                             WHERE w.qid = q.qid AND w.pid = c.pid LIMIT 1) s ON true) a;
+COMMENT ON VIEW queen.queue_size_part IS 'Part of the other views: rows that add up to the partitions, segments and bytes of each queue.';
+
 -- The columns pending and processing count the messages of the slowest consumer group in each partition. __QUEUE_MODE__
 -- counts only if no other group reads the partition. If no group reads the partition, all its messages are pending.
 CREATE VIEW queen.queues WITH (security_barrier) AS
 SELECT q.name                                   AS queue,
        q.options::jsonb ->> 'namespace'         AS namespace,
        q.options::jsonb ->> 'task'              AS task,
-       (SELECT count(*) FROM queen.partition p WHERE p.qid = q.qid) AS partitions,
+       (SELECT coalesce(sum(p.partitions), 0)::bigint FROM queen.queue_size_part p
+         WHERE p.qid = q.qid)                   AS partitions,
        d.messages,
        d.pending,
        d.processing,
        coalesce(f.dead_letters, 0)::bigint      AS dead_letters,
-       (SELECT coalesce(sum(b.bytes), 0)::bigint
-          FROM queen.partition p
-         CROSS JOIN LATERAL (SELECT sum(octet_length(s.data)) AS bytes FROM queen.segment s WHERE s.pid = p.pid) b
+       (SELECT coalesce(sum(p.bytes), 0)::bigint FROM queen.queue_size_part p
          WHERE p.qid = q.qid)                   AS retained_bytes,
        d.oldest_pending_at,
        q.options::jsonb - 'jobSetup'            AS options,
@@ -11877,7 +11905,7 @@ SELECT q.name                                   AS queue,
          WHERE c.qid = q.qid)                   AS duplicates_dropped,
        lpad(to_hex(q.qid), 32, '0')::uuid       AS id,
        q.created_at,
-       (SELECT count(*) FROM queen.partition p JOIN queen.segment s ON s.pid = p.pid
+       (SELECT coalesce(sum(p.segments), 0)::bigint FROM queen.queue_size_part p
          WHERE p.qid = q.qid)                   AS segments
   FROM queen.queue q
   -- Use aggregates, which always return one row, so that the planner can skip this join if none of its columns is
@@ -11898,13 +11926,13 @@ COMMENT ON COLUMN queen.queues.messages IS 'Stored messages, consumed or not.';
 COMMENT ON COLUMN queen.queues.pending IS 'Messages that wait for delivery, without those in processing. Each partition counts for the named consumer group that is furthest behind; if no named group reads it, for __QUEUE_MODE__. All messages are pending if no group reads the partition.';
 COMMENT ON COLUMN queen.queues.processing IS 'Messages under an active lease of the same consumer group.';
 COMMENT ON COLUMN queen.queues.dead_letters IS 'Pending and approved dead letters of all consumer groups.';
-COMMENT ON COLUMN queen.queues.retained_bytes IS 'Compressed size of the stored messages in bytes. The cost of this column grows with the number of stored segments.';
+COMMENT ON COLUMN queen.queues.retained_bytes IS 'Compressed size of the stored messages in bytes. The cost of this column grows with the segments of recently written partitions.';
 COMMENT ON COLUMN queen.queues.oldest_pending_at IS 'When the oldest pending message was stored. NULL if none is pending.';
 COMMENT ON COLUMN queen.queues.options IS 'All options of the queue with their values.';
 COMMENT ON COLUMN queen.queues.duplicates_dropped IS 'Number of pushed messages that were found to be duplicates only at commit, and dropped. Their push had returned the status queued.';
 COMMENT ON COLUMN queen.queues.id IS 'Id of the queue. If the queue is dropped and created again, it gets another id.';
 COMMENT ON COLUMN queen.queues.created_at IS 'When the queue was created.';
-COMMENT ON COLUMN queen.queues.segments IS 'Number of stored segments. The cost of this column grows with it.';
+COMMENT ON COLUMN queen.queues.segments IS 'Number of stored segments. It costs as much as retained_bytes.';
 
 CREATE VIEW queen.partitions WITH (security_barrier) AS
 SELECT q.name AS queue,

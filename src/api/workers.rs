@@ -4,7 +4,7 @@ use crate::api::arguments;
 use crate::api::cron::read_schedule;
 use crate::broker::flows::counting;
 use crate::broker::groups::subscribers;
-use crate::broker::inspect::depth;
+use crate::broker::inspect::has_work::has_unsettled;
 use crate::broker::settle::lease;
 use crate::broker::settle::refusal::{self, Refusal};
 use crate::broker::workers;
@@ -107,7 +107,7 @@ pub fn has_work(call: &Call, args: WorkArguments<'_>) -> Result<Datum> {
         // Timers come first, so that one that is stored meanwhile is found in the queue.
         Ok((settings::fire_timers() && timer::has_due(tenant, args.queue, clock::now()))
             || match find()? {
-                Some((group, queue)) => depth::of_group(&tables, &queue, &group)?.total_lag > 0,
+                Some((group, queue)) => has_unsettled(&tables, &queue, &group)?,
                 None => false,
             })
     };

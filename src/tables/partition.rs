@@ -125,6 +125,16 @@ pub fn by_name(tables: &Tables, qid: i64, after: &str, limit: usize) -> Vec<Part
     std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).take(limit).collect()
 }
 
+/// Returns the keys of a queue's first partitions whose names begin with `prefix`: up to `limit` longer names, and itself.
+pub fn with_prefix(tables: &Tables, qid: i64, prefix: &str, limit: usize) -> Vec<i64> {
+    let exact = find(tables, qid, prefix).map(|partition| partition.pid);
+    let table = tables.partition().borrow();
+    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(prefix))];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let next = || scan.forward().filter(|row| row.text(2).starts_with(prefix)).map(|row| row.int8(0));
+    std::iter::from_fn(next).take(limit).chain(exact).collect()
+}
+
 /// Lists a queue's partitions like the function [`after`], but includes those that other transactions are creating.
 /// Each partition is paired with a `bool` that is `true` if another transaction is still creating it.
 pub fn after_with_uncommitted(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<(Partition, bool)> {

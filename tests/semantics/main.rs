@@ -73,6 +73,7 @@ mod history;
 mod hostile;
 mod hostile_arguments;
 mod hostile_payloads;
+mod idle_counts;
 mod idle_groups;
 mod invalid_keys;
 mod job_filter;

@@ -29,7 +29,7 @@ async fn query_text(session: &Db, name: &str, arguments: &str) -> String {
 }
 
 /// As [`query_text`], but returns JSON in which every time is replaced by [`TIME`].
-async fn query_json(session: &Db, name: &str, arguments: &str) -> Value {
+pub async fn query_json(session: &Db, name: &str, arguments: &str) -> Value {
     let text = query_text(session, name, arguments).await;
     let mut value = serde_json::from_str(&text).unwrap_or_else(|e| panic!("{name}: {e}: {text}"));
     replace_times(&mut value);
@@ -82,6 +82,8 @@ async fn db_with_messages() -> (Db, String) {
 fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
     vec![
         ("queue", "'shop.eu', NULL, 1000".to_owned()),
+        ("queue_totals", "'shop.eu'".to_owned()),
+        ("depth_totals", "'shop.eu', NULL".to_owned()),
         ("checkup", String::new()),
         ("depth", "'shop.eu', NULL, NULL, 1000".to_owned()),
         ("messages", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, 200, 0, NULL, NULL, false, NULL, NULL".to_owned()),
@@ -186,7 +188,8 @@ async fn every_query_works_in_an_empty_database() {
     let session = sidecar_session(&db).await;
     for (name, arguments) in all_queries("0190aaaa-0000-7000-8000-00000000000f") {
         let text = query_text(&session, name, &arguments).await;
-        let missing = ["queue", "depth", "message", "dlq_newest", "dlq_record", "schedule_runs"].contains(&name);
+        let missing = ["queue", "depth", "message", "dlq_newest", "dlq_record", "schedule_runs"].contains(&name)
+            || name.ends_with("_totals");
         assert_eq!(text.is_empty(), missing, "{name} returns no row if the object does not exist: {text}");
     }
 }

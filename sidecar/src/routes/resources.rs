@@ -2,9 +2,9 @@
 
 use super::activity::per_second;
 use super::context::{Context, HandlerResult, json, ok};
-use super::counts;
+use super::counts::{self, DEPTH, QUEUE};
+use crate::database::Statement;
 use crate::database::shards::MissingShards;
-use crate::database::{Statement, sql_file};
 use crate::error::Problem;
 use crate::iso_time;
 use crate::json::{merge, rows};
@@ -15,10 +15,8 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use serde_json::{Value, json as value};
 
-pub const QUEUE: Statement = sql_file!("queue.sql");
 /// Maximum number of partitions on one page of a queue's status.
 const MAX_PARTITIONS_PER_PAGE: i32 = 200;
-const DEPTH: Statement = sql_file!("depth.sql");
 const STATUS: Statement = "SELECT queen.queue_status($1, $2, CASE $3 WHEN 'name' THEN 'name' ELSE 'lag' END, $4, $5, $6::text::int, $7::text::int)::text";
 const FIND: Statement = "SELECT queen.find_names($1)::text";
 const DROP: Statement = "SELECT queen.drop_queue($1)::text";

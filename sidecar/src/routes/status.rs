@@ -3,7 +3,6 @@
 use super::activity::{Activity, round};
 use super::context::{Context, HandlerResult, ok};
 use super::counts::{self, sum};
-use super::resources::QUEUE;
 use super::system::buffer_status;
 use crate::database::{Statement, sql_file};
 use crate::iso_time;
@@ -99,7 +98,7 @@ pub async fn queues(context: Context) -> HandlerResult {
 }
 
 pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
-    let page = counts::page(&context, QUEUE, &[Some(queue)]).await?;
+    let page = counts::page(&context, counts::QUEUE, &[Some(queue)]).await?;
     let totals = json!({ "totals": { "messages": page["totals"] } });
     Ok(ok(&merge(page, totals)))
 }

@@ -1,6 +1,6 @@
 -- Returns how far the consumer groups of a queue are behind, and in how many partitions.
 --
--- The function reads each partition once for all groups.
+-- The function reads the same partitions as queen.depths, and those that it lists.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -14,7 +14,7 @@
 --         columns are those of queen.depths.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
 -- Example: SELECT consumer_group, pending, distribution FROM queen.group_lag('orders');
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})

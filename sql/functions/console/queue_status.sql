@@ -1,6 +1,6 @@
 -- Returns the consumer groups of a queue, its options, and the partitions in which a group is furthest behind.
 --
--- The cost grows with the number of partitions and groups: about a second for 100,000 partitions.
+-- It costs about as much as queen.group_lag.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -21,8 +21,7 @@
 --           The last four are as in queen.status. "ownOptions" has the options that the group does not take from the queue.
 -- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
 -- Example: SELECT queen.queue_status('orders') -> 'distribution';
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
---         queen.dead_letter_record, queen.dlq_event (read).
+-- Tables: Those of depths; queen.dlq_tally, queen.dead_letter_record, queen.dlq_event (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -69,7 +68,7 @@ BEGIN
     SELECT json_build_object(
                'queue', this.name,
                'group', coalesce($2, (SELECT c.consumer_group FROM chosen c)),
-               'total', (SELECT count(*) FROM queen.partition p WHERE p.qid = this.qid),
+               'total', (SELECT coalesce(sum(p.partitions), 0) FROM queen.queue_size_part p WHERE p.qid = this.qid),
                'next', CASE WHEN $3 = 'name' AND $7 IS NULL THEN (SELECT p.partition FROM page p WHERE p.ordinality = $6) END,
                'distribution', coalesce((SELECT c.distribution FROM chosen c), '{0,0,0,0,0,0,0}'),
                'partitions', (

@@ -1,7 +1,9 @@
 -- Counts the messages of all queues (consumer_group is NULL) and of all consumer groups by state.
 --
--- The function reads each partition once for all groups, so it costs less than the views queues and consumer_groups
--- together. The function always sees the latest committed state, even in a REPEATABLE READ transaction.
+-- The counts are exact, and idle partitions cost nothing. The function reads a partition only if it was written since
+-- housekeeping last summarized it, if a group may have unsettled messages in it, or if a group that pops only by partition
+-- name reads it. It reads each once for all groups, so it costs less than the views queues and consumer_groups together.
+-- It always sees the latest committed state, even in a REPEATABLE READ transaction.
 --
 -- Result: One row for each queue of the current tenant, with consumer_group NULL, and one for each group of a queue.
 --         The counts are the same as in the views. partitions_pending counts partitions with a pending message, and
@@ -17,7 +19,7 @@
 --           includes transactions that were rolled back. NULL if queen is not preloaded.
 -- Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
---         queen.worker_report (read).
+--         queen.ready, queen.queue_summary, queen.partition_summary, queen.changed_partition, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.all_shards()

@@ -1,6 +1,6 @@
 -- Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
 --
--- The cost of a page that is sorted by name does not depend on the number of partitions. In contrast, the views
+-- The cost of a page does not depend on the number of idle partitions. In contrast, the views
 -- partitions and group_partitions compute all partitions of the queue before they return the first partition.
 --
 -- Arguments:
@@ -8,8 +8,8 @@
 --   consumer_group  Return the position of this group, and only partitions that the group reads. NULL means the slowest
 --                   group in each partition, as in the view partitions.
 --   sort            The order. name: by name. last_write: latest write first. lag: oldest unsettled message first,
---                   without partitions that have no unsettled messages. last_write and lag read all partitions of the
---                   queue.
+--                   without partitions that have no unsettled messages. last_write and lag read the same partitions as
+--                   queen.depths. They also search the idle ones for a prefix that 1000 or more names have.
 --   after           Return only partitions whose name comes after this name. For the next page, pass the last name of
 --                   the previous page.
 --   max_rows        Return at most this many rows.
@@ -19,7 +19,7 @@
 -- Result: The partitions, with the columns of the views partitions and group_partitions.
 -- Errors: 22023 (queue is NULL, unknown sort, after with a sort other than name, or negative max_rows).
 -- Example: SELECT partition, pending FROM queen.partition_list('orders', after => 'customer-17', max_rows => 100);
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})

@@ -1,6 +1,6 @@
 -- Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
 --
--- The function reads the last offset of each partition and the group's cursor (its position) there, but no messages.
+-- The function reads the last offset and the group's position in the same partitions as queen.depths, but no messages.
 -- The function always sees the latest committed state, even in a REPEATABLE READ transaction.
 --
 -- Arguments:
@@ -10,7 +10,7 @@
 --           group of consumers that do not name a group. If no group reads the partition, all messages are pending.
 -- Result: The same counts as in the views. All counts are NULL if the queue belongs to another tenant.
 -- Example: SELECT pending FROM queen.depth(1, NULL);
--- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: Those of depths.
 -- Locks: None.
 -- Read-only: yes
 -- Router: local

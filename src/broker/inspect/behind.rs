@@ -18,7 +18,7 @@ const MAX_SEARCHED: usize = 1000;
 const RATE_LIMIT_SLACK: i64 = 1_000_000;
 
 /// What waits for a group in all partitions.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub struct Backlog {
     pub due: i64,
     pub due_since: Option<i64>,

@@ -2,19 +2,22 @@
 //! for a group when the group has processed it successfully, or it has failed for the last time.
 
 use crate::broker::inspect::behind::Backlog;
+use crate::broker::inspect::idle::{self, ANY_TIME};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::{GroupProgress, RestingCursors, SlowestGroup, StoredRange};
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition;
+use crate::tables::partition::Partition;
+use crate::tables::partition_summary::Totals;
 use crate::tables::queue::Queue;
 use crate::tables::removed_messages;
 use crate::tables::subscription::{self, Subscription};
 use std::collections::BTreeSet;
 
 /// The numbers of messages in all partitions of a queue, by state. Times are microseconds since 2000-01-01 UTC.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub struct Depth {
     pub partitions: i64,
     pub messages: i64,
@@ -37,6 +40,26 @@ pub struct Depth {
 }
 
 impl Depth {
+    /// Returns the depth of partitions whose messages are all settled.
+    fn all_settled(totals: Totals) -> Self {
+        let Totals { partitions, partitions_with_messages, messages, appended, .. } = totals;
+        Self { partitions, partitions_with_messages, messages, settled: appended, ..Self::default() }
+    }
+
+    /// Returns the depth of partitions that no group reads.
+    fn all_pending(totals: Totals, oldest_at: Option<i64>) -> Self {
+        Self {
+            pending: totals.messages,
+            total_lag: totals.messages,
+            settled: totals.appended - totals.messages,
+            partitions_pending: totals.partitions_with_messages,
+            partitions_with_lag: totals.partitions_with_messages,
+            oldest_pending_at: oldest_at,
+            oldest_unsettled_at: oldest_at,
+            ..Self::all_settled(totals)
+        }
+    }
+
     fn add(&mut self, tables: &Tables, stored: &mut StoredRange, progress: &GroupProgress) {
         let lag = progress.pending + progress.processing;
         let earlier = |one: Option<i64>, other: Option<i64>| one.into_iter().chain(other).min();
@@ -80,7 +103,7 @@ pub fn of_queue_and_groups(tables: &Tables, queue: &Queue) -> Result<(Depth, Vec
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+pub(super) enum Wanted {
     Queue,
     Groups,
     /// Both, and the backlogs of the groups.
@@ -91,12 +114,17 @@ enum Wanted {
 const RECOUNTS: usize = 2;
 /// Number of partitions whose cursors one index scan reads.
 const PAGE: usize = 256;
+/// Up to this distance between the keys of two partitions, that scan passes the cursors of the idle ones between them.
+const MAX_GAP: i64 = 4;
 
 /// Returns the depth of the queue, and that of each group.
 fn count(tables: &Tables, queue: &Queue, groups: &[Subscription], wanted: Wanted) -> Result<(Depth, Vec<Depth>)> {
     let (mut removed, mut recounts) = (removed_messages::of_queue(tables, queue.qid), 0);
     loop {
-        let (mut whole, mut of_groups) = count_partitions(tables, queue, groups, wanted)?;
+        let survey = idle::survey_work(tables, queue.qid, groups);
+        let mut counts = Counts::of_idle(&survey, groups);
+        counts.scan(tables, queue, &survey, survey.active(), wanted)?;
+        let Counts { mut whole, mut of_groups, .. } = counts;
         let before = std::mem::replace(&mut removed, removed_messages::of_queue(tables, queue.qid));
         if before == removed || recounts == RECOUNTS {
             whole.settled += before;
@@ -108,20 +136,66 @@ fn count(tables: &Tables, queue: &Queue, groups: &[Subscription], wanted: Wanted
     }
 }
 
-fn count_partitions(
-    tables: &Tables,
-    queue: &Queue,
-    groups: &[Subscription],
-    wanted: Wanted,
-) -> Result<(Depth, Vec<Depth>)> {
-    let (now, mut whole) = (clock::now(), Depth::default());
-    let mut of_groups: Vec<Depth> = groups.iter().map(|_| Depth::default()).collect();
-    let mut page = partition::after(tables, queue.qid, 0, PAGE);
-    while let Some(last) = page.last() {
-        let resting: Vec<_> = groups.iter().map(|group| RestingCursors::read(tables, group, &page)).collect();
-        for partition in &page {
+/// The depths of a queue and of its groups in some of its partitions.
+pub(super) struct Counts<'g> {
+    groups: &'g [Subscription],
+    pub whole: Depth,
+    pub of_groups: Vec<Depth>,
+}
+
+impl<'g> Counts<'g> {
+    pub fn empty(groups: &'g [Subscription]) -> Self {
+        Self { groups, whole: Depth::default(), of_groups: groups.iter().map(|_| Depth::default()).collect() }
+    }
+
+    /// Counts the partitions that [`idle::survey_work`] has left out, without reading them.
+    pub fn of_idle(survey: &Survey<'_>, groups: &'g [Subscription]) -> Self {
+        if !survey.has_summaries() {
+            return Self::empty(groups);
+        }
+        let totals = survey.idle_totals();
+        let whole = match idle::are_read_by(groups) {
+            true => Depth::all_settled(totals),
+            false => Depth::all_pending(totals, idle::with_oldest_in(survey, ANY_TIME).next().map(|one| one.oldest_at)),
+        };
+        let of_group =
+            |group: &Subscription| if group.registered { Depth::all_settled(totals) } else { Depth::default() };
+        Self { groups, whole, of_groups: groups.iter().map(of_group).collect() }
+    }
+
+    /// Reads and adds `partitions`, which are in the order of their keys.
+    pub fn scan(
+        &mut self,
+        tables: &Tables,
+        queue: &Queue,
+        survey: &Survey<'_>,
+        mut partitions: impl Iterator<Item = Partition>,
+        wanted: Wanted,
+    ) -> Result<()> {
+        let now = clock::now();
+        loop {
+            let page: Vec<Partition> = partitions.by_ref().take(PAGE).collect();
+            for neighbours in page.chunk_by(|one, next| !survey.has_summaries() || next.pid - one.pid <= MAX_GAP) {
+                self.add(tables, queue, neighbours, wanted, now)?;
+            }
+            if page.len() < PAGE {
+                return Ok(());
+            }
+        }
+    }
+
+    fn add(
+        &mut self,
+        tables: &Tables,
+        queue: &Queue,
+        neighbours: &[Partition],
+        wanted: Wanted,
+        now: i64,
+    ) -> Result<()> {
+        let resting: Vec<_> = self.groups.iter().map(|group| RestingCursors::read(tables, group, neighbours)).collect();
+        for partition in neighbours {
             let (mut stored, mut slowest) = (StoredRange::read(tables, partition.pid), SlowestGroup::default());
-            for ((group, depth), resting) in groups.iter().zip(&mut of_groups).zip(&resting) {
+            for ((group, depth), resting) in self.groups.iter().zip(&mut self.of_groups).zip(&resting) {
                 let consumer = Consumer { tables, queue, partition, group };
                 let Some(progress) = resting.progress(&consumer, &stored, now)? else { continue };
                 if wanted != Wanted::Queue {
@@ -134,11 +208,10 @@ fn count_partitions(
             }
             if wanted != Wanted::Groups {
                 let progress = slowest.progress(&stored);
-                whole.add(tables, &mut stored, &progress);
+                self.whole.add(tables, &mut stored, &progress);
             }
             pgrx::check_for_interrupts!();
         }
-        page = if page.len() == PAGE { partition::after(tables, queue.qid, last.pid, PAGE) } else { Vec::new() };
+        Ok(())
     }
-    Ok((whole, of_groups))
 }

@@ -1,8 +1,9 @@
-//! Shows how far the consumer groups of a queue are behind, in one pass over its partitions.
+//! Shows how far the consumer groups of a queue are behind, in one pass over its active partitions.
 
 use crate::broker::inspect::behind::Backlog;
-use crate::broker::position::progress::{GroupProgress, SlowestGroup};
-use crate::broker::storage::partitions::each_partition;
+use crate::broker::inspect::idle::{self, ANY_TIME, Candidates};
+use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange};
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
@@ -10,10 +11,19 @@ use crate::tables::queue::Queue;
 use crate::tables::subscription::{self, Subscription};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::ops::RangeInclusive;
 
 /// The bucket boundaries of the histogram [`GroupLag::distribution`], in microseconds: a second, 10 seconds, a minute,
 /// 10 minutes and an hour.
 const LIMITS: [i64; 5] = [1_000_000, 10_000_000, 60_000_000, 600_000_000, 3_600_000_000];
+/// The buckets of the partitions with lag.
+const LAG_BANDS: RangeInclusive<usize> = 1..=LIMITS.len() + 1;
+
+/// Returns the times of the messages that belong to one of [`LAG_BANDS`].
+fn times_of(band: usize, now: i64) -> RangeInclusive<i64> {
+    let earliest = LIMITS.get(band - 1).map_or(*ANY_TIME.start(), |limit| now - limit + 1);
+    earliest..=if band == 1 { i64::MAX } else { now - LIMITS[band - 2] }
+}
 
 /// How far a consumer group is behind. Times are microseconds since 2000-01-01 UTC.
 pub struct GroupLag {
@@ -41,6 +51,32 @@ impl GroupLag {
         GroupLag { group, pending: 0, processing: 0, oldest_unsettled_at: None, backlog, distribution, worst }
     }
 
+    /// Returns the lag in the idle partitions of a queue without groups.
+    fn of_unread(survey: &Survey<'_>, now: i64) -> GroupLag {
+        let (totals, mut lag) = (survey.idle_totals(), GroupLag::new(None));
+        if totals.partitions == 0 {
+            return lag;
+        }
+        lag.pending = totals.messages;
+        lag.oldest_unsettled_at = idle::with_oldest_in(survey, ANY_TIME).next().map(|one| one.oldest_at);
+        lag.distribution[0] = totals.partitions - totals.partitions_with_messages;
+        // The buckets take turns until only the largest is left, whose number follows from the total.
+        let mut open: Vec<_> =
+            LAG_BANDS.map(|band| (band, idle::with_oldest_in(survey, times_of(band, now)))).collect();
+        while open.len() > 1 {
+            pgrx::check_for_interrupts!();
+            open.retain_mut(|(band, summaries)| {
+                let has_more = summaries.next().is_some();
+                lag.distribution[*band] += i64::from(has_more);
+                has_more
+            });
+        }
+        if let Some(&(largest, _)) = open.first() {
+            lag.distribution[largest] += totals.partitions - lag.distribution.iter().sum::<i64>();
+        }
+        lag
+    }
+
     /// Returns the ids of the partitions with the oldest messages that the group still has to process.
     pub fn worst(self) -> Vec<u128> {
         self.worst.into_sorted_vec().into_iter().map(|(_, _, _, id)| id).collect()
@@ -58,15 +94,18 @@ pub struct WorstFilter<'a> {
 /// Returns how far each consumer group of the queue is behind.
 pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Result<Vec<GroupLag>> {
     let groups = subscription::one_per_name(tables, queue.qid);
-    let mut lags: Vec<GroupLag> = groups.into_iter().map(|group| GroupLag::new(Some(group))).collect();
-    if lags.is_empty() {
-        lags.push(GroupLag::new(None));
-    }
+    let mut survey = idle::survey_work(tables, queue.qid, &groups);
     let now = clock::now();
-    each_partition(tables, queue, |partition, stored| {
+    let candidates = Candidates { tables, survey: &survey, qid: queue.qid, prefix: filter.prefix, max: filter.max };
+    let listed = worst_idle(&candidates, &groups, filter.band, now);
+    survey.also_visit(listed);
+    let mut lags = of_idle(&survey, groups, now);
+    for partition in survey.active() {
+        pgrx::check_for_interrupts!();
+        let stored = &mut StoredRange::read(tables, partition.pid);
         for lag in &mut lags {
             let progress = match &lag.group {
-                Some(group) => GroupProgress::read(tables, queue, group, partition, stored, now)?,
+                Some(group) => GroupProgress::read(tables, queue, group, &partition, stored, now)?,
                 None => Some(SlowestGroup::default().progress(stored)),
             };
             let Some(progress) = progress else { continue };
@@ -86,7 +125,34 @@ pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Re
                 }
             }
         }
-        Ok(())
-    })?;
+    }
     Ok(lags)
+}
+
+/// Returns the idle partitions that [`GroupLag::worst`] may have to list.
+fn worst_idle(candidates: &Candidates<'_>, groups: &[Subscription], band: Option<usize>, now: i64) -> Vec<i64> {
+    let oldest = |times| candidates.oldest(times, |summary| -summary.newest_at);
+    match band {
+        None | Some(0) if idle::are_read_by(groups) => candidates.last_written(),
+        _ if !groups.is_empty() => Vec::new(),
+        None => [oldest(ANY_TIME), candidates.empty()].concat(),
+        Some(0) => candidates.empty(),
+        Some(band) if LAG_BANDS.contains(&band) => oldest(times_of(band, now)),
+        Some(_) => Vec::new(),
+    }
+}
+
+/// Returns the lags in the partitions that the survey leaves out.
+fn of_idle(survey: &Survey<'_>, groups: Vec<Subscription>, now: i64) -> Vec<GroupLag> {
+    if groups.is_empty() {
+        return vec![GroupLag::of_unread(survey, now)];
+    }
+    let partitions = survey.idle_totals().partitions;
+    let of_group = |group: Subscription| {
+        let caught_up = if group.registered { partitions } else { 0 };
+        let mut lag = GroupLag::new(Some(group));
+        lag.distribution[0] = caught_up;
+        lag
+    };
+    groups.into_iter().map(of_group).collect()
 }

@@ -1,8 +1,9 @@
 //! Lists partitions of a queue with the progress of a consumer group.
 
+use crate::broker::inspect::idle::{self, ANY_TIME, Candidates};
 use crate::broker::position;
 use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange};
-use crate::broker::storage::partitions::each_partition;
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
@@ -152,10 +153,15 @@ impl<'t> PartitionList<'t> {
         // Of the partitions read so far, this heap keeps the first `max_rows` in the requested sort order. The
         // partition that sorts last is at the top of the heap, and is removed when the heap is full.
         let mut first: BinaryHeap<(i64, i64)> = BinaryHeap::new();
-        each_partition(self.tables, self.queue, |partition, stored| {
+        let survey = self.survey(sort, prefix, max_rows);
+        for partition in survey.active() {
+            pgrx::check_for_interrupts!();
+            if !partition.name.starts_with(prefix) {
+                continue;
+            }
+            let mut stored = StoredRange::read(self.tables, partition.pid);
             let key = match sort {
-                _ if !partition.name.starts_with(prefix) => None,
-                Sort::Lag => match self.progress(partition, stored)? {
+                Sort::Lag => match self.progress(&partition, &stored)? {
                     Some(progress) => stored.oldest_unsettled_at(self.tables, &progress),
                     None => None,
                 },
@@ -167,14 +173,30 @@ impl<'t> PartitionList<'t> {
                     first.pop();
                 }
             }
-            Ok(())
-        })?;
+        }
         for (_, pid) in first.into_sorted_vec() {
             if let Some(partition) = partition::by_pid(self.tables, pid) {
                 self.visit(&partition, visit)?;
             }
         }
         Ok(())
+    }
+
+    /// Returns a survey that leaves out none of the partitions that [`Self::first`] lists.
+    fn survey(&self, sort: Sort, prefix: &str, max: usize) -> Survey<'t> {
+        let (tables, qid) = (self.tables, self.queue.qid);
+        let mut survey = match sort {
+            Sort::Lag => idle::survey_work(tables, qid, &self.groups),
+            _ => Survey::of(tables, qid),
+        };
+        let candidates = Candidates { tables, survey: &survey, qid, prefix, max };
+        let listed = match sort {
+            Sort::Lag if self.is_of_group || idle::are_read_by(&self.groups) => Vec::new(),
+            Sort::Lag => candidates.oldest(ANY_TIME, |summary| summary.pid),
+            _ => candidates.last_written(),
+        };
+        survey.also_visit(listed);
+        survey
     }
 
     /// Returns the progress in a partition of the slowest consumer group in `self.groups`. Returns `None` if the list

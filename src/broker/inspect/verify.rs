@@ -1,6 +1,7 @@
 //! Checks the stored data for damage. Other transactions can change the data during a check, so each suspected problem
 //! is checked again before it is reported.
 
+use crate::broker::inspect::verify_counts;
 use crate::broker::position::Consumer;
 use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::error::Result;
@@ -44,6 +45,9 @@ pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut repor
             for group in &groups {
                 check_position(&Consumer { tables, queue: &queue, partition: &partition, group }, &mut report);
             }
+        }
+        if let Some(text) = verify_counts::problem(tables, &queue)? {
+            report(Problem { partition_id: None, base: None, text });
         }
     }
     if let Some(hold) = hold::current().filter(|hold| !matches!(hold, Hold::Subscription(_))) {

@@ -15,8 +15,12 @@ pub fn busy_partitions(tables: &Tables, group: &Subscription) -> BTreeSet<i64> {
         None => {
             // A hint or a sweep leads a registered group to each lease and each pause.
             let mut hinted = delivery_hint::partitions(tables, group.gid);
-            if !group.registered || hinted.first().is_some_and(|&pid| pid < 0) {
-                hinted.extend(cursor::of_group(tables, group.gid));
+            let unhinted_after = match group.registered {
+                true => hinted.range(..0).filter_map(|&pid| delivery_hint::swept_after(pid)).min(),
+                false => Some(0),
+            };
+            if let Some(after) = unhinted_after {
+                hinted.extend(cursor::of_group_after(tables, group.gid, after));
             }
             hinted
         }

@@ -2,6 +2,7 @@
 
 pub mod list;
 
+use super::idle;
 use super::message_redaction::redacted;
 use super::received::{self, Span};
 use crate::broker::position::{Consumer, busy_partitions};
@@ -101,7 +102,8 @@ impl<'a> Search<'a> {
             groups.retain(|group| wanted.is_none_or(|name| name == group.name));
             groups.sort_unstable_by_key(|group| group.gid);
             groups.dedup_by_key(|group| group.gid);
-            for partition in self.partitions(queue, &groups, if queue.qid == qid { pid } else { 0 }) {
+            let from = if queue.qid == qid { pid } else { 0 };
+            for partition in self.partitions(queue, &groups, includes_unread, from) {
                 pgrx::check_for_interrupts!();
                 let of_group = |group| {
                     let consumer = Consumer { tables, queue, partition: &partition, group };
@@ -127,6 +129,7 @@ impl<'a> Search<'a> {
         &self,
         queue: &Queue,
         groups: &[Subscription],
+        includes_unread: bool,
         from: i64,
     ) -> Box<dyn Iterator<Item = Partition> + 'a> {
         let tables = self.tables;
@@ -134,7 +137,10 @@ impl<'a> Search<'a> {
             return Box::new(partition::find(tables, queue.qid, name).filter(|found| found.pid >= from).into_iter());
         }
         if self.filter.has_state(LiveState::Waiting) {
-            return Box::new(partition::all_after(tables, queue.qid, from - 1));
+            if includes_unread && !idle::are_read_by(groups) {
+                return Box::new(partition::all_after(tables, queue.qid, from - 1));
+            }
+            return Box::new(idle::survey_work(tables, queue.qid, groups).active_after(from - 1));
         }
         let mut busy: BTreeSet<i64> = groups.iter().flat_map(|group| busy_partitions(tables, group)).collect();
         Box::new(busy.split_off(&from).into_iter().filter_map(|pid| partition::by_pid(tables, pid)))

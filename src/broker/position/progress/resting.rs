@@ -1,4 +1,4 @@
-//! Saves the lookups for idle partitions, which are most of a queue that has a partition for each customer.
+//! Saves the lookups for neighbouring partitions in which a group has caught up.
 
 use super::{GroupProgress, StoredRange};
 use crate::broker::position::Consumer;

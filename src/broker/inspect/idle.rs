@@ -1,0 +1,112 @@
+//! Chooses the partitions that a count or a list must read. Their summaries answer for all others.
+
+use crate::broker::storage::survey::Survey;
+use crate::pg::rows::table::Tables;
+use crate::tables::partition;
+use crate::tables::partition_summary::Summary;
+use crate::tables::subscription::{self, Subscription};
+use std::collections::BinaryHeap;
+use std::ops::RangeInclusive;
+
+/// The times of a summary without messages.
+const NO_TIME: i64 = i64::MIN;
+/// The times of all other summaries.
+pub const ANY_TIME: RangeInclusive<i64> = NO_TIME + 1..=i64::MAX;
+/// A list reads all partitions with its prefix if they are fewer than this. Otherwise it searches the summaries by time.
+const FEW_NAMES: usize = 1000;
+
+/// Returns a survey that leaves out only partitions in which none of `groups` has work: each registered one has settled
+/// all their messages, and the others do not read them.
+pub fn survey_work<'t>(tables: &'t Tables, qid: i64, groups: &[Subscription]) -> Survey<'t> {
+    // A group commits together with its first hints. So this comes before the survey's snapshot, which must have those.
+    let has_hints = |group: &Subscription| subscription::by_gid(tables, group.gid).is_some_and(|row| row.registered);
+    let are_hints_committed = groups.iter().filter(|group| group.registered).all(has_hints);
+    let mut survey = Survey::of(tables, qid);
+    if !are_hints_committed {
+        survey.also_visit_after(0);
+    } else if survey.has_summaries() {
+        groups.iter().for_each(|group| survey.also_visit_unsettled(group));
+    }
+    survey
+}
+
+/// Returns whether one of `groups` reads the partitions that [`survey_work`] leaves out. If none does, all their messages
+/// are pending for the queue.
+pub fn are_read_by(groups: &[Subscription]) -> bool {
+    groups.iter().any(|group| group.registered)
+}
+
+/// Returns the idle partitions whose oldest message has one of these times, oldest first.
+pub fn with_oldest_in(survey: &Survey<'_>, times: RangeInclusive<i64>) -> impl Iterator<Item = Summary> {
+    survey.idle_oldest_first((*times.start(), 0)).take_while(move |summary| summary.oldest_at <= *times.end())
+}
+
+/// Finds the idle partitions that can be among the first `max` of a sorted list. The list then reads them like active ones.
+pub struct Candidates<'a> {
+    pub tables: &'a Tables,
+    pub survey: &'a Survey<'a>,
+    pub qid: i64,
+    pub prefix: &'a str,
+    pub max: usize,
+}
+
+impl Candidates<'_> {
+    /// For a list by the last write, which ends with the empty partitions.
+    pub fn last_written(&self) -> Vec<i64> {
+        self.by_name_or(|| {
+            let newest = self.survey.idle_newest_first((i64::MAX, i64::MAX)).take_while(|one| one.newest_at != NO_TIME);
+            let mut pids = self.first(newest.map(|one| (-one.newest_at, 0, one.pid)));
+            pids.extend(self.all_empty().take(self.max - pids.len()));
+            pids
+        })
+    }
+
+    /// For a list by the oldest message, and then by `tiebreak`.
+    pub fn oldest(&self, times: RangeInclusive<i64>, tiebreak: impl Fn(&Summary) -> i64) -> Vec<i64> {
+        let place = |one: Summary| (one.oldest_at, tiebreak(&one), one.pid);
+        self.by_name_or(|| self.first(with_oldest_in(self.survey, times).map(place)))
+    }
+
+    /// For a list of the partitions without messages.
+    pub fn empty(&self) -> Vec<i64> {
+        self.by_name_or(|| self.all_empty().take(self.max).collect())
+    }
+
+    fn by_name_or(&self, by_time: impl FnOnce() -> Vec<i64>) -> Vec<i64> {
+        if self.max == 0 || !self.survey.has_summaries() {
+            return Vec::new();
+        }
+        if self.prefix.is_empty() {
+            return by_time();
+        }
+        let named = partition::with_prefix(self.tables, self.qid, self.prefix, FEW_NAMES);
+        if named.len() < FEW_NAMES { named } else { by_time() }
+    }
+
+    fn all_empty(&self) -> impl Iterator<Item = i64> {
+        with_oldest_in(self.survey, NO_TIME..=NO_TIME).map(|one| one.pid).filter(|&pid| self.has_prefix(pid))
+    }
+
+    /// Each of `places` is a rank, a tiebreak and a partition. They are sorted only by their rank.
+    fn first(&self, places: impl Iterator<Item = (i64, i64, i64)>) -> Vec<i64> {
+        let mut first = BinaryHeap::new();
+        for place @ (rank, _, pid) in places {
+            if first.len() == self.max && first.peek().is_some_and(|&(last_rank, _, _)| last_rank < rank) {
+                break;
+            }
+            if self.has_prefix(pid) {
+                first.push(place);
+            }
+            if first.len() > self.max {
+                first.pop();
+            }
+        }
+        first.into_iter().map(|(_, _, pid)| pid).collect()
+    }
+
+    fn has_prefix(&self, pid: i64) -> bool {
+        pgrx::check_for_interrupts!();
+        self.prefix.is_empty()
+            || partition::by_pid(self.tables, pid).is_some_and(|partition| partition.name.starts_with(self.prefix))
+    }
+}

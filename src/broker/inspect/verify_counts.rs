@@ -1,0 +1,49 @@
+//! Reads the partitions that counts leave out, and compares the result with what counts assume about them.
+//!
+//! A partition that is written or sought during the scan differs, too. But the next survey does not leave it out with the
+//! same summary, so only a fault gives the same difference each time.
+
+use crate::broker::inspect::depth::{Counts, Wanted};
+use crate::broker::inspect::idle;
+use crate::error::Result;
+use crate::pg::rows::table::Tables;
+use crate::tables::queue::Queue;
+use crate::tables::{partition, subscription};
+
+/// How often a difference must be found again.
+const CONFIRMATIONS: usize = 3;
+
+/// Returns the text of a problem if the counts of the queue are wrong.
+pub fn problem(tables: &Tables, queue: &Queue) -> Result<Option<String>> {
+    let Some(first) = difference(tables, queue)? else { return Ok(None) };
+    for _ in 0..CONFIRMATIONS {
+        if difference(tables, queue)?.as_ref() != Some(&first) {
+            return Ok(None);
+        }
+    }
+    Ok(Some(first))
+}
+
+fn difference(tables: &Tables, queue: &Queue) -> Result<Option<String>> {
+    let groups = subscription::one_per_name(tables, queue.qid);
+    let survey = idle::survey_work(tables, queue.qid, &groups);
+    if !survey.has_summaries() {
+        return Ok(None);
+    }
+    let assumed = Counts::of_idle(&survey, &groups);
+    let mut scanned = Counts::empty(&groups);
+    let left_out = partition::all(tables, queue.qid).filter(|partition| !survey.is_active(partition.pid));
+    scanned.scan(tables, queue, &survey, left_out, Wanted::All)?;
+
+    let names = groups.iter().map(|group| format!("group \"{}\" of queue", group.name));
+    let of_groups = names.zip(assumed.of_groups.iter().zip(&scanned.of_groups));
+    let mut all = of_groups.chain([("queue".to_owned(), (&assumed.whole, &scanned.whole))]);
+    Ok(all.find(|(_, (assumed, scanned))| assumed != scanned).map(|(whose, (assumed, scanned))| {
+        format!(
+            "the counts of {whose} \"{}\" differ from a full scan: its idle partitions have {} settled and {} unsettled \
+             messages, and are counted with {} and {}. Either a summary is wrong, or a delivery hint is lost, which \
+             queen.maintain replaces",
+            queue.name, scanned.settled, scanned.total_lag, assumed.settled, assumed.total_lag
+        )
+    }))
+}
