@@ -150,3 +150,42 @@ async fn call_durations_are_quantiles_only_with_the_behaviour_of_0_0_1() {
     let histogram = ["queen_batch_rtt_milliseconds_count{op=\"push\"} 1\n"];
     assert!(!scrape_until(&http, "/metrics/prometheus", "*/*", &histogram).await.contains("quantile="));
 }
+
+#[tokio::test]
+async fn the_first_scrape_waits_for_slow_counts_and_tells_their_age() {
+    let http = sidecar().await;
+    let sql = http.sql().await;
+    sql.batch_execute("SELECT queen.push('q', '1')").await.unwrap();
+    sql.batch_execute("SELECT queen.pop('q', 'g', subscription_mode => 'all')").await.unwrap();
+    sql.batch_execute("BEGIN; LOCK TABLE queen.worker_report").await.unwrap();
+    let scrape_within = async |seconds: &str| {
+        let request = http.request(Method::GET, "/metrics/prometheus");
+        http.send(request.header("X-Prometheus-Scrape-Timeout-Seconds", seconds)).await.text
+    };
+    let scrape = async {
+        // On a loaded machine, the health check can time out before anything is counted.
+        loop {
+            let text = scrape_within("60").await;
+            if !text.contains("queen_database_up 0") {
+                return text;
+            }
+        }
+    };
+    let unlock = async {
+        let observer = http.sql().await;
+        let counting = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'
+                           AND query LIKE '%counts of all queues and consumer groups%'";
+        while observer.query(counting, &[]).await.unwrap().is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        sql.batch_execute("SELECT pg_sleep(2.2); COMMIT").await.unwrap();
+    };
+    let both = tokio::time::timeout(std::time::Duration::from_secs(60), async { tokio::join!(scrape, unlock) });
+    let (text, ()) = both.await.expect("the scrape counts");
+    assert!(text.contains("queen_group_pending{queue=\"q\",group=\"g\"} 1\n"), "{text}");
+    let age = text.lines().find_map(|line| line.strip_prefix("queen_metrics_age_seconds "));
+    assert!(age.expect("an age").parse::<u64>().unwrap() >= 2, "{text}");
+    for invalid in ["-1", "NaN", "1e300", "soon"] {
+        assert!(scrape_within(invalid).await.contains("queen_database_up"), "{invalid}");
+    }
+}

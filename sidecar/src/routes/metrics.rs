@@ -17,16 +17,26 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
-/// Maximum time that a request for metrics waits for PostgreSQL.
+/// Maximum time that a request for metrics waits for the health check, and for the counts unless it has more time.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The header in which Prometheus says how long it waits for the response.
+const SCRAPE_TIMEOUT: &str = "x-prometheus-scrape-timeout-seconds";
+/// Maximum time for the counts, whatever that header says.
+const MAX_COUNT_WAIT: Duration = Duration::from_secs(20);
+
+/// Returns how long a scrape can wait for counts that are not cached: most of its own timeout, if it names one.
+fn count_wait(headers: &HeaderMap) -> Option<Duration> {
+    let seconds: f64 = headers.get(SCRAPE_TIMEOUT)?.to_str().ok()?.parse().ok()?;
+    Some(Duration::try_from_secs_f64(seconds * 0.8).ok()?.min(MAX_COUNT_WAIT))
+}
 
 /// Responds in the format of Prometheus if the header `Accept` asks for it, and otherwise with a small JSON object.
 pub async fn summary(State(app): State<Shared>, headers: HeaderMap) -> Response {
     let accepts = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if accepts.contains("openmetrics") || accepts.contains("text/plain") {
-        return prometheus(State(app)).await;
+        return prometheus(State(app), headers).await;
     }
     let operations = &app.metrics.operations;
     let sum = |of: fn(&Counts) -> &AtomicU64| operations.iter().map(|counts| of(counts).load(Relaxed)).sum::<u64>();
@@ -46,7 +56,8 @@ pub async fn summary(State(app): State<Shared>, headers: HeaderMap) -> Response 
     }))
 }
 
-pub async fn prometheus(State(app): State<Shared>) -> Response {
+pub async fn prometheus(State(app): State<Shared>, headers: HeaderMap) -> Response {
+    let deadline = count_wait(&headers).map(|wait| Instant::now() + wait);
     let mut text = Exposition::default();
     write_values(&app, &mut text).await;
     // The health check also reads the database's compatibility, on which `write_calls` depends.
@@ -57,12 +68,21 @@ pub async fn prometheus(State(app): State<Shared>) -> Response {
     text.value("queen_database_up", "1 if the database answers and can store messages.", u8::from(is_up));
     write_shards(&app, &mut text);
     if is_up {
+        let deadline = deadline.unwrap_or_else(|| Instant::now() + DATABASE_TIMEOUT);
         let (queues, letters, key_problem) = tokio::join!(
-            timeout(DATABASE_TIMEOUT, app.samples.get(Tenant::default(), COUNTS, &[])),
-            timeout(DATABASE_TIMEOUT, app.samples.get(Tenant::default(), DLQ_METRICS, &[])),
+            timeout_at(deadline, app.samples.get(Tenant::default(), COUNTS, &[])),
+            timeout_at(deadline, app.samples.get(Tenant::default(), DLQ_METRICS, &[])),
             super::health::key_problem(&app),
         );
         text.value("queen_keys_invalid", "1 if the encryption keys cannot be used.", u8::from(key_problem.is_some()));
+        let samples = [&queues, &letters].into_iter().flatten().flatten();
+        if let Some(age) = samples.map(|sample| sample.age_seconds()).max() {
+            text.value(
+                "queen_metrics_age_seconds",
+                "Seconds since the oldest metrics from the database were read.",
+                age,
+            );
+        }
         if let Ok(Ok(sample)) = queues {
             write_sample(&mut text, &sample, rows(&sample.result, "metrics"));
         }
