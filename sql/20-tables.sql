@@ -90,10 +90,14 @@ CREATE TABLE queen.partition_summary (
     appended  bigint NOT NULL,             -- with the deleted messages
     segments  bigint NOT NULL,
     bytes     bigint NOT NULL,
+    next_xid  bigint NOT NULL,             -- its messages were stored by transactions with lower ids
+    span_bits bigint NOT NULL,             -- the two times are less than 2 ^ span_bits microseconds apart
     CONSTRAINT partition_summary_pkey PRIMARY KEY (qid, pid)
 ) USING heap;
 CREATE INDEX partition_summary_oldest_idx ON queen.partition_summary (qid, oldest_at, pid);
 CREATE INDEX partition_summary_newest_idx ON queen.partition_summary (qid, newest_at, pid);
+CREATE INDEX partition_summary_xid_idx ON queen.partition_summary (qid, next_xid);
+CREATE INDEX partition_summary_span_idx ON queen.partition_summary (qid, span_bits, newest_at);
 ALTER TABLE queen.partition_summary SET (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0.03);
 
 -- The partitions whose summary is missing or outdated.

@@ -699,10 +699,14 @@ CREATE TABLE queen.partition_summary (
     appended  bigint NOT NULL,             -- with the deleted messages
     segments  bigint NOT NULL,
     bytes     bigint NOT NULL,
+    next_xid  bigint NOT NULL,             -- its messages were stored by transactions with lower ids
+    span_bits bigint NOT NULL,             -- the two times are less than 2 ^ span_bits microseconds apart
     CONSTRAINT partition_summary_pkey PRIMARY KEY (qid, pid)
 ) USING heap;
 CREATE INDEX partition_summary_oldest_idx ON queen.partition_summary (qid, oldest_at, pid);
 CREATE INDEX partition_summary_newest_idx ON queen.partition_summary (qid, newest_at, pid);
+CREATE INDEX partition_summary_xid_idx ON queen.partition_summary (qid, next_xid);
+CREATE INDEX partition_summary_span_idx ON queen.partition_summary (qid, span_bits, newest_at);
 ALTER TABLE queen.partition_summary SET (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0.03);
 
 -- The partitions whose summary is missing or outdated.
@@ -4093,6 +4097,9 @@ REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 
 -- Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
 --
+-- It looks first in the partition that a message id points to, then in those that were just written, and then in the
+-- others, newest first. Any of them may have the text as a transaction id, so that last step takes longer with many keys.
+--
 -- Arguments:
 --   id        Transaction id or message id. It is also found with outer spaces, and a UUID in any spelling.
 --   queue     Search only this queue.
@@ -4102,7 +4109,7 @@ REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 --         all partitions.
 -- Errors: 22023 (negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
--- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.transaction_id, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.of_queue_or_all({queue})
@@ -4366,9 +4373,10 @@ REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
 
 -- Lists stored messages with their payloads, newest first, without consuming them.
 --
--- It returns all stored messages, consumed or not. Its cost grows with the number of messages that it decodes, and of
--- partitions. So pass queue and "from" if many messages are stored, and partition or partition_ids if there are very
--- many partitions.
+-- It returns all stored messages, consumed or not. Its cost grows with the messages that it reads, with the partitions
+-- that were written in about the last minute, and with those that have messages on both sides of "to" or after. With status,
+-- it also visits the partitions that have a backlog or dead letters. For pending, it may visit all if a group pops only
+-- by partition name.
 --
 -- Arguments:
 --   queue              Return only messages of this queue.
@@ -4395,7 +4403,7 @@ REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
 -- Errors: 22023 (unknown status, or invalid after, or negative max_rows, skip, max_payload_bytes or payload_chars); QN011 (damaged segment); QN012
 --         (unknown segment format).
 -- Example: SELECT * FROM queen.messages('orders', "from" => now() - interval '1 hour') WHERE payload @> '{"id": 1}';
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
@@ -4551,7 +4559,7 @@ REVOKE ALL ON FUNCTION queen.problems() FROM PUBLIC;
 -- Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
 --
 -- The function reads neither payloads nor all messages, so it is fast on long queues. Its cost grows with the number of
--- partitions and of buckets that have messages.
+-- partitions that were in use during the time range or in about the last minute, and of buckets that have messages.
 --
 -- Arguments:
 --   queue   Queue name.
@@ -4564,7 +4572,7 @@ REVOKE ALL ON FUNCTION queen.problems() FROM PUBLIC;
 -- Errors: QN013 (no such queue); 22023 (an argument is NULL, since or until is infinite, bucket is shorter than 1 second,
 --         or the time range has more than 100000 buckets).
 -- Example: SELECT * FROM queen.rate('orders', now() - interval '1 day', '1 hour');
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -9310,8 +9318,8 @@ REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 
 -- Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
 --
--- The cost of a call grows with the number of partitions. To wait for new messages, call queen.wait or queen.wait_changes
--- between two calls.
+-- The cost of a call grows with the partitions that were written in about the last minute, or since the previous call. To
+-- wait for new messages, call queen.wait or queen.wait_changes between two calls.
 --
 -- Arguments:
 --   queue      Queue name.
@@ -9325,7 +9333,7 @@ REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 --         overlap, a message is returned when those before it have committed or failed.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
 -- Example: SELECT m.* FROM queen.tail_messages('orders') t, queen.messages_at(t.partition_ids, t.offsets) m;
--- Tables: queen.queue, queen.partition, queen.segment (read).
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})

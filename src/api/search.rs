@@ -4,8 +4,8 @@
 use crate::api::arguments;
 use crate::api::messages::{ContentReader, parse_status, place};
 use crate::broker::inspect::browse::{self, MessageFilter};
+use crate::broker::inspect::id_search::IdSearch;
 use crate::broker::inspect::tail;
-use crate::broker::storage::find_message::find_by_any_id;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Timestamp, arguments};
 use crate::pg::calls::function_call::Call;
@@ -14,7 +14,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::job_alias;
-use crate::tables::{partition, queue};
+use crate::tables::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::input;
 use queen_core::tail_position::TailPosition;
@@ -118,24 +118,10 @@ pub fn find_messages(call: &Call, args: FindArguments<'_>) -> Result<Datum> {
         .last()
         .map(queen_core::id::format);
     spellings.extend(stored_as.as_deref());
-    let (mut found, mut is_complete) = (Vec::new(), true);
-    'queues: for queue in queues {
-        for partition in partition::all(&tables, queue.qid) {
-            if Instant::now() >= deadline {
-                is_complete = false;
-                break 'queues;
-            }
-            for id in &spellings {
-                let in_partition = find_by_any_id(&tables, partition.pid, id)?;
-                found.extend(in_partition.iter().map(|one| (one.created_at, partition.id, one.offset)));
-            }
-        }
-    }
-    found.sort_unstable_by(|one, other| other.cmp(one));
-    found.dedup();
-    let newest: Vec<_> = found.iter().take(max_rows).map(|&(_, id, offset)| (id, offset)).collect();
-    let [ids, offsets] = address_columns(&newest);
-    Ok(call.row(&[ids, offsets, Value::Bool(is_complete)]))
+    let qids = queues.iter().map(|queue| queue.qid).collect();
+    let matches = IdSearch { tables: &tables, qids, ids: &spellings, max_rows, deadline }.run()?;
+    let [ids, offsets] = address_columns(&matches.addresses());
+    Ok(call.row(&[ids, offsets, Value::Bool(!matches.has_timed_out)]))
 }
 
 arguments! {

@@ -69,7 +69,7 @@ pub fn keys_of(call: &Call, args: KeysOfArguments<'_>) -> Result<Datum> {
             count(frame.payload, frame.encrypted)?;
         }
     }
-    let mut rows = call.rows();
+    let mut rows = call.lateral_rows();
     counts.into_iter().for_each(|(key, payloads)| rows.put(&[Value::opt_text(key), Value::Int8(payloads)]));
     rows.done()
 }

@@ -417,6 +417,16 @@ pub fn any_of_partition(tables: &Tables, partition_id: u128) -> bool {
     table.scan(0, &[eq(1, Value::Uuid(partition_id))], Visibility::CommittedNow).forward().is_some()
 }
 
+/// Returns the id of each partition with dead letters, of all tenants, with one lookup for each.
+pub fn partition_ids(tables: &Tables) -> impl Iterator<Item = u128> {
+    let first_from = move |id: u128| {
+        let table = tables.dead_letter_record().borrow();
+        let keys = [cmp(1, Compare::GreaterOrEqual, Value::Uuid(id))];
+        table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.uuid(5))
+    };
+    std::iter::successors(first_from(0), move |id| first_from(id.checked_add(1)?))
+}
+
 /// Returns whether at least one consumer group has a dead letter for this message.
 pub fn is_filed_by_any(tables: &Tables, partition_id: u128, transaction_id: &str, offset: i64) -> bool {
     let table = tables.dead_letter_record().borrow();

@@ -87,6 +87,13 @@ pub fn after(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<Partiti
     page(tables, qid, after, limit, Visibility::CommittedNow).into_iter().map(|(partition, _)| partition).collect()
 }
 
+/// Returns the queue's last partition that was created before the partition `pid`.
+pub fn before(tables: &Tables, qid: i64, pid: i64) -> Option<Partition> {
+    let table = tables.partition().borrow();
+    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::LessOrEqual, Value::Int8(pid - 1))];
+    table.scan(3, &keys, Visibility::CommittedNow).backward().map(|row| from_row(&row))
+}
+
 /// Number of partitions that one query of [`all_after`] reads.
 const PAGE: usize = 256;
 

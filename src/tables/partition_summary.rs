@@ -1,6 +1,7 @@
 //! What a partition held when housekeeping last summarized it (`docs/internals/summaries.md`). Only the holder of
 //! housekeeping's lock writes these rows.
 
+use crate::pg::process::xact;
 use crate::pg::rows::index_scan::{Compare, Key, LatestSnapshot, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
@@ -8,6 +9,8 @@ use crate::pg::values::row::{Row, Tid};
 use std::ops::{AddAssign, SubAssign};
 
 const BY_PID: usize = 0;
+const BY_NEXT_XID: usize = 3;
+const BY_SPAN: usize = 4;
 
 /// What one or several partitions hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,6 +73,7 @@ pub fn find(tables: &Tables, qid: i64, pid: i64) -> Option<(Summary, Tid)> {
 
 pub fn write(tables: &Tables, qid: i64, summary: &Summary, replaced: Option<Tid>) {
     let Totals { messages, appended, segments, bytes, .. } = summary.totals;
+    let span_bits = u64::BITS - summary.newest_at.abs_diff(summary.oldest_at).leading_zeros();
     let row = [
         Value::Int8(qid),
         Value::Int8(summary.pid),
@@ -79,6 +83,8 @@ pub fn write(tables: &Tables, qid: i64, summary: &Summary, replaced: Option<Tid>
         Value::Int8(appended),
         Value::Int8(segments),
         Value::Int8(bytes),
+        Value::Int8(xact::next_xid()),
+        Value::Int8(span_bits.into()),
     ];
     let table = tables.partition_summary().borrow();
     match replaced {
@@ -104,6 +110,42 @@ pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, first: i64, las
         sum += from_row(&row).totals;
     }
     sum
+}
+
+/// Returns at most `limit` partitions that were summarized after the transaction `xid` had begun to write.
+pub fn written_after(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, xid: u32, limit: usize) -> Vec<i64> {
+    let table = tables.partition_summary().borrow();
+    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Int8(xact::with_epoch(xid)))];
+    let mut scan = table.scan_in(BY_NEXT_XID, &keys, snapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).take(limit).collect()
+}
+
+/// Returns the partitions whose first segment precedes a time and a pid, and whose last one does not. Such a partition
+/// ends within its own span after that time, so each value of `span_bits` needs only a short range of the index.
+pub fn spanning(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, bound @ (time, _): (i64, i64)) -> Vec<i64> {
+    let table = tables.partition_summary().borrow();
+    let queue = eq(1, Value::Int8(qid));
+    let next_bits = |&bits: &i64| {
+        let keys = [queue, cmp(2, Compare::Greater, Value::Int8(bits))];
+        table.scan_in(BY_SPAN, &keys, snapshot).forward().map(|row| row.int8(9))
+    };
+    let mut pids = Vec::new();
+    for bits in std::iter::successors(next_bits(&0), next_bits) {
+        let latest = time.saturating_add(2_i64.saturating_pow(bits as u32));
+        let keys = [
+            queue,
+            eq(2, Value::Int8(bits)),
+            cmp(3, Compare::GreaterOrEqual, Value::Time(time)),
+            cmp(3, Compare::LessOrEqual, Value::Time(latest)),
+        ];
+        let mut scan = table.scan_in(BY_SPAN, &keys, snapshot);
+        while let Some(Summary { pid, oldest_at, newest_at, .. }) = scan.forward().map(|row| from_row(&row)) {
+            if (oldest_at, pid) < bound && bound <= (newest_at, pid) {
+                pids.push(pid);
+            }
+        }
+    }
+    pids
 }
 
 /// The values are the numbers of the indexes.

@@ -1,10 +1,15 @@
 //! Finds messages by their transaction ids: texts such as `order-1`, by which queen recognises a repeated push. The
 //! table stores only hashes of transaction ids, so callers must read each message found to rule out a collision.
 
-use crate::pg::rows::index_scan::{Key, Visibility, eq};
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
+use std::collections::BTreeSet;
+
+/// The range of pids that one step of [`partitions_with`] covers.
+const PIDS_PER_STEP: i64 = 1024;
 
 /// Returns the offsets of a partition's messages whose transaction id (deduplication key) has this hash.
 pub fn candidates(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
@@ -33,6 +38,30 @@ fn stored_offsets(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
         found.push(row.int8(2));
     }
     found
+}
+
+/// Returns the pids that have one of these hashes, of all tenants. It reads the whole index, which begins with the pid.
+/// So that the caller can stop in time, it does that in steps, from the newest partitions down.
+pub fn partitions_with(tables: &Tables, hashes: &[u64]) -> impl Iterator<Item = BTreeSet<i64>> {
+    let mut upto = i64::MAX;
+    std::iter::from_fn(move || {
+        let table = tables.transaction_id().borrow();
+        let upper = cmp(1, Compare::LessOrEqual, Value::Int8(upto));
+        upto = table.scan(0, &[upper], Visibility::CommittedNow).backward()?.int8(0) - PIDS_PER_STEP;
+        let lower = cmp(1, Compare::Greater, Value::Int8(upto));
+        let mut pids = BTreeSet::new();
+        for &hash in hashes {
+            let mut scan = table.scan(0, &[lower, upper, eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
+            pids.extend(std::iter::from_fn(|| scan.forward().map(|row| row.int8(0))));
+        }
+        Some(pids)
+    })
+}
+
+/// Returns the size of the index that [`partitions_with`] reads.
+pub fn index_pages() -> i64 {
+    let statement = "SELECT pg_relation_size('queen.transaction_id_pid_hash_idx') / 8192";
+    spi::select("measuring an index", statement, &[], |row| row[1].value()).pop().flatten().unwrap_or_default()
 }
 
 pub fn insert(tables: &Tables, pid: i64, hash: u64, offset: i64) {

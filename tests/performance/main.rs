@@ -12,6 +12,7 @@ mod job_lists;
 mod limits;
 mod maintain;
 mod memory;
+mod message_lists;
 mod outcomes;
 mod parallel;
 mod partitions;

@@ -57,3 +57,18 @@ async fn lists_of_4_and_40_large_messages_need_the_same_memory() {
     }
     assert!(above_limit.is_empty(), "above the limit of 1.3:\n{}", above_limit.join("\n"));
 }
+
+#[tokio::test]
+async fn needed_keys_keeps_no_memory_for_each_segment() {
+    let database = cluster().fresh_database().await;
+    let backend = Backend::open(&database).await;
+    backend.run("SELECT queen.push('q', '1')").await;
+    let few = peak_memory(&database, "queen.needed_keys()", 0).await;
+    backend.run("INSERT INTO queen.segment SELECT pid, n, frames, created_at, data FROM queen.segment, generate_series(1, 50000) n").await;
+    backend.run("ANALYZE queen.segment, queen.partition, queen.queue").await;
+    let many = peak_memory(&database, "queen.needed_keys()", 0).await;
+    // The peak includes the shared buffers that the backend has read.
+    let stored = backend.number("SELECT pg_total_relation_size('queen.segment') / 1024", &[]).await as f64;
+    println!("memory/needed_keys: {many} against {few} kB, with {stored} kB of segments");
+    assert!(many - few < stored + 8000.0, "{many} against {few} kB, with {stored} kB of segments");
+}

@@ -86,6 +86,7 @@ mod lease;
 mod limits;
 mod message_life;
 mod message_search;
+mod messages_of_idle_keys;
 mod new_event_types;
 mod next_delivery;
 mod once;

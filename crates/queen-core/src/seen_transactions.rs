@@ -38,6 +38,17 @@ impl SeenTransactions {
         precedes(self.xmax, other.xmax)
     }
 
+    /// Returns an id before which all transactions had ended.
+    pub fn first_unseen(&self) -> u32 {
+        self.xmin
+    }
+
+    /// Returns an id before which no transaction has ended since `earlier`. One that still runs does not hold it back.
+    pub fn first_ended_since(&self, earlier: &Self) -> u32 {
+        let ended = earlier.running.iter().copied().filter(|&xid| self.contains(xid));
+        ended.fold(earlier.xmax, |first, xid| if precedes(xid, first) { xid } else { first })
+    }
+
     /// Writes the value as a short text.
     pub fn to_text(&self) -> String {
         let numbers = [self.xmin, self.xmax].into_iter().chain(self.running.iter().copied());
@@ -77,6 +88,15 @@ mod tests {
             [(u32::MAX - 2, true), (u32::MAX - 1, false), (u32::MAX, true), (3, true), (4, false), (5, false)]
         {
             assert_eq!(seen.contains(xid), wanted, "{xid}");
+        }
+    }
+
+    #[test]
+    fn only_transactions_that_have_ended_meanwhile_are_looked_for() {
+        let old = u32::MAX - 1;
+        let earlier = SeenTransactions::new(7, old, 10, vec![old, 4]);
+        for (xmin, running, wanted) in [(old, vec![old, 4], 10), (old, vec![old], 4), (20, vec![], old)] {
+            assert_eq!(SeenTransactions::new(8, xmin, 20, running).first_ended_since(&earlier), wanted);
         }
     }
 

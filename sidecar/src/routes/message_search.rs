@@ -126,7 +126,7 @@ pub async fn tail(context: Context) -> HandlerResult {
     loop {
         let mut found = context.read::<Found>(TAIL, &[&queue, &partition, &after, &limit]).await?;
         let took = found.rest.remove("milliseconds").and_then(|took| took.as_u64()).map(Duration::from_millis);
-        // Checking for new messages can be slow, because it reads all partitions of the queue. After a slow query,
+        // Checking for new messages can be slow, because it reads all active partitions. After a slow query,
         // pause nine times as long as it took, to limit the load on PostgreSQL.
         let next_query = Instant::now() + took.filter(|took| *took >= FAST_QUERY).unwrap_or_default() * 9;
         if after.is_none() || !found.offsets.is_empty() || !commits.next(next_query, deadline).await {

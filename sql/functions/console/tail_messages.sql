@@ -1,7 +1,7 @@
 -- Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
 --
--- The cost of a call grows with the number of partitions. To wait for new messages, call queen.wait or queen.wait_changes
--- between two calls.
+-- The cost of a call grows with the partitions that were written in about the last minute, or since the previous call. To
+-- wait for new messages, call queen.wait or queen.wait_changes between two calls.
 --
 -- Arguments:
 --   queue      Queue name.
@@ -15,7 +15,7 @@
 --         overlap, a message is returned when those before it have committed or failed.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
 -- Example: SELECT m.* FROM queen.tail_messages('orders') t, queen.messages_at(t.partition_ids, t.offsets) m;
--- Tables: queen.queue, queen.partition, queen.segment (read).
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})

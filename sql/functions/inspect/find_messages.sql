@@ -1,5 +1,8 @@
 -- Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
 --
+-- It looks first in the partition that a message id points to, then in those that were just written, and then in the
+-- others, newest first. Any of them may have the text as a transaction id, so that last step takes longer with many keys.
+--
 -- Arguments:
 --   id        Transaction id or message id. It is also found with outer spaces, and a UUID in any spelling.
 --   queue     Search only this queue.
@@ -9,7 +12,7 @@
 --         all partitions.
 -- Errors: 22023 (negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
--- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.transaction_id, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.of_queue_or_all({queue})

@@ -1,8 +1,9 @@
 -- Lists stored messages with their payloads, newest first, without consuming them.
 --
--- It returns all stored messages, consumed or not. Its cost grows with the number of messages that it decodes, and of
--- partitions. So pass queue and "from" if many messages are stored, and partition or partition_ids if there are very
--- many partitions.
+-- It returns all stored messages, consumed or not. Its cost grows with the messages that it reads, with the partitions
+-- that were written in about the last minute, and with those that have messages on both sides of "to" or after. With status,
+-- it also visits the partitions that have a backlog or dead letters. For pending, it may visit all if a group pops only
+-- by partition name.
 --
 -- Arguments:
 --   queue              Return only messages of this queue.
@@ -29,7 +30,7 @@
 -- Errors: 22023 (unknown status, or invalid after, or negative max_rows, skip, max_payload_bytes or payload_chars); QN011 (damaged segment); QN012
 --         (unknown segment format).
 -- Example: SELECT * FROM queen.messages('orders', "from" => now() - interval '1 hour') WHERE payload @> '{"id": 1}';
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes

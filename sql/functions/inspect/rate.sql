@@ -1,7 +1,7 @@
 -- Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
 --
 -- The function reads neither payloads nor all messages, so it is fast on long queues. Its cost grows with the number of
--- partitions and of buckets that have messages.
+-- partitions that were in use during the time range or in about the last minute, and of buckets that have messages.
 --
 -- Arguments:
 --   queue   Queue name.
@@ -14,7 +14,7 @@
 -- Errors: QN013 (no such queue); 22023 (an argument is NULL, since or until is infinite, bucket is shorter than 1 second,
 --         or the time range has more than 100000 buckets).
 -- Example: SELECT * FROM queen.rate('orders', now() - interval '1 day', '1 hour');
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
+-- Tables: queen.queue, queen.partition, queen.partition_summary, queen.segment, queen.trimmed (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})

@@ -1,10 +1,11 @@
 //! Counts the messages of a queue by the time at which they were stored.
 
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::Queue;
-use crate::tables::{partition, segment};
+use crate::tables::segment;
 
 /// Maximum number of table rows to read when counting a partition's messages in one time interval. If the messages of a
 /// time interval fill more table rows than this limit, it is faster to compute their number from the offsets at the
@@ -16,9 +17,22 @@ const MAX_READ_SEGMENTS: usize = 100;
 /// payloads.
 pub fn count_between(tables: &Tables, queue: &Queue, times: &[i64]) -> Result<Vec<i64>> {
     let mut counts = vec![0; times.len().saturating_sub(1)];
-    for partition in partition::all(tables, queue.qid) {
+    let &[start, .., end] = times else { return Ok(counts) };
+    let survey = Survey::of(tables, queue.qid);
+    for partition in survey.active() {
         count_partition(tables, partition.pid, times, &mut counts)?;
-        pgrx::check_for_interrupts!();
+    }
+    for pid in survey.idle_spanning((end, 0)) {
+        count_partition(tables, pid, times, &mut counts)?;
+    }
+    for summary in survey.idle_newest_first((end, 0)).take_while(|summary| summary.newest_at >= start) {
+        let interval = times.partition_point(|&time| time <= summary.newest_at) - 1;
+        // A summary also counts the offsets of failed appends. With a segment for each offset, there are none.
+        if summary.oldest_at >= times[interval] && summary.totals.messages == summary.totals.segments {
+            counts[interval] += summary.totals.messages;
+        } else {
+            count_partition(tables, summary.pid, times, &mut counts)?;
+        }
     }
     Ok(counts)
 }

@@ -32,6 +32,12 @@ impl MessageStatus {
     }
 }
 
+/// Returns a test for the groups that must settle a message before it is [`MessageStatus::Completed`].
+pub fn decides_status(groups: &[Subscription]) -> impl Fn(&Subscription) -> bool {
+    let has_named_groups = groups.iter().any(|group| group.name != QUEUE_MODE);
+    move |group| !has_named_groups || group.name != QUEUE_MODE
+}
+
 /// The progress of all consumer groups in one partition, which determines the status of each message.
 pub struct PartitionProgress<'t> {
     tables: &'t Tables,
@@ -64,14 +70,14 @@ impl<'t> PartitionProgress<'t> {
         let mut leased = Vec::new();
         let mut unsettled = Vec::new();
         let mut completed: Option<i64> = None;
-        let has_named_groups = groups.iter().any(|group| group.name != QUEUE_MODE);
+        let decides = decides_status(groups);
         for group in groups {
             let consumer = Consumer { tables, queue, partition, group };
             let progress = consumer.progress_with(now, || stored(consumer.ids()));
             leased.extend(
                 progress.unsettled.iter().filter(|one| one.is_leased(now)).map(|one| (one.first - 1, one.last)),
             );
-            if !has_named_groups || group.name != QUEUE_MODE {
+            if decides(group) {
                 unsettled.extend(progress.unsettled.iter().map(|one| (one.first, one.last)));
                 let upto = consumer.foreign_replays().pass(progress.upto, i64::MAX);
                 completed = Some(completed.map_or(upto, |least| least.min(upto)));

@@ -1,5 +1,7 @@
 //! Finds the messages that were committed since a client last asked, like `tail -f`.
 
+use crate::broker::inspect::idle_partitions::{self, LATEST};
+use crate::broker::storage::survey::Survey;
 use crate::pg::rows::index_scan::seen_transactions;
 use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
@@ -7,8 +9,7 @@ use crate::tables::queue::Queue;
 use crate::tables::segment::{self, Head};
 use queen_core::seen_transactions::SeenTransactions;
 use queen_core::tail_position::TailPosition;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
 /// client that polls for newly committed messages gets none that were appended over 24 hours before its previous poll,
@@ -40,34 +41,73 @@ pub fn committed_since(
     {
         return NewMessages { addresses: Vec::new(), skipped: 0, next: before.clone() };
     }
-    let mut found = 0;
-    let mut held_from = BTreeMap::new();
-    // Collect the newest segments (table rows of messages) in a heap that evicts the oldest one first. Keeping
-    // `max_rows` segments is enough to return `max_rows` messages, because no segment is empty.
-    let mut newest = BinaryHeap::new();
-    let mut read = |partition: &Partition| {
-        let new = new_segments(tables, partition.pid, before, &seen, max_rows);
-        found += new.messages;
-        held_from.extend(new.held_from.map(|offset| (partition.pid, offset)));
-        for head in new.newest {
-            newest.push(Reverse((head.created_at, partition.pid, partition.id, head.base, head.end)));
-            if newest.len() > max_rows {
-                newest.pop();
-            }
-        }
-    };
+    let mut look =
+        Look { tables, before, seen, max_rows, found: 0, held_from: BTreeMap::new(), newest: BTreeSet::new() };
     match partition {
-        Some(name) => partition::find(tables, queue.qid, name).iter().for_each(&mut read),
-        None => partition::all(tables, queue.qid).for_each(|partition| read(&partition)),
+        Some(name) => partition::find(tables, queue.qid, name).iter().for_each(|partition| look.read(partition)),
+        None => look.read_queue(queue.qid),
     }
+    let Look { seen, found, held_from, newest, .. } = look;
     let addresses: Vec<(u128, i64)> = newest
-        .into_sorted_vec()
         .into_iter()
-        .flat_map(|Reverse((_, _, id, base, end))| (base..=end).rev().map(move |offset| (id, offset)))
+        .rev()
+        .flat_map(|(_, _, id, base, end)| (base..=end).rev().map(move |offset| (id, offset)))
         .take(max_rows)
         .collect();
     let skipped = if before.is_some() { found - addresses.len() as i64 } else { 0 };
     NewMessages { addresses, skipped, next: TailPosition { seen, held_from } }
+}
+
+/// One call of [`committed_since`], with what it has found so far.
+struct Look<'a> {
+    tables: &'a Tables,
+    before: Option<&'a TailPosition>,
+    seen: SeenTransactions,
+    max_rows: usize,
+    found: i64,
+    held_from: BTreeMap<i64, i64>,
+    /// Time, pid, partition id, first and last offset of the newest segments. None is empty, so `max_rows` are enough.
+    newest: BTreeSet<(i64, i64, u128, i64, i64)>,
+}
+
+impl Look<'_> {
+    fn read_queue(&mut self, qid: i64) {
+        // The survey is younger than `seen`, so it knows of every append that had ended by then.
+        let mut survey = Survey::of(self.tables, qid);
+        // A partition can be written and become idle between two calls. Its times cannot tell that, because a commit can
+        // come late and the clock can be set back.
+        match self.before {
+            Some(before) => {
+                survey.also_visit(before.held_from.keys().copied());
+                survey.also_visit_summarized_after(self.seen.first_ended_since(&before.seen));
+            }
+            None => survey.also_visit_summarized_after(self.seen.first_unseen()),
+        }
+        survey.active().for_each(|partition| self.read(&partition));
+        if self.before.is_some() {
+            return;
+        }
+        for summary in idle_partitions::newest_first(&[survey], LATEST) {
+            let is_older =
+                self.newest.first().is_none_or(|&(time, pid, ..)| (summary.newest_at, summary.pid) < (time, pid));
+            if is_older && self.newest.len() == self.max_rows {
+                break;
+            }
+            partition::by_pid(self.tables, summary.pid).iter().for_each(|partition| self.read(partition));
+        }
+    }
+
+    fn read(&mut self, partition: &Partition) {
+        let new = new_segments(self.tables, partition.pid, self.before, &self.seen, self.max_rows);
+        self.found += new.messages;
+        self.held_from.extend(new.held_from.map(|offset| (partition.pid, offset)));
+        for head in new.newest {
+            self.newest.insert((head.created_at, partition.pid, partition.id, head.base, head.end));
+            if self.newest.len() > self.max_rows {
+                self.newest.pop_first();
+            }
+        }
+    }
 }
 
 /// What is new in one partition.

@@ -26,9 +26,14 @@ pub fn find(tables: &Tables, pid: i64, wanted: &str) -> Result<Vec<Found>> {
 /// Returns the partition and offset of the queue's message with this id. Only for an id without a tag, as releases up
 /// to 0.1.0 have stored them, does it try every partition.
 pub fn in_queue(tables: &Tables, qid: i64, message_id: u128) -> Result<Option<(Partition, i64)>> {
+    let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return Ok(None) };
     let partitions: Box<dyn Iterator<Item = Partition>> = match PartitionTag::of(message_id) {
-        _ if id::unix_micros(message_id).is_none() => return Ok(None),
-        Some(tag) => Box::new(partition::with_tag(tables, qid, tag).into_iter()),
+        Some(tag) => {
+            // Of a million partitions, 15 share a tag. With so many keys, most get their messages soon after they begin.
+            let mut tagged = partition::with_tag(tables, qid, tag);
+            tagged.sort_by_key(|partition| partition.created_at.abs_diff(time));
+            Box::new(tagged.into_iter())
+        }
         None => Box::new(partition::all(tables, qid)),
     };
     let wanted = id::format(message_id);

@@ -60,10 +60,24 @@ impl<'t> Survey<'t> {
         self.idle_upto = self.idle_upto.min(pid.max(0));
     }
 
-    pub fn also_visit_written_since(&mut self, time: i64) {
+    /// Adds each idle partition to which the transaction `xid`, or one with a higher id, may have appended.
+    pub fn also_visit_summarized_after(&mut self, xid: u32) {
+        if !self.has_summaries() {
+            return;
+        }
+        let most = self.longest_list();
+        let pids = partition_summary::written_after(self.tables, &self.snapshot, self.qid, xid, most + 1);
+        if pids.len() > most { self.also_visit_after(0) } else { self.also_visit(pids) }
+    }
+
+    fn longest_list(&self) -> usize {
         /// Beyond this share of the summaries, a list saves little, and its memory would grow with the queue.
         const LISTED_SHARE: usize = 8;
-        let most = (self.summary.totals.partitions as usize / LISTED_SHARE).max(LARGEST_PAGE);
+        (self.summary.totals.partitions as usize / LISTED_SHARE).max(LARGEST_PAGE)
+    }
+
+    pub fn also_visit_written_since(&mut self, time: i64) {
+        let most = self.longest_list();
         let written = self.idle_newest_first((i64::MAX, i64::MAX)).take_while(|summary| summary.newest_at >= time);
         let pids: Vec<i64> = written.map(|summary| summary.pid).take(most + 1).collect();
         if pids.len() > most { self.also_visit_after(0) } else { self.also_visit(pids) }
@@ -123,6 +137,16 @@ impl<'t> Survey<'t> {
     /// Returns the idle partitions whose `newest_at` and `pid` precede `before`. Those without messages come last.
     pub fn idle_newest_first(&self, before: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {
         self.idle(Order::NewestFirst, before)
+    }
+
+    /// Returns the idle partitions that have messages before `bound`, but that [`Self::idle_newest_first`] leaves out.
+    pub fn idle_spanning(&self, bound: (i64, i64)) -> Vec<i64> {
+        if !self.has_summaries() || bound.0 > self.summary.horizon {
+            return Vec::new();
+        }
+        let mut pids = partition_summary::spanning(self.tables, &self.snapshot, self.qid, bound);
+        pids.retain(|&pid| !self.is_active(pid));
+        pids
     }
 
     fn idle(&self, order: Order, start: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {

@@ -133,6 +133,12 @@ impl Call {
         self.set(pg_sys::MAT_SRF_USE_EXPECTED_DESC)
     }
 
+    /// Like [`Self::rows`], for a function that a query calls for each of very many rows. It takes the columns from the
+    /// query, because each lookup of OUT arguments leaves about 450 bytes behind until the query ends.
+    pub fn lateral_rows(&self) -> Rows {
+        self.set(pg_sys::MAT_SRF_USE_EXPECTED_DESC)
+    }
+
     fn set(&self, flags: u32) -> Rows {
         // SAFETY: `InitMaterializedSRF` raises an error if the calling query cannot accept a set of rows.
         unsafe {

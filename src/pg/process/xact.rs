@@ -21,6 +21,18 @@ pub fn is_serializable() -> bool {
     unsafe { pg_sys::XactIsoLevel == pg_sys::XACT_SERIALIZABLE as i32 }
 }
 
+/// Returns the next transaction id, with its epoch. All transactions that have written anything have lower ones.
+pub fn next_xid() -> i64 {
+    // SAFETY: `ReadNextFullTransactionId` only reads shared memory, also on a standby.
+    unsafe { pg_sys::ReadNextFullTransactionId().value as i64 }
+}
+
+/// Adds the epoch to a transaction id that does not lie in the future.
+pub fn with_epoch(xid: u32) -> i64 {
+    let next = next_xid();
+    next - i64::from((next as u32).wrapping_sub(xid))
+}
+
 /// Waits until another transaction has ended. If two wait for each other, PostgreSQL detects the deadlock.
 pub(in crate::pg) fn wait_for(xid: pg_sys::TransactionId) {
     // SAFETY: `XactLockTableWait` accepts null for the table and the row, which it uses only in error messages.

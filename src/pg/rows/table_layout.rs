@@ -72,8 +72,9 @@ layouts! {
     trimmed: [INT8, INT8], [c"trimmed_pid_upto_idx"];
     queue_summary: [INT8, INT8, TIME, INT8, INT8, INT8, INT8, INT8, INT8], [c"queue_summary_pkey"];
     partition_summary:
-        [INT8, INT8, TIME, TIME, INT8, INT8, INT8, INT8],
-        [c"partition_summary_pkey", c"partition_summary_oldest_idx", c"partition_summary_newest_idx"];
+        [INT8, INT8, TIME, TIME, INT8, INT8, INT8, INT8, INT8, INT8],
+        [c"partition_summary_pkey", c"partition_summary_oldest_idx", c"partition_summary_newest_idx",
+         c"partition_summary_xid_idx", c"partition_summary_span_idx"];
     changed_partition: [INT8, INT8, INT8, INT8], [c"changed_partition_idx"];
     transaction_id: [INT8, INT8, INT8], [c"transaction_id_pid_hash_idx"];
     subscription:

@@ -1,0 +1,23 @@
+//! Merges the idle partitions of several queues by the time of their last write.
+
+use crate::broker::storage::survey::Survey;
+use crate::tables::partition_summary::Summary;
+use std::collections::BTreeMap;
+
+/// Later than the last write and the pid of any partition.
+pub const LATEST: (i64, i64) = (i64::MAX, i64::MAX);
+
+/// Returns those with messages whose `(newest_at, pid)` is below `before`, in descending order. Reads them lazily.
+pub fn newest_first(surveys: &[Survey<'_>], before: (i64, i64)) -> impl Iterator<Item = Summary> {
+    let mut queues: Vec<_> = surveys.iter().map(|survey| survey.idle_newest_first(before)).collect();
+    let mut next_of = move |queue: usize| {
+        let summary = queues[queue].next().filter(|summary| summary.newest_at > i64::MIN)?;
+        Some(((summary.newest_at, summary.pid), (summary, queue)))
+    };
+    let mut heads: BTreeMap<_, _> = (0..surveys.len()).filter_map(&mut next_of).collect();
+    std::iter::from_fn(move || {
+        let (_, (summary, queue)) = heads.pop_last()?;
+        heads.extend(next_of(queue));
+        Some(summary)
+    })
+}
