@@ -6,6 +6,8 @@ import re
 import shutil
 import subprocess
 import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 CALLS = 100
@@ -24,6 +26,17 @@ JOB = (
     "SELECT 1 / count(*) FROM queen.pop('q', lease_seconds => 3600) p, "
     "queen.ack(p.partition_id, p.transaction_id, lease_id => p.lease_id) a WHERE a.success"
 )
+
+
+@dataclass
+class Call:
+    """A statement whose instructions are counted."""
+
+    sql: str
+    preparation: Sequence[str] = ()
+    repeats: int = CALLS
+    events: int = 1
+    """The count is divided by this."""
 
 
 class Cluster:
@@ -61,7 +74,7 @@ class Cluster:
             f"pop and ack, {batch}": f"SELECT 1 / queen.ack_lease(lease_id) FROM ({POP.format(batch=batch)}) p"
             for batch in PUSH
         }
-        if "queen_push_items" in self.backend(["SELECT prosrc FROM pg_proc WHERE proname = 'push_items'"]):
+        if self.has_function("push_items"):
             calls |= {f"push_items, {batch}": PUSH_ITEMS.format(items=",".join([ITEM] * batch)) for batch in PUSH}
         preparations = {}
         for name, key in (("", "NULL"), (" with a key", "md5(random()::text)")):
@@ -69,17 +82,28 @@ class Cluster:
                 title = f"job{name}, pushed {how}"
                 calls[title] = JOB
                 preparations[title] = [DRAIN, *[PUSH_JOBS.format(key=key, size=size)] * max(1, 2 * CALLS // size)]
-        script = []
-        for n, (title, call) in enumerate(calls.items()):
-            script += preparations.get(title, [])
+        counts = self.measure({title: Call(sql, preparations.get(title, ())) for title, sql in calls.items()})
+        self.backend(["SELECT queen.drop_queue('q')"])
+        return counts
+
+    def has_function(self, name: str) -> bool:
+        """Return whether this build of queen has the function."""
+        return f"queen_{name}" in self.backend([f"SELECT prosrc FROM pg_proc WHERE proname = '{name}'"])
+
+    def measure(self, calls: dict[str, Call]) -> dict[str, int]:
+        """Run the calls in one backend, and return the mean instructions of each."""
+        script: list[str] = []
+        for n, call in enumerate(calls.values()):
+            script += [*call.preparation, f"PREPARE c{n} AS {call.sql}"]
             # The first calls fill the caches. Callgrind writes a file whenever pg_backend_pid() is called.
-            script += [f"PREPARE c{n} AS {call}", *[f"EXECUTE c{n}"] * 10, "SELECT pg_backend_pid()"]
-            script += [*[f"EXECUTE c{n}"] * CALLS, "SELECT pg_backend_pid()"]
+            for repeats in (max(2, call.repeats // 10), call.repeats):
+                script += [*[f"EXECUTE c{n}"] * repeats, "SELECT pg_backend_pid()"]
         callgrind = ("valgrind", "--tool=callgrind", "--dump-before=pg_backend_pid", "--callgrind-out-file=counts")
         # The slowed clock makes up for callgrind's own slowness, which would make queen write hints and lookup rows.
         self.backend(script, ("faketime", "-f", "+0 x0.01", *callgrind))
-        self.backend(["SELECT queen.drop_queue('q')"])
-        return {name: self.total(2 * n + 2) // CALLS for n, name in enumerate(calls)}
+        return {
+            name: self.total(2 * n + 2) // (call.repeats * call.events) for n, (name, call) in enumerate(calls.items())
+        }
 
     def total(self, part: int) -> int:
         """Return the instructions in one of callgrind's files."""
@@ -89,21 +113,27 @@ class Cluster:
         return int(found[1])
 
 
+def print_table(columns: list[dict[str, int]]) -> None:
+    """Print the calls that all builds have, with each build's difference to the first."""
+    for name in columns[0]:
+        if all(name in column for column in columns):
+            first, *others = (column[name] for column in columns)
+            print(f"{name:42}{first:12,}" + "".join(f"{one:12,} ({one / first - 1:+6.1%})" for one in others))
+
+
 def main() -> None:
     """Print a line for each call, with a column for each build."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("builds", nargs="+", type=Path, help="the bin folder of a PostgreSQL with queen installed")
-    rows: dict[str, list[int]] = {}
-    builds = parser.parse_args().builds
-    for build in builds:
+    columns = []
+    for build in parser.parse_args().builds:
         with tempfile.TemporaryDirectory(prefix="queen-instructions-") as folder:
             cluster = Cluster(build.resolve(), Path(folder))
+            column: dict[str, int] = {}
             for kind, parallel in (("parallel", "all"), ("ordered", "none")):
-                for call, instructions in cluster.count(parallel).items():
-                    rows.setdefault(f"{kind}: {call}", []).append(instructions)
-    for name, (first, *others) in rows.items():
-        if 1 + len(others) == len(builds):
-            print(f"{name:42}{first:12,}" + "".join(f"{one:12,} ({one / first - 1:+6.1%})" for one in others))
+                column |= {f"{kind}: {call}": instructions for call, instructions in cluster.count(parallel).items()}
+            columns.append(column)
+    print_table(columns)
 
 
 if __name__ == "__main__":
