@@ -113,6 +113,9 @@ def rarer_cases() -> list[Case]:
     bury = "WITH j AS (DELETE FROM job WHERE id = :id RETURNING *) INSERT INTO result SELECT id, payload FROM j;"
     burial = Side(table(30_000), with_job(LEASE, bury))
     reject = with_job(POP, "SELECT dlq FROM queen.nack(:lease, :message, 'no answer', status => 'dlq');")
+    # A thousand causes, so that each stays below the limit. Fingerprints ignore digits.
+    cause = "'no answer from ' || translate((:n::int % 1000)::text, '0123456789', 'ghijklmnop')"
+    reject_variously = with_job(POP, f"SELECT dlq FROM queen.nack(:lease, :message, {cause}, status => 'dlq');")
     leases = [
         "CREATE TABLE lease AS SELECT row_number() OVER () AS n, partition_id, transaction_id, lease_id "
         "FROM generate_series(1, 600) b, queen.pop_each('q', batch => 100 + 0 * b, lease_seconds => 3600)",
@@ -145,7 +148,9 @@ def rarer_cases() -> list[Case]:
             Side([*queue(60_000, 20), *leases], together(ORDER, with_job(ack_next))),
         ),
         Case("dead-letter-with-copy", 16, burial, Side(queue(30_000, 20, '{"deadLetterTo": ".dead"}'), reject)),
-        Case("dead-letter-below-pause", 16, burial, Side(queue(30_000, 20, '{"autoPauseCount": 100000}'), reject)),
+        Case(
+            "dead-letter-below-pause", 16, burial, Side(queue(30_000, 20, '{"autoPauseCount": 100}'), reject_variously)
+        ),
     ]
 
 
