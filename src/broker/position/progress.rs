@@ -67,7 +67,14 @@ impl Consumer<'_> {
     pub fn state_of(&self, offset: i64) -> State {
         let (gid, pid) = self.ids();
         let stored = || delivery::holding(self.tables, gid, pid, offset).into_iter().collect();
-        let Progress { upto, unsettled, .. } = self.progress_with(clock::now(), stored);
+        let (upto, unsettled) = match self.position() {
+            // No delivery can have a message that the group has not received.
+            Position::Parallel(received) if offset > received.upto => (received.upto, Vec::new()),
+            position => {
+                let progress = self.progress_from(position, clock::now(), stored);
+                (progress.upto, progress.unsettled)
+            }
+        };
         match unsettled.into_iter().find(|one| one.contains(offset)) {
             _ if self.foreign_replays().contains(offset) => State::Settled,
             Some(delivery) => State::Unsettled(delivery),
@@ -98,9 +105,13 @@ impl Consumer<'_> {
 
     /// Like [`Self::progress`], with only those rows of `delivery` that `stored` reads.
     pub fn progress_with(&self, now: i64, stored: impl Fn() -> Vec<Delivery>) -> Progress {
+        self.progress_from(self.position(), now, stored)
+    }
+
+    fn progress_from(&self, mut position: Position, now: i64, stored: impl Fn() -> Vec<Delivery>) -> Progress {
         let (gid, pid) = self.ids();
         loop {
-            let (upto, unsettled, ordered) = match self.position() {
+            let (upto, unsettled, ordered) = match position {
                 Position::Unread => {
                     let is_read = self.group.registered;
                     return Progress { upto: self.start(), unsettled: Vec::new(), is_read, ordered: None };
@@ -114,6 +125,7 @@ impl Consumer<'_> {
                     let mut unsettled = stored();
                     // A seek back or a drop may have deleted the deliveries since the position was read.
                     if parallel_cursor::committed(self.tables, gid, pid).is_none_or(|again| again.upto < upto) {
+                        position = self.position();
                         continue;
                     }
                     // Count each message once, even if its pop has committed between the two reads.

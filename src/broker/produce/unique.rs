@@ -1,6 +1,7 @@
 //! Implements the push option `unique_until`, which drops duplicates until the original is delivered or, alternatively,
 //! until all groups are done with it.
 
+use crate::broker::position::Consumer;
 use crate::broker::position::parallel::taker_of;
 use crate::broker::position::progress::{Readers, State};
 use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
@@ -13,6 +14,7 @@ use crate::tables::queue::Queue;
 use crate::tables::{duplicate_commit, segment, subscription, transaction_id};
 use queen_core::headers;
 use queen_core::segment::transaction_hash;
+use std::cell::LazyCell;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
@@ -53,20 +55,15 @@ fn first_original(
     let readers = Readers::of(tables, queue, partition, &groups);
     for &message in found {
         let offset = message.offset;
-        let states = || readers.all.iter().map(|reader| (reader, reader.state_of(offset)));
-        if readers.is_certain && states().all(|(_, state)| matches!(state, State::Settled)) {
+        // Several checks need a group's state, and each may stop at the first group.
+        let states: Vec<_> = readers.all.iter().map(|reader| LazyCell::new(move || reader.state_of(offset))).collect();
+        if readers.is_certain && states.iter().all(|state| matches!(**state, State::Settled)) {
             if caller != Caller::Push {
                 transaction_id::give_up(tables, partition.pid, transaction_hash(wanted), offset);
             }
             continue;
         }
-        let waits = || {
-            states().all(|(reader, state)| match state {
-                State::Unsettled(delivery) if delivery.attempts > 0 => false,
-                State::Settled => false,
-                _ => taker_of(reader, offset).is_none(),
-            })
-        };
+        let waits = || readers.all.iter().zip(&states).all(|(reader, state)| is_waiting(reader, offset, state));
         // The consumer of the original must see what this transaction has written. So a push is dropped only if nobody
         // can pop the original until the commit. Earlier checks are repeated then.
         let is_duplicate = match caller {
@@ -74,8 +71,10 @@ fn first_original(
             Caller::Push | Caller::Append(TransactionPhase::Running) => waits(),
             Caller::Append(TransactionPhase::Preparing) => false,
             Caller::Append(TransactionPhase::Committing) => {
-                let is_free = || waits() && !duplicate_commit::is_wanted(tables, partition.pid, offset);
-                let is_dropped = is_free() && readers.all.iter().all(|reader| reader.hold_back(offset)) && is_free();
+                let is_wanted = || duplicate_commit::is_wanted(tables, partition.pid, offset);
+                let is_held = waits() && !is_wanted() && readers.all.iter().all(|reader| reader.hold_back(offset));
+                let still_waits = |reader: &Consumer<'_>| is_waiting(reader, offset, &reader.state_of(offset));
+                let is_dropped = is_held && readers.all.iter().all(still_waits) && !is_wanted();
                 if is_dropped {
                     duplicate_commit::insert(tables, partition.pid, offset);
                 }
@@ -87,6 +86,15 @@ fn first_original(
         }
     }
     None
+}
+
+/// Returns whether no consumer of the group has started the message, which has this state.
+fn is_waiting(reader: &Consumer<'_>, offset: i64, state: &State) -> bool {
+    match state {
+        State::Unsettled(delivery) if delivery.attempts > 0 => false,
+        State::Settled => false,
+        _ => taker_of(reader, offset).is_none(),
+    }
 }
 
 /// Returns the message that makes a [due one](UniqueUntil::Due) a duplicate. The caller has locked the partition.
