@@ -297,7 +297,7 @@ CREATE TABLE queen.cursor (
     failing_since timestamptz,             -- first counted failure of the current batch
     not_before timestamptz,                -- end of the pause after a failure; only without a lease
     hint_at    timestamptz,                -- due_at of the delivery hint that led the last pop here; the hint may be gone
-    indexed_lease_id uuid,                 -- lease_id, unless the id itself names this cursor; set if a pop claimed several
+    indexed_lease_id uuid,                 -- the last lease_id that does not name this cursor, as its pop claimed several
     CONSTRAINT cursor_pkey PRIMARY KEY (gid, pid, seq)
 ) USING heap;
 CREATE INDEX cursor_indexed_lease_id_idx ON queen.cursor (indexed_lease_id) WHERE indexed_lease_id IS NOT NULL;

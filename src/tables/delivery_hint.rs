@@ -34,6 +34,19 @@ thread_local! {
     /// The time at which [`next_group`] may scan the index for groups with messages again after slow scans, and whether
     /// its last scan was slow.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
+    /// Hints that this backend has lately followed or written, by [`slot_of`] their partition. [`find`] looks there first, and
+    /// checks the row, so nothing invalidates them.
+    static RECENT: RefCell<[Option<Hint>; RECENT_SLOTS]> = const { RefCell::new([None; RECENT_SLOTS]) };
+}
+
+const RECENT_SLOTS: usize = 512;
+
+fn slot_of(pid: i64) -> usize {
+    pid as usize % RECENT_SLOTS
+}
+
+fn remember(hint: Hint) {
+    RECENT.with_borrow_mut(|recent| recent[slot_of(hint.pid)] = Some(hint));
 }
 
 /// A row that tells a consumer group that the partition `pid` may have messages for it from the time `due_at` on.
@@ -70,7 +83,8 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
     let mut due_at = due_at;
     loop {
-        table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
+        let tid = table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
+        remember(Hint { tid, due_at, pid });
         // If the new delivery hint's `due_at` is already well in the past, insert the hint again with the current time,
         // because the index scans of other backends start at a recent `due_at` and may miss the first row.
         let now = clock::now();
@@ -92,6 +106,12 @@ pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
 pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
     let table = tables.ready().borrow();
+    if let Some(hint) = RECENT.with_borrow(|recent| recent[slot_of(pid)])
+        && (hint.due_at, hint.pid) == (due_at, pid)
+        && table.has_untouched_row(hint.tid, |row| [row.int8(0), row.int8(1), row.int8(2)] == [gid, due_at, pid])
+    {
+        return Some(hint);
+    }
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     while let Some(tid) = scan.forward().map(|row| row.tid) {
         if scan.in_progress().is_none() {
@@ -167,9 +187,20 @@ pub fn each_due<E>(
     tables: &Tables,
     gid: i64,
     now: i64,
+    visit: impl FnMut(&DueHint) -> Result<bool, E>,
+) -> Result<(), E> {
+    each_due_expecting(tables, gid, now, 0, visit)
+}
+
+/// Like [`each_due`], for a caller that will probably need `further` hints after the first. It reads them with one scan.
+pub fn each_due_expecting<E>(
+    tables: &Tables,
+    gid: i64,
+    now: i64,
+    further: usize,
     mut visit: impl FnMut(&DueHint) -> Result<bool, E>,
 ) -> Result<(), E> {
-    let mut limit = 8;
+    let mut limit = 8 + further.min(120);
     let mut scan = BoundedScan::begin(Scanned::Hints { gid });
     let mut from = (scan.from(), i64::MIN, 0, 0);
     // The index sorts equal hints by their place in the table.
@@ -203,6 +234,7 @@ pub fn each_due<E>(
         limit = (limit * 2).max(64);
         let read = page.len();
         for (n, (hint, in_progress)) in page.into_iter().enumerate() {
+            remember(hint);
             let others_wait = n + 1 < read || !short;
             if !visit(&DueHint { hint, in_progress, others_wait, is_oldest, visited_until: now })? {
                 enough = true;

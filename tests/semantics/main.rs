@@ -6,6 +6,7 @@ mod cancel_by_id;
 mod clock_steps;
 mod dlq_reopen_and_stop;
 mod erase;
+mod event_costs;
 mod group_options;
 mod group_replays;
 mod group_start;

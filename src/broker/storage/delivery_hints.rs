@@ -141,19 +141,22 @@ pub fn replace_found_cursor(consumer: &Consumer<'_>, former_end: Option<i64>, cu
 /// Stores the group's cursor after a pop has claimed messages. Keeps the delivery hint that points pops to the
 /// partition, unless the hint is old or no longer needed, or other partitions should get a turn. To put a partition
 /// last in line for pops, sets the timestamp of its delivery hint to the current time.
-pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint) {
+///
+/// `has_more` says whether the pop leaves messages behind, if it knows that.
+pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint, has_more: Option<bool>) {
     let hint = &due.hint;
     // Even if the clock was set back, make the partition's new delivery hint due only after the time range that this
     // pop scans, so that this pop does not visit the partition twice.
     let now = clock::now().max(due.visited_until + 1);
     // Check that the delivery hint that pointed to the partition still exists, because another pop may have replaced or
     // deleted it before this pop locked the group's cursor.
-    let stays = (!due.others_wait || keeps_turn(tables, cursor, due))
+    let stays = (!due.others_wait || has_more == Some(false) || keeps_turn(tables, cursor, due))
         && now - hint.due_at < MAX_HINT_AGE
         && delivery_hint::find(tables, cursor.gid, hint.due_at, cursor.pid).is_some();
     let former = cursor.hint_at.replace(if stays { hint.due_at } else { now });
     cursor::replace(tables, cursor);
-    if let Some(time) = former.filter(|&time| time != hint.due_at) {
+    // Pops follow the oldest hint first, so an earlier one is almost always gone. Otherwise it costs one visit.
+    if let Some(time) = former.filter(|&time| time > hint.due_at) {
         delivery_hint::delete_exact(tables, cursor.gid, time, cursor.pid);
     }
     let is_needed = cursor.lease.is_some() || has_rest(tables, cursor);

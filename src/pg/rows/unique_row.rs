@@ -84,14 +84,30 @@ impl Table {
     pub(in crate::pg) fn read_at<T>(&self, tid: Tid, read: impl Fn(&Row<'_>) -> Option<T>) -> Option<T> {
         let mut snapshot =
             pg_sys::SnapshotData { snapshot_type: pg_sys::SnapshotType::SNAPSHOT_SELF, ..Default::default() };
+        self.fetch(tid, &mut snapshot, read)
+    }
+
+    /// Returns whether the wanted row is at `tid`, and no other transaction is inserting or deleting it.
+    pub fn has_untouched_row(&self, tid: Tid, is_wanted: impl Fn(&Row<'_>) -> bool) -> bool {
+        let mut snapshot =
+            pg_sys::SnapshotData { snapshot_type: pg_sys::SnapshotType::SNAPSHOT_DIRTY, ..Default::default() };
+        let found = self.fetch(tid, &mut snapshot, |row| is_wanted(row).then_some(()));
+        found.is_some() && [snapshot.xmin, snapshot.xmax] == [pg_sys::TransactionId::INVALID; 2]
+    }
+
+    fn fetch<T>(
+        &self,
+        tid: Tid,
+        snapshot: &mut pg_sys::SnapshotData,
+        read: impl Fn(&Row<'_>) -> Option<T>,
+    ) -> Option<T> {
         let mut tuple = pg_sys::HeapTupleData { t_self: tid, ..Default::default() };
         let mut buffer: pg_sys::Buffer = 0;
         // SAFETY: the lock on the table keeps it from shrinking. If `heap_fetch` finds a row, it pins the row's page,
         // which stays pinned until `read` returns. `values` and `nulls` have an element for each column.
         unsafe {
             // VACUUM may have truncated the row's page since this backend last found the row.
-            if !self.has_page(block_of(tid))
-                || !pg_sys::heap_fetch(self.rel, &mut snapshot, &mut tuple, &mut buffer, false)
+            if !self.has_page(block_of(tid)) || !pg_sys::heap_fetch(self.rel, snapshot, &mut tuple, &mut buffer, false)
             {
                 return None;
             }

@@ -53,8 +53,9 @@ pub(super) fn claim(
     let delayed_until = match read {
         Ok(Deliverable::Messages(found)) => {
             (cursor.retries, cursor.failing_since) = (failures, failing_since);
+            let has_more = found.has_more();
             let batch = lease(consumer, cursor, found, request, now, |cursor, written_at| match found_by {
-                FoundBy::Hint(due, _) => delivery_hints::replace_claimed_cursor(tables, cursor, due),
+                FoundBy::Hint(due, _) => delivery_hints::replace_claimed_cursor(tables, cursor, due, has_more),
                 _ => delivery_hints::replace_found_cursor(consumer, former_end, cursor, written_at),
             });
             return Ok(Claim { batches: vec![batch], revisit: Revisit::Arranged });
