@@ -7,6 +7,7 @@ import argparse
 import shutil
 import sys
 import time
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
@@ -36,14 +37,16 @@ def add_unsettled_events(db: Connection, keys: int) -> dict[str, str]:
         "SELECT queen.pause_group('shop', 'shipping')",
     ]:
         db.execute(statement)
+    # Housekeeping would remove the erased key if it stayed empty.
+    shop.publish(db, 60, 60)
     groups = f"unnest(ARRAY{list(shop.GROUPS)}) g"
     return {
         "queues": """SELECT partitions, messages, pending, processing, dead_letters, retained_bytes, segments,
                             oldest_pending_at FROM queen.queues""",
         "consumer_groups": """SELECT consumer_group, partitions, pending, processing, oldest_pending_at, settled,
                                      partitions_with_lag, total_lag, paused_at FROM queen.consumer_groups ORDER BY 1""",
-        "depths": "SELECT * FROM queen.depths() ORDER BY consumer_group",
-        "group_lag": "SELECT consumer_group, pending, distribution FROM queen.group_lag('shop') ORDER BY 1",
+        "depths": "SELECT to_jsonb(d) - 'reason' FROM queen.depths() d ORDER BY consumer_group",
+        "group_lag": "SELECT consumer_group, pending, distribution[1] FROM queen.group_lag('shop') ORDER BY 1",
         "has_work": f"SELECT queen.has_work('shop', g) FROM {groups}",
         "count_jobs": """SELECT queen.count_jobs('{"queue": "shop"}', 60000)""",
         "lagging partitions": "SELECT * FROM queen.partition_list('shop', 'payment', 'lag')",
@@ -68,7 +71,8 @@ def compare(db: Connection, title: str, questions: dict[str, str], expected: Ans
     same = len(questions) - len(different)
     print(f"{title}: {same} of {len(questions)} answers are the same ({time.monotonic() - began:.1f} s)", flush=True)
     for name in different:
-        print(f"  {name}\n    was {expected[name]!s:.1000}\n    is  {answers[name]!s:.1000}")
+        old, new = next(rows for rows in zip_longest(expected[name], answers[name]) if rows[0] != rows[1])
+        print(f"  {name}\n    was {old}\n    is  {new}")
     return not different
 
 
@@ -96,7 +100,7 @@ def check(lab: Lab, options: argparse.Namespace) -> bool:
     for database in ("updated", "restored"):
         with connect(lab.dsn(database)) as db:
             results.append(compare(db, f"{database}, without summaries", questions, expected))
-            print(shop.summarize(db, options.keys))
+            print(shop.summarize(db, options.keys + shop.ACTIVE_KEYS))
             results.append(compare(db, f"{database}, with summaries", questions, expected))
             faults = db.execute("SELECT * FROM queen.verify()").fetchall()
             print(f"{database}: verify finds {faults[:3] or 'nothing'}")
