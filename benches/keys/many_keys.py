@@ -53,6 +53,7 @@ def prepare(admin: Connection, name: str, keys: int, options: argparse.Namespace
     filling = f"{keys:,} keys with {options.events} event(s) and {options.readers} reader(s) were filled in {time.monotonic() - began:.0f} s."
     with connect(dsn) as db:
         summaries = shop.summarize(db, keys)
+        shop.add_other_groups(db, options.readers)
         sizes = db.execute(SIZES, [keys]).fetchall()
     tables = ", ".join(f"{table} {size}" for table, size in sizes if size)
     text = f"{filling} {summaries} A key takes {sum(size for _, size in sizes):,} bytes with indexes: {tables}."

@@ -58,7 +58,7 @@ def publish(db: Connection, first: int, last: int, events: int = len(TYPES)) -> 
 
 
 def fill(dsn: str, keys: int, events: int = len(TYPES), readers: int = len(GROUPS), with_marks: bool = False) -> None:
-    """Create the extension, and keys whose events the first `readers` groups have settled. The others begin at the end.
+    """Create the extension, and keys whose events the first `readers` groups have settled.
 
     The groups come last, so that no push has to write their delivery hints.
     """
@@ -82,14 +82,21 @@ def fill(dsn: str, keys: int, events: int = len(TYPES), readers: int = len(GROUP
         db.execute("SELECT queen.use_defaults(%s)", [version.rpartition(".")[0]])
         db.execute("SELECT queen.configure('shop')")
         list(threads.map(produce, range(PRODUCERS)))
-        for group in list(GROUPS)[readers:]:
-            db.execute("SELECT queen.configure_group('shop', %s, subscription_mode => 'new')", [group])
-        for group, settings in GROUPS.items():
-            db.execute("SELECT queen.declare_events('shop', %s, %s)", [group, settings])
-        settled = list(threads.map(settle, list(GROUPS)[:readers]))
+        groups = list(GROUPS)[:readers]
+        for group in groups:
+            db.execute("SELECT queen.declare_events('shop', %s, %s)", [group, GROUPS[group]])
+        settled = list(threads.map(settle, groups))
         if set(settled) != {keys * events}:
             raise RuntimeError(f"the groups have got {settled} of {keys * events} events")
         db.execute("VACUUM ANALYZE")
+
+
+def add_other_groups(db: Connection, readers: int) -> None:
+    """Let the groups that `fill` has left out begin at the end."""
+    for group in list(GROUPS)[readers:]:
+        db.execute("SELECT queen.configure_group('shop', %s, subscription_mode => 'new')", [group])
+        db.execute("SELECT queen.declare_events('shop', %s, %s)", [group, GROUPS[group]])
+        db.execute(consume(group))
 
 
 def summarized_keys(db: Connection) -> int:
