@@ -5246,7 +5246,7 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 -- Gives a consumer group an order and limits of its own, whatever the queue's other groups have.
 --
 -- The value holds instead of the queue's, and instead of what the group's workers declare. It goes when the group is dropped.
--- A call that reduces parallel visits each partition that the group has read in parallel. Pops skip those until it commits.
+-- A call that reduces parallel visits the partitions in which the group may have messages left. Pops skip those until it commits.
 --
 -- Arguments:
 --   queue              Queue name. A missing queue is created, as by a push.
@@ -5634,6 +5634,7 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 --         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
+--        In a queue with many partitions, it locks the group, and not the cursors of idle partitions that stay at their end.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.seek('orders', 'billing', to_end => true);

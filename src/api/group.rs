@@ -67,7 +67,7 @@ pub fn seek(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
 pub fn seek_preview(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
     let Seek { queue, group, partition, target } = check_seek(&tables, &args)?;
-    let effect = seek::preview(&tables, &queue, group, partition.as_ref(), target)?;
+    let effect = seek::preview(&tables, &queue, group, partition.as_ref(), target);
     Ok(call.row(&[effect.partitions, effect.again, effect.skipped].map(Value::Int8)))
 }
 

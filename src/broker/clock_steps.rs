@@ -4,7 +4,8 @@
 use crate::broker::groups::activity;
 use crate::broker::position::Consumer;
 use crate::broker::produce::cron;
-use crate::broker::storage::delivery_hints;
+use crate::broker::storage::delivery_hints::{self, sweeps};
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::commit::advisory_lock::{Resource, lock};
 use crate::pg::commit::transaction;
@@ -15,7 +16,7 @@ use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
-    first_poll, flow_turn, hold, job_value, maintenance_progress, partition, replay_plan, schedule_run, signs_of_life,
+    first_poll, flow_turn, hold, job_value, maintenance_progress, replay_plan, schedule_run, signs_of_life,
     stored_time, subscription, timer,
 };
 use queen_core::id;
@@ -69,13 +70,16 @@ fn adapt_to(tables: &Tables, step: i64, now: i64) {
 
 fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: i64) {
     let groups = subscription::of_queue(tables, queue.qid);
-    for partition in partition::all(tables, queue.qid) {
+    let mut survey = Survey::of(tables, queue.qid);
+    survey.also_visit_written_since(now);
+    groups.iter().for_each(|group| survey.also_visit_unsettled(group));
+    for partition in survey.active() {
         stored_time::note_if_ahead(tables, partition.pid);
         for group in &groups {
             move_ends(&Consumer { tables, queue, partition: &partition, group }, step, now);
         }
     }
-    groups.iter().for_each(|group| delivery_hints::sweep(tables, group));
+    groups.iter().for_each(|group| sweeps::review(tables, group));
     transaction::wake_consumers(queue.qid);
 }
 

@@ -24,8 +24,10 @@ const SHORT_RANGE: i64 = 1_000_000;
 /// The time (`infinity`) of a hint that waits for an acknowledgment, because its partition is at its limit.
 pub const PARKED: i64 = i64::MAX;
 
-/// The `pid` of a sweep of all partitions that begins only when no transaction is changing the queue's options.
-pub const SWEEP_AFTER_CHANGE: i64 = i64::MIN;
+/// The `pid` of a review: a visit to each partition that has a hint. As a sweep, it would begin behind all partitions.
+pub const REVIEW: i64 = i64::MIN + 1;
+/// The `pid` of a review that begins only when no transaction is changing the queue's options.
+pub const REVIEW_AFTER_CHANGE: i64 = i64::MIN;
 
 thread_local! {
     /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
@@ -64,6 +66,14 @@ fn from_row(row: Row<'_>) -> Hint {
 }
 
 impl Hint {
+    pub fn is_review(&self) -> bool {
+        self.pid <= REVIEW
+    }
+
+    pub fn is_same_row(&self, other: &Hint) -> bool {
+        block_of(self.tid) == block_of(other.tid) && self.tid.ip_posid == other.tid.ip_posid
+    }
+
     /// If this hint tells pops to check all partitions with an id above N for messages, returns N.
     pub fn sweep_after(&self) -> Option<i64> {
         swept_after(self.pid)
@@ -72,10 +82,7 @@ impl Hint {
 
 /// Like [`Hint::sweep_after`], for the `pid` of a hint.
 pub fn swept_after(pid: i64) -> Option<i64> {
-    match pid {
-        SWEEP_AFTER_CHANGE => Some(0),
-        pid => (pid < 0).then(|| -1 - pid),
-    }
+    (pid < 0).then(|| -1 - pid)
 }
 
 /// Writes a delivery hint, a row that makes the group's pops read the partition from the time `due_at` on.
@@ -378,8 +385,27 @@ pub fn between(
     std::iter::from_fn(next).take(limit).collect()
 }
 
+/// Calls `visit` at least once with each hint, committed or not, whose `pid` is at most `last`, and with whether another
+/// transaction was seen changing it.
+pub fn each_upto_pid(tables: &Tables, gid: i64, last: i64, mut visit: impl FnMut(Hint, bool)) {
+    let table = tables.ready().borrow();
+    let keys = [eq(1, Value::Int8(gid)), cmp(3, Compare::LessOrEqual, Value::Int8(last))];
+    // Only a scan with a snapshot is sure to find a hint that is being replaced.
+    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
+        let mut scan = table.scan(0, &keys, visibility);
+        while let Some(hint) = scan.forward().map(from_row) {
+            visit(hint, scan.in_progress().is_some());
+        }
+    }
+}
+
 /// Removes the partitions from the sorted `pids` to which a hint or a sweep, committed or not, leads by the time `upto`.
 pub fn keep_unhinted(tables: &Tables, gid: i64, upto: i64, pids: &mut Vec<i64>) {
+    let mut has_review = false;
+    if !pids.is_empty() {
+        each_upto_pid(tables, gid, REVIEW, |review, _| has_review |= review.due_at <= upto);
+    }
+    let upto = if has_review { PARKED } else { upto };
     let table = tables.ready().borrow();
     // Only a scan with a snapshot is sure to find a hint that is being replaced.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {

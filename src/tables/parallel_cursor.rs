@@ -292,3 +292,15 @@ pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     found.dedup();
     found
 }
+
+/// Like [`of_group`], for a caller that may need only the first few.
+pub fn each_of_group(tables: &Tables, gid: i64) -> impl Iterator<Item = i64> {
+    let mut after = 0;
+    std::iter::from_fn(move || {
+        let table = tables.parallel_cursor().borrow();
+        let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Int8(after))];
+        let first = |visibility| table.scan(0, &keys, visibility).forward().map(|row| row.int8(1));
+        after = [Visibility::IncludingUncommitted, Visibility::LatestSnapshot].into_iter().filter_map(first).min()?;
+        Some(after)
+    })
+}

@@ -143,6 +143,11 @@ pub fn may_be_registered(tables: &Tables, gid: i64) -> bool {
     may_have_row(tables, gid, |_, row| row.bool(3))
 }
 
+/// Returns whether the group has got an earlier start since the caller read it, perhaps in an open transaction.
+pub fn may_start_earlier(tables: &Tables, group: &Subscription) -> bool {
+    group.start_at != BEGINNING && may_have_row(tables, group.gid, |_, row| row.int8(5) < group.start_at)
+}
+
 fn may_have_row(tables: &Tables, gid: i64, fits: impl Fn(&Table, &Row<'_>) -> bool) -> bool {
     let table = tables.subscription().borrow();
     let mut scan = table.scan(1, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
@@ -153,7 +158,7 @@ fn may_have_row(tables: &Tables, gid: i64, fits: impl Fn(&Table, &Row<'_>) -> bo
 
 /// Returns all consumer groups of a queue, including uncommitted groups.
 pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
-    scan_all(tables, qid, &[Visibility::IncludingUncommitted, Visibility::LatestSnapshot])
+    scan_all(tables, qid, i64::min)
 }
 
 /// Like [`of_queue`], for a report that has a row for each name. Of a group that an open transaction has dropped and created
@@ -174,11 +179,9 @@ pub fn one_per_name(tables: &Tables, qid: i64) -> Vec<Subscription> {
 /// which could otherwise miss the pushed messages, because the transactions that create these groups cannot see the
 /// messages yet.
 ///
-/// May miss a group while another transaction is replacing the group's row. If a push fails to notify a group because
-/// another transaction is changing its subscription, the group finds the messages in its next sweep (a check of all
-/// partitions).
+/// A group whose start is being changed has the later one, with which it has more likely caught up and needs a hint.
 pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
-    scan_all(tables, qid, &[Visibility::IncludingUncommitted])
+    scan_all(tables, qid, i64::max)
 }
 
 /// Returns the groups of a queue, or `None` if another transaction is changing one of them.
@@ -195,22 +198,23 @@ pub fn unless_changing(tables: &Tables, qid: i64) -> Option<Vec<Subscription>> {
     committed.eq(found.iter().map(|group| group.gid)).then_some(found)
 }
 
-fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subscription> {
+fn scan_all(tables: &Tables, qid: i64, choose_start: fn(i64, i64) -> i64) -> Vec<Subscription> {
     let table = tables.subscription().borrow();
     let mut found: Vec<Subscription> = Vec::new();
     let mut places: HashMap<i64, usize> = HashMap::default();
-    for &visibility in visibilities {
+    // The first scan misses both versions of a row if their writer ends between them.
+    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], visibility);
         while let Some(row) = scan.forward() {
             let subscription = from_row(&table, &row);
             match places.get(&subscription.gid) {
-                // If another transaction is changing the group, use the earlier start time of its old and new rows, and
+                // If another transaction is changing the group, use the chosen start time of its old and new rows, and
                 // each of the flags `registered` and `conflation` that either row sets, because the change may still
                 // commit or roll back.
                 Some(&place) => {
                     let known = &mut found[place];
                     known.registered |= subscription.registered;
-                    known.start_at = known.start_at.min(subscription.start_at);
+                    known.start_at = choose_start(known.start_at, subscription.start_at);
                     known.conflation |= subscription.conflation;
                     known.starts_with_new |= subscription.starts_with_new;
                 }

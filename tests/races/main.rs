@@ -47,6 +47,7 @@ mod schedules;
 mod shared_append;
 mod shared_keys;
 mod summaries;
+mod sweeps;
 mod table_commands;
 mod timers;
 mod uncommitted_progress;

@@ -1,7 +1,7 @@
 -- Gives a consumer group an order and limits of its own, whatever the queue's other groups have.
 --
 -- The value holds instead of the queue's, and instead of what the group's workers declare. It goes when the group is dropped.
--- A call that reduces parallel visits each partition that the group has read in parallel. Pops skip those until it commits.
+-- A call that reduces parallel visits the partitions in which the group may have messages left. Pops skip those until it commits.
 --
 -- Arguments:
 --   queue              Queue name. A missing queue is created, as by a push.

@@ -3,7 +3,9 @@
 use crate::broker::consume::read;
 use crate::broker::consume::read::left_events::LeftEvents;
 use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
-use crate::broker::storage::delivery_hints::{MAX_SKIPPED, awaits_change, partition_limit};
+use crate::broker::storage::delivery_hints::sweeps::{Reach, awaits_change};
+use crate::broker::storage::delivery_hints::{MAX_SKIPPED, partition_limit};
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{InProgress, Visibility};
@@ -172,9 +174,9 @@ fn skip_in_use(
             _ if is_inserted => None,
             (Some(_), _) if awaits_change(tables, queue, hint) => Some(now + RECHECK),
             // Another pop is sweeping, and has not committed the hints that it writes.
-            (Some(after), _) if due.in_progress.is_some() => {
+            (Some(_), _) if due.in_progress.is_some() => {
                 let mut next = now + RECHECK;
-                for partition in partition::all_after(tables, queue.qid, after) {
+                for partition in Reach::of(tables, group.gid, hint).committed(tables, queue.qid) {
                     if partition_limit(&Consumer { tables, queue, partition: &partition, group }).is_none() {
                         next = look(&partition, Redeliveries::All)?.0.map_or(next, |time| time.min(next));
                     }
@@ -226,5 +228,6 @@ fn has_messages(tables: &Tables, partition: &Partition) -> bool {
 }
 
 fn queue_has_messages(tables: &Tables, queue: &Queue) -> bool {
-    partition::all(tables, queue.qid).any(|partition| has_messages(tables, &partition))
+    let survey = Survey::of(tables, queue.qid);
+    survey.idle_totals().messages > 0 || survey.active().any(|partition| has_messages(tables, &partition))
 }

@@ -3,7 +3,7 @@
 use crate::broker::groups::start;
 use crate::broker::outcomes::watch;
 use crate::broker::position;
-use crate::broker::storage::delivery_hints;
+use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::rows::reserve;
@@ -94,7 +94,7 @@ pub(super) fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Rem
             subscription::remove(tables, group);
         } else {
             group_offsets::forget_of_group(tables, group.gid);
-            delivery_hints::sweep(tables, group);
+            sweeps::sweep(tables, group);
         }
         transaction::require_durable();
     }

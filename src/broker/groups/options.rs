@@ -2,14 +2,14 @@
 
 use crate::broker::groups::subscribe;
 use crate::broker::position::back_to_order;
-use crate::broker::position::parallel::has_begun;
-use crate::broker::storage::delivery_hints;
+use crate::broker::position::parallel;
+use crate::broker::storage::delivery_hints::sweeps::{self, Reach};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Start, Subscription};
-use crate::tables::{dlq_event, rate_window};
+use crate::tables::{delivery, dlq_event, rate_window};
 use queen_core::names;
 use queen_core::options::{GroupOptions, Interface, QueueOptions};
 use serde_json::{Map, Value, json};
@@ -33,13 +33,16 @@ pub fn configure(tables: &Tables, queue: &Queue, group: &Subscription, changes: 
     let mut own = group.own_options();
     own.choose(changes)?;
     let is_reduced = own.over(&queue.options).parallel < group.options(queue).parallel;
-    own.returns_to_order |= is_reduced && has_begun(tables, group.gid);
+    if is_reduced {
+        parallel::exclude_first_pops(queue.qid);
+        own.returns_to_order |= parallel::has_begun(tables, group.gid);
+    }
     if own != group.own_options() {
         let detail = json!({"consumerGroup": group.name, "groupOptions": own.describe(&queue.options)});
         dlq_event::note("subscription_changed", None, Some(&queue.name), &detail);
     }
     store(tables, queue, group, &own);
-    let convert = |changed| back_to_order::convert_all(tables, queue, &changed);
+    let convert = |changed| back_to_order::convert_all(tables, queue, &changed, partitions_to_convert(tables, group));
     if is_reduced && !subscription::by_gid(tables, group.gid).is_some_and(convert) {
         let message =
             "option parallel cannot be reduced: the group has unsettled messages that it has received in any order";
@@ -47,6 +50,19 @@ pub fn configure(tables: &Tables, queue: &Queue, group: &Subscription, changes: 
             .with_hint("Try again when none of the group's messages is running or waiting for a retry."));
     }
     Ok(own)
+}
+
+/// Returns at least the parallel partitions that may not be drained. Pops convert the others when they get a message.
+fn partitions_to_convert(tables: &Tables, group: &Subscription) -> Vec<i64> {
+    if !group.registered || sweeps::is_small(tables, group.qid) {
+        return parallel::partitions(tables, group.gid);
+    }
+    let Reach { mut listed, all_after, .. } = Reach::of_group(tables, group.gid);
+    listed.extend(delivery::partitions(tables, group.gid));
+    if let Some(after) = all_after {
+        listed.extend(parallel::partitions(tables, group.gid).into_iter().filter(|&pid| pid > after));
+    }
+    listed.into_iter().collect()
 }
 
 /// Stores the options of a [locked](lock) group. A caller that reduces `parallel` sets
@@ -58,7 +74,7 @@ pub fn store(tables: &Tables, queue: &Queue, group: &Subscription, own: &GroupOp
     }
 }
 
-/// Wakes waiting consumers, and makes pops check all partitions, if the new options may make messages available sooner.
+/// Wakes waiting consumers, and makes pops review their hints, if the new options may make messages available sooner.
 pub fn announce(tables: &Tables, group: &Subscription, old: &QueueOptions, new: &QueueOptions) {
     if new.rate_limit == 0 && old.rate_limit > 0 {
         rate_window::remove(tables, group.gid);
@@ -71,7 +87,7 @@ pub fn announce(tables: &Tables, group: &Subscription, old: &QueueOptions, new: 
         || (old_limit.partition > 0
             && (new_limit.partition, new_limit.shared) != (old_limit.partition, old_limit.shared))
     {
-        delivery_hints::sweep(tables, group);
+        sweeps::review(tables, group);
     }
     if is_faster || new_limit != old_limit || new.rate() != old.rate() || new.parallel != old.parallel {
         transaction::wake_consumers(group.qid);

@@ -2,7 +2,7 @@
 //! no messages, so messages do not use up their retries while the group cannot process them.
 
 use crate::broker::groups::activity;
-use crate::broker::storage::delivery_hints;
+use crate::broker::storage::delivery_hints::sweeps;
 use crate::pg::commit::advisory_lock::{Resource, lock, share, unlock_shared};
 use crate::pg::commit::transaction;
 use crate::pg::rows::table::Tables;
@@ -43,8 +43,11 @@ pub fn resume(tables: &Tables, queue: &Queue, group: &Subscription) -> bool {
     let changed = subscription::resume(tables, group.gid);
     if changed {
         activity::note_use(tables, queue, group.gid);
-        // A concurrent push may have missed the group while its row was being replaced.
-        delivery_hints::sweep(tables, group);
+        // Up to 0.4.0, a push could miss a group that was being paused. In a larger queue, housekeeping checks the hints
+        // before it writes summaries.
+        if sweeps::is_small(tables, queue.qid) {
+            sweeps::sweep(tables, group);
+        }
         transaction::require_durable();
         transaction::wake_consumers(queue.qid);
         dlq_event::note("group_resumed", None, Some(&queue.name), &json!({"consumerGroup": group.name}));

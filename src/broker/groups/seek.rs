@@ -6,7 +6,8 @@ use crate::broker::position::parallel::exclude_pops;
 use crate::broker::position::progress::StoredRange;
 use crate::broker::position::{Consumer, Position};
 use crate::broker::storage::delivery_hints;
-use crate::broker::storage::partitions::each_partition;
+use crate::broker::storage::delivery_hints::sweeps::{self, Reach};
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
@@ -19,9 +20,6 @@ use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, NewSubscription, Start, Subscription};
 use crate::tables::{dlq_event, outcome, overlap};
 use queen_core::jobs::outcome::Outcome;
-
-/// Number of partitions that one query reads.
-const PAGE: usize = 256;
 
 #[derive(Clone, Copy)]
 pub enum Target {
@@ -37,6 +35,11 @@ pub enum Target {
 /// Returns the number of partitions in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> Result<i64> {
     let actor = settings::actor()?;
+    let skips_idle = only.is_none() && !sweeps::is_small(tables, queue.qid);
+    if skips_idle {
+        // Another seek, a drop or a new start could move the group in partitions whose cursors this seek does not lock.
+        subscription::lock_group(queue.qid, group_name);
+    }
     watch::before_seek(queue, group_name);
     let start = match target {
         Target::End => Start::New,
@@ -45,9 +48,17 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     };
     let new = NewSubscription { registered: only.is_none(), start, conflation: false };
     let group = subscribe::for_seek(tables, queue, group_name, new);
-    let pids = only.map_or_else(|| committed_partitions(tables, queue, &group), |partition| vec![partition.pid]);
+    let (pids, in_place) = match only {
+        Some(partition) => (vec![partition.pid], 0),
+        None if skips_idle => partitions_to_move(tables, queue, &group, target),
+        None => (keep_committed(tables, &group, partition::all_with_uncommitted(tables, queue.qid)), 0),
+    };
     move_to(tables, queue, &group, &pids, target, (Outcome::Skipped, &actor));
-    let moved = pids.len() as i64;
+    if skips_idle {
+        // Each partition with messages has a hint of its own now.
+        sweeps::take_all(tables, group.gid);
+    }
+    let moved = pids.len() as i64 + in_place;
     let to = match target {
         Target::End => "end".to_owned(),
         Target::Time(time) => time_text(time),
@@ -115,22 +126,42 @@ fn wait_if_ahead(tables: &Tables, queue: &Queue, group: &Subscription, pid: i64)
     }
 }
 
-/// Returns the sorted primary keys of the queue's partitions whose creation has committed. For each partition that an
-/// open transaction is creating, adds a delivery hint, which tells the group's pops to look for messages in it.
-fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) -> Vec<i64> {
-    let (mut pids, mut after) = (Vec::new(), 0);
-    loop {
-        let page = partition::after_with_uncommitted(tables, queue.qid, after, PAGE);
-        let Some((last, _)) = page.last() else { return pids };
-        after = last.pid;
-        for (partition, uncommitted) in &page {
-            if !uncommitted {
-                pids.push(partition.pid);
-            } else {
-                delivery_hints::add(tables, group, partition.pid, clock::now());
-            }
-        }
+/// Adds the idle partitions in which the group may not stand at the target. In all others, both are at the end.
+fn visit_affected(survey: &mut Survey<'_>, group: Option<&Subscription>, target: Target) {
+    match group {
+        Some(group) if group.registered => survey.also_visit_unsettled(group),
+        Some(_) => survey.also_visit_after(0),
+        None => {}
     }
+    if let Target::Time(time) = target {
+        survey.also_visit_written_since(time);
+    }
+}
+
+/// Returns the sorted ids of the partitions in which a seek changes something, and the number of the others.
+fn partitions_to_move(tables: &Tables, queue: &Queue, group: &Subscription, target: Target) -> (Vec<i64>, i64) {
+    let mut survey = Survey::with_uncommitted(tables, queue.qid);
+    // An open seek in a single partition has an uncommitted hint.
+    survey.also_visit(Reach::of_group(tables, group.gid).listed);
+    visit_affected(&mut survey, Some(group), target);
+    // A partition that the group has never read gets a cursor, so that a later change of the start does not apply to it.
+    let is_unread = |&pid: &i64| {
+        partition::by_pid(tables, pid).is_some_and(|one| {
+            matches!(Consumer { tables, queue, partition: &one, group }.position(), Position::Unread)
+        })
+    };
+    let before_start = survey.idle_newest_first((group.start_at, i64::MAX)).map(|summary| summary.pid);
+    let unread: Vec<i64> = before_start.filter(is_unread).collect();
+    survey.also_visit(unread);
+    (keep_committed(tables, group, survey.active()), survey.idle_totals().partitions)
+}
+
+/// Returns the ids of the partitions whose creation has committed. Leads the group's pops to the others.
+fn keep_committed(tables: &Tables, group: &Subscription, partitions: impl Iterator<Item = Partition>) -> Vec<i64> {
+    let (committed, open): (Vec<i64>, Vec<i64>) =
+        partitions.map(|partition| partition.pid).partition(|&pid| partition::by_pid(tables, pid).is_some());
+    open.into_iter().for_each(|pid| delivery_hints::add(tables, group, pid, clock::now()));
+    committed
 }
 
 /// The predicted effect of a [`seek`].
@@ -145,16 +176,11 @@ pub struct Effect {
 }
 
 /// Returns what a call of [`seek`] with the same arguments would do.
-pub fn preview(
-    tables: &Tables,
-    queue: &Queue,
-    group_name: &str,
-    only: Option<&Partition>,
-    target: Target,
-) -> Result<Effect> {
+pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> Effect {
     let group = subscription::find(tables, queue.qid, group_name);
     let mut effect = Effect::default();
-    let mut add = |partition: &Partition, stored: &StoredRange| {
+    let mut add = |partition: &Partition| {
+        let stored = &StoredRange::read(tables, partition.pid);
         let upto = committed_after(tables, partition.pid, target, stored);
         let mut ahead = stored.last - upto;
         let unsettled = match &group {
@@ -177,13 +203,20 @@ pub fn preview(
         effect.partitions += i64::from(again + skipped > 0);
         effect.again += again;
         effect.skipped += skipped;
-        Ok(())
     };
-    match only {
-        Some(partition) => add(partition, &StoredRange::read(tables, partition.pid))?,
-        None => each_partition(tables, queue, |partition, stored| add(partition, stored))?,
+    if let Some(partition) = only {
+        add(partition);
+        return effect;
     }
-    Ok(effect)
+    let mut survey = Survey::of(tables, queue.qid);
+    visit_affected(&mut survey, group.as_ref(), target);
+    survey.active().for_each(|partition| add(&partition));
+    if group.is_none() {
+        let idle = survey.idle_totals();
+        effect.partitions += idle.partitions_with_messages;
+        effect.skipped += idle.messages;
+    }
+    effect
 }
 
 /// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
@@ -219,7 +252,9 @@ fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) ->
     if start_at < group.start_at {
         outcome::note_former_start(tables, group.gid, group.start_at.min(clock::now()));
     }
-    delivery_hints::sweep(tables, &group);
+    if let Some(changed) = subscription::by_gid(tables, group.gid).filter(|_| start_at < group.start_at) {
+        sweeps::lead_to_unread(tables, queue, &changed);
+    }
     let detail = serde_json::json!({"consumerGroup": group_name, "startAt": time_text(start_at)});
     dlq_event::note("subscription_changed", None, Some(&queue.name), &detail);
     transaction::require_durable();

@@ -5,6 +5,7 @@
 //! open appends, and an append writes its messages and then looks for groups. Whichever sees the other stores an offset.
 
 use crate::broker::storage::delivery_hints;
+use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
@@ -62,7 +63,7 @@ pub fn note_wait(tables: &Tables, tenant: u128, queue_name: &str, group: &str, a
             let End { open_from, settled, .. } = overlap::end(tables, pid);
             open_from.and_then(|_| overlap::time_after(tables, pid, settled.offset))
         };
-        let at = partition::all_with_uncommitted(tables, queue.qid).filter_map(open_since).fold(at, i64::min);
+        let at = Survey::with_uncommitted(tables, queue.qid).active().filter_map(open_since).fold(at, i64::min);
         Since { at, precedes_queue: false }
     });
 }
@@ -113,18 +114,22 @@ pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Opti
     requests(tables, queue, group).map(time).min()
 }
 
-/// Leads a group that was just created to the appends that may have missed it. Returns the partitions whose committed
-/// messages are dated ahead of the clock, each with its last offset. The caller moves the group there, or sweeps.
+/// Leads a group that was just created to the appends that are open or newer than its start. Returns the partitions whose committed
+/// messages are dated ahead of the clock, each with its last offset. The caller moves the group there, or leads it there.
 pub(super) fn include_open_appends(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
     let mut dated_ahead = Vec::new();
-    for Partition { pid, .. } in partition::all_with_uncommitted(tables, group.qid) {
+    let mut survey = Survey::with_uncommitted(tables, group.qid);
+    survey.also_visit_written_since(group.start_at);
+    for Partition { pid, created_at, .. } in survey.active() {
         let End { tail, settled, open_from } = overlap::end(tables, pid);
         if open_from.is_some() {
             start_offset::lower_to(tables, group.gid, pid, settled.offset);
         }
         if settled.written_at > Some(group.start_at) && settled.written_at > Some(clock::now()) {
             dated_ahead.push((pid, settled.offset));
-        } else if open_from.is_some() || tail.written_at >= Some(group.start_at) {
+        } else if open_from.is_some()
+            || tail.written_at.is_some_and(|at| at >= group.start_at || created_at > group.start_at)
+        {
             delivery_hints::add(tables, group, pid, clock::now());
         }
     }

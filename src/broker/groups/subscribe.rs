@@ -2,11 +2,11 @@
 
 use crate::broker::groups::{activity, start};
 use crate::broker::position;
-use crate::broker::storage::delivery_hints;
+use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::calls::worker::Worker;
 use crate::pg::commit::transaction;
-use crate::pg::process::database;
+use crate::pg::process::{clock, database};
 use crate::pg::rows::table::Tables;
 use crate::tables::new_name;
 use crate::tables::overlap;
@@ -60,12 +60,12 @@ pub fn for_pop(
                     delivery_hints::add_for_deliveries(&position::Consumer { tables, queue, partition, group: &group });
                 }
             }
-            delivery_hints::sweep(tables, &group);
+            sweeps::sweep(tables, &group);
             transaction::wake_consumers(queue.qid);
             group
         }
         None if new.start.is_new() => create_at_end(tables, queue, name, new, named),
-        None => create_with_sweep(tables, queue, name, new),
+        None => create_in_past(tables, queue, name, new),
     })
 }
 
@@ -80,7 +80,7 @@ pub fn for_options(tables: &Tables, queue: &Queue, name: &str, start: Start) -> 
     let new = NewSubscription { start: if name == QUEUE_MODE { Start::All } else { start }, ..FROM_OLDEST };
     subscription::find(tables, queue.qid, name).unwrap_or_else(|| match new.start.is_new() {
         true => create_at_end(tables, queue, name, new, None),
-        false => create_with_sweep(tables, queue, name, new),
+        false => create_in_past(tables, queue, name, new),
     })
 }
 
@@ -106,7 +106,7 @@ pub fn for_cancel(tables: &Tables, queue: &Queue, name: &str) -> Result<Option<S
     }
     let groups = subscription::of_queue(tables, queue.qid);
     if groups.is_empty() {
-        return Ok(Some(create_with_sweep(tables, queue, name, FROM_OLDEST)));
+        return Ok(Some(create_in_past(tables, queue, name, FROM_OLDEST)));
     }
     Err(group_is_needed(queue, &groups))
 }
@@ -154,21 +154,23 @@ fn create(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> S
     first_wait::remove(tables, queue.tenant, Some(&queue.name), Some(name));
     new_name::of_group(name);
     let group = subscription::create(tables, queue.qid, name, new);
-    delivery_hints::sweep_after_change(tables, queue, &group);
+    sweeps::review_after_change(tables, queue, &group);
     if group.starts_with_new {
-        let dated_ahead = start::include_open_appends(tables, &group);
-        // After the clock was set back, a group that starts now must skip these messages by their offset.
-        for (pid, end) in dated_ahead.into_iter().filter(|_| new.start == Start::New) {
-            delivery_hints::move_group(tables, &group, &[pid], |_, _| end);
+        for (pid, end) in start::include_open_appends(tables, &group) {
+            match new.start {
+                // After the clock was set back, a group that starts now must skip these messages by their offset.
+                Start::New => delivery_hints::move_group(tables, &group, &[pid], |_, _| end),
+                _ => delivery_hints::add(tables, &group, pid, clock::now()),
+            }
         }
     }
     group
 }
 
 /// Creates a group for which stored messages may be waiting.
-fn create_with_sweep(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
+fn create_in_past(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
     let group = create(tables, queue, name, new);
-    delivery_hints::sweep(tables, &group);
+    sweeps::lead_to_unread(tables, queue, &group);
     group
 }
 
@@ -206,8 +208,5 @@ fn create_at_end(
             name.replace('\'', "''"),
         );
     }
-    match since {
-        Some(at) => create_with_sweep(tables, queue, name, NewSubscription { start: Start::NewSince(at), ..new }),
-        None => create(tables, queue, name, new),
-    }
+    create(tables, queue, name, NewSubscription { start: since.map_or(new.start, Start::NewSince), ..new })
 }

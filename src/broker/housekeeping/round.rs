@@ -14,6 +14,7 @@ use crate::broker::housekeeping::summaries;
 use crate::broker::inspect::stalls;
 use crate::broker::position;
 use crate::broker::storage::delivery_hints;
+use crate::broker::storage::delivery_hints::sweeps;
 use crate::error::Result;
 use crate::pg::calls::spi;
 use crate::pg::commit::advisory_lock::{Resource, lock};
@@ -145,6 +146,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     for queue in if scope == Scope::All { queue::of_tenant(tables, tenant)? } else { Vec::new() } {
         visited.insert(queue.qid);
         idle::drop_idle(tables, &queue)?;
+        sweeps::advance(tables, &queue, i64::MAX);
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
     }
     if removed.lacked_room {
@@ -252,6 +254,12 @@ fn apply_retention_to(qid: i64, after: i64, until: i64, removed: &mut Removed) -
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };
     if after == 0 {
         idle::drop_idle(&tables, &queue)?;
+        let began = clock::steady();
+        if !sweeps::advance(&tables, &queue, until) {
+            // This work does not recur, so it earns no pause.
+            removed.took += clock::steady() - began;
+            return Ok(Some(0));
+        }
     }
     let empty_partition =
         if compatible_release::read().removes_empty_partitions() { EmptyPartition::Drop } else { EmptyPartition::Keep };

@@ -2,7 +2,7 @@
 
 use super::Consumer;
 use super::ordered::HeldCursor;
-use super::parallel::{self, HeldReceived};
+use super::parallel::HeldReceived;
 use crate::pg::commit::advisory_lock::{Guard, Resource, lock};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
@@ -17,10 +17,10 @@ pub(super) fn convert_for_pop(consumer: &Consumer<'_>, held: &HeldReceived<'_>) 
     tail.offset > held.received.upto && convert(consumer, held).is_some()
 }
 
-/// Converts all partitions that the group's options make ordered. Returns `false` at the first that is not drained.
-pub fn convert_all(tables: &Tables, queue: &Queue, group: &Subscription) -> bool {
-    lock(Resource::ParallelOption(group.qid), IfLocked::Wait);
-    parallel::partitions(tables, group.gid).into_iter().all(|pid| {
+/// Converts those of the partitions that the group's options make ordered. Returns `false` at the first that is not drained.
+/// The caller has called [`super::parallel::exclude_first_pops`].
+pub fn convert_all(tables: &Tables, queue: &Queue, group: &Subscription, pids: Vec<i64>) -> bool {
+    pids.into_iter().filter(|&pid| parallel_cursor::newest(tables, group.gid, pid).is_some()).all(|pid| {
         pgrx::check_for_interrupts!();
         let Some(partition) = &partition::by_pid(tables, pid) else { return !partition::is_known(tables, pid) };
         let consumer = &Consumer { tables, queue, partition, group };

@@ -14,6 +14,7 @@ pub mod progress;
 use crate::error::Result;
 use crate::pg::commit::turn;
 use crate::pg::process::clock;
+use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
@@ -21,7 +22,7 @@ use crate::tables::group_replay::Foreign;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, BEGINNING, Subscription};
-use crate::tables::{overlap, parallel_cursor, segment, start_offset};
+use crate::tables::{delivery, overlap, parallel_cursor, segment, start_offset};
 pub use across::{holder_of, lock_all, lock_one, move_all, of_lease, partitions_of, remove_all, remove_unused_rows};
 pub use busy::busy_partitions;
 use ordered::HeldCursor;
@@ -234,6 +235,23 @@ impl<'a> Consumer<'a> {
         (self.may_share().then(parallel).flatten())
             .or_else(|| cursor::may_be_drained(self.tables, gid, pid, tail.offset))
             .or_else(|| parallel_cursor::exists(self.tables, gid, pid).then_some(true))
+    }
+
+    /// Returns whether the group has no message left in the partition, not even an uncommitted one. The next append then
+    /// writes a delivery hint. Takes no lock.
+    pub fn has_settled_all(&self) -> bool {
+        let (gid, pid) = self.ids();
+        // An open seek back has written no hint if the group was not registered then.
+        if cursor::changed_by(self.tables, gid, pid).is_some()
+            || parallel_cursor::newest(self.tables, gid, pid)
+                .is_some_and(|row| row.other.is_some() || row.is_being_deleted)
+        {
+            return false;
+        }
+        let progress = self.progress_with(clock::now(), Vec::new);
+        progress.unsettled.is_empty()
+            && progress.upto >= segment::tail(self.tables, pid, Visibility::IncludingUncommitted).offset
+            && (progress.ordered.is_some() || !delivery::exists(self.tables, gid, pid))
     }
 
     /// Returns the offset behind which the group's next pop will look for new messages.

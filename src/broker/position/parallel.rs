@@ -13,8 +13,9 @@ use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::parallel_cursor::{self, Newest};
 use crate::tables::partition;
+use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::Subscription;
-use crate::tables::{queue, segment, subscription};
+use crate::tables::{segment, subscription};
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
 
@@ -148,25 +149,37 @@ pub(super) fn allow_first_pop(consumer: &Consumer<'_>) -> Option<Guard> {
 
 /// Keeps the queue's groups from beginning to read in parallel until this transaction ends. Returns `false` if one has
 /// begun already, perhaps in an open transaction.
-pub fn forbid_first_pops(tables: &Tables, qid: i64) -> bool {
+pub fn forbid_first_pops(tables: &Tables, queue: &Queue) -> bool {
+    exclude_first_pops(queue.qid);
+    let is_parallel = |pid| partition::by_pid(tables, pid).is_none_or(|one| queue.options.parallel.includes(&one.name));
+    // A group that has gone back to order keeps parallel cursors in the partitions without new messages.
+    let reads_in_parallel = |group: &Subscription| {
+        parallel_cursor::each_of_group(tables, group.gid).any(|pid| !group.returns_to_order() || is_parallel(pid))
+    };
+    !subscription::of_queue(tables, queue.qid)
+        .iter()
+        .any(|group| !group.has_own("parallel") && reads_in_parallel(group))
+}
+
+/// Takes the lock of [`forbid_first_pops`].
+pub fn exclude_first_pops(qid: i64) {
     lock(Resource::ParallelOption(qid), IfLocked::Wait);
-    !subscription::of_queue(tables, qid).iter().any(|group| !group.has_own("parallel") && has_begun(tables, group.gid))
 }
 
 /// Like [`forbid_first_pops`]. Returns the lowest value of the option `parallel` that needs no conversion.
 pub fn least_option(tables: &Tables, group: &Subscription) -> Parallel {
-    lock(Resource::ParallelOption(group.qid), IfLocked::Wait);
-    let is_named = |&pid: &i64| partition::by_pid(tables, pid).is_none_or(|one| !Parallel::Default.includes(&one.name));
-    match partitions(tables, group.gid) {
-        begun if begun.is_empty() => Parallel::None,
-        begun if begun.iter().any(is_named) => Parallel::All,
-        _ => Parallel::Default,
+    exclude_first_pops(group.qid);
+    let is_named = |pid| partition::by_pid(tables, pid).is_none_or(|one| !Parallel::Default.includes(&one.name));
+    match has_begun(tables, group.gid) {
+        false => Parallel::None,
+        true if parallel_cursor::each_of_group(tables, group.gid).any(is_named) => Parallel::All,
+        true => Parallel::Default,
     }
 }
 
 /// Returns whether the group has read any partition in parallel, perhaps in an open transaction.
 pub fn has_begun(tables: &Tables, gid: i64) -> bool {
-    !partitions(tables, gid).is_empty()
+    parallel_cursor::each_of_group(tables, gid).next().is_some()
 }
 
 /// Returns the partitions that the group has read in parallel, also in open transactions.

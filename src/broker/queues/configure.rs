@@ -71,7 +71,7 @@ pub fn configure(
             error(ErrorKind::ApprovalRequired, message).with_hint("Replay them, or discard them with a second person.")
         );
     }
-    if options.parallel < queue.options.parallel && !position::parallel::forbid_first_pops(tables, queue.qid) {
+    if options.parallel < queue.options.parallel && !position::parallel::forbid_first_pops(tables, &queue) {
         let message = "option parallel cannot be reduced: consumer groups have already received messages from parallel \
                        partitions, in any order";
         return Err(error(ErrorKind::InvalidOption, message).with_hint(

@@ -14,10 +14,12 @@
 //! - A pop that leases messages usually keeps the delivery hint that pointed it to the partition, and refers to it in
 //!   the group's cursor (`hint_at`). A transaction must lock a group's cursor before it changes or deletes the delivery
 //!   hint that the cursor's column `hint_at` refers to.
-//! - A **sweep hint** makes pops check the queue's partitions one by one, starting after a given partition.
+//! - [Sweeps and reviews](sweeps) make pops check many partitions, one by one.
 //!
 //! If a push races with the acknowledgment of a partition's last message, at least one of them writes a delivery hint
 //! that points pops to the new message, because each writes its own rows before it reads the other's uncommitted rows.
+
+pub mod sweeps;
 
 use crate::broker::position::parallel::HeldReceived;
 use crate::broker::position::{self, Consumer};
@@ -26,7 +28,7 @@ use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED, SWEEP_AFTER_CHANGE};
+use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
 use crate::tables::group_cache::Groups;
 use crate::tables::lease_count::{Full, Leases, Purpose};
 use crate::tables::partition::Partition;
@@ -89,6 +91,10 @@ pub fn add_for_append(tables: &Tables, queue: &Queue, partition: &Partition, gro
         };
         if is_idle || *may_lack_hint {
             delivery_hint::insert(tables, group.gid, due_at(queue, stored_at), partition.pid);
+            // The review after a shortened delay may have come too early for this hint.
+            if queue.options.hold_seconds() > 0 && queue::may_be_outdated(tables, queue) {
+                delivery_hint::insert(tables, group.gid, clock::now(), partition.pid);
+            }
         }
         if queue.options.window_buffer > 0 {
             let committed = consumer.received_upto();
@@ -401,35 +407,6 @@ pub fn unpark(consumer: &Consumer<'_>) {
     for (hint, _) in parked {
         delivery_hint::insert(tables, gid, clock::now(), hint.pid);
     }
-}
-
-/// Makes the group's pops check all partitions, after a change that may have left messages without a hint.
-pub fn sweep(tables: &Tables, group: &Subscription) {
-    if group.registered {
-        continue_sweep(tables, group.gid, 0);
-    }
-}
-
-/// If another transaction is changing the options, makes the group's pops check all partitions once it has ended. That
-/// transaction may not have seen the group, and hints that follow the old options would hide messages that are due.
-pub fn sweep_after_change(tables: &Tables, queue: &Queue, group: &Subscription) {
-    let has_one = || {
-        let found = delivery_hint::between(tables, group.gid, (i64::MIN, PARKED), Some(SWEEP_AFTER_CHANGE), usize::MAX);
-        found.iter().any(|(_, is_changing)| !is_changing)
-    };
-    if group.registered && queue::may_be_outdated(tables, queue) && !has_one() {
-        delivery_hint::insert(tables, group.gid, clock::now(), SWEEP_AFTER_CHANGE);
-    }
-}
-
-/// Returns whether the hint is from [`sweep_after_change`], and its time has not come.
-pub fn awaits_change(tables: &Tables, queue: &Queue, hint: &Hint) -> bool {
-    hint.pid == SWEEP_AFTER_CHANGE && queue::may_be_outdated(tables, queue)
-}
-
-/// Makes the group's next pop check the partitions whose ids are greater than `after`.
-pub fn continue_sweep(tables: &Tables, gid: i64, after: i64) {
-    delivery_hint::insert_sweep(tables, gid, after);
 }
 
 pub fn remove_of_group(gid: i64) {
