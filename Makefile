@@ -54,6 +54,7 @@ test-long: long-prerequisites ## run all tests on a release build, also on a Pos
 	QUEEN_LONG=1 QUEEN_ASSERTIONS=also QUEEN_TEST_PROFILE=$${QUEEN_TEST_PROFILE:-release} scripts/test.sh all
 	target/python/bin/python tests/databases/move.py
 	SOAK_MINUTES=9 SOAK_RATE=500 benches/week/soak.sh
+	@$(MAKE) test-site
 	@$(MAKE) test-install
 
 test-install: package package-libraries ## install each part from its package and from git, and run the scripts of the images
@@ -155,6 +156,21 @@ target/pgmq.sql: scripts/pgmq.sh
 	mkdir -p target && folder=$$(scripts/pgmq.sh) && cp "$$folder/sql/pgmq.sql" $@
 tests/docs/imports/node_modules/.package-lock.json: tests/docs/imports/package-lock.json
 	cd tests/docs/imports && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
+
+.PHONY: docs test-site
+docs: target/docs-python/bin/zensical scripts/site/node_modules/.package-lock.json clients/typescript/node_modules/.package-lock.json ## build the manual as a site with search, in target/docs/site/
+	PATH="$(CURDIR)/target/docs-python/bin:$$PATH" python scripts/site/build.py
+target/docs-python/bin/zensical: scripts/site/requirements.txt
+	@scripts/prerequisites.sh python
+	python3 -m venv --clear target/docs-python
+	target/docs-python/bin/pip install -q --disable-pip-version-check --no-compile --requirement $<
+scripts/site/node_modules/.package-lock.json: scripts/site/package-lock.json
+	@scripts/prerequisites.sh node
+	cd scripts/site && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
+
+test-site: docs ## search and read that site in a browser
+	@scripts/prerequisites.sh chromium
+	node --test tests/docs/site.mjs
 
 pictures: install console-packages ## take the manual's pictures of the web console
 	@scripts/prerequisites.sh chromium
