@@ -15,8 +15,10 @@ import { isPoolTimeout, type Transactions } from "./transactions.js";
 import { aborted, now, Stopwatch, sleep } from "./waiting.js";
 import { type Step, Watchdog } from "./watchdog.js";
 
-const BEGIN = `SELECT 'json:' || (queen.begin_once($1::text, $2::text::uuid[], $3::text)::jsonb
-  || jsonb_build_object('server', ${SERVER}))::text AS result`;
+/** It is planned for each job, where the operators of `jsonb` would cost a fifth more. */
+const BEGIN = `SELECT concat('json:[', queen.begin_once($1::text, $2::text::uuid[], $3::text), ',"', ${SERVER}, '"]') AS result`;
+
+type Begun = [{ transaction: string; isNew: boolean[] }, server: string];
 
 const FINISH = `SELECT queen.finish_once($1::text, $2::text, $3::text::uuid[], $4::text, $5::text::uuid, $6::text::int,
   nullif($7::text, '')::json)::text AS result`;
@@ -177,9 +179,9 @@ export class OnceRun {
     const { consumer, ids } = this.#marks;
     try {
       const values = [consumer, `{${ids}}`, this.context.group];
-      const begun = await fetchJson<{ transaction: string; server: string; isNew: boolean[] }>(beginWith, BEGIN, values);
+      const [begun, server] = await fetchJson<Begun>(beginWith, BEGIN, values);
       this.#transaction = begun.transaction;
-      this.#server = begun.server;
+      this.#server = server;
       this.#isNew = begun.isNew;
     } catch (cause) {
       if (!UNSUPPORTED.includes(codeOf(cause) ?? "")) throw cause;
