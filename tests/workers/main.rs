@@ -16,6 +16,7 @@ mod order;
 mod process;
 mod queues;
 mod random_faults;
+mod round_trips;
 mod router;
 #[path = "programs/flow.rs"]
 mod rust_flow_worker;
@@ -147,6 +148,18 @@ fn main() -> ExitCode {
         a_locked_key_delays_no_other_renewal_or_interruption,
         a_locked_key_delays_no_other_acknowledgment_or_release,
     }];
+    let round_trips = trials![Route::Direct; round_trips::{
+        a_key_needs_one_statement_for_each_event_but_a_backlog_is_completed_separately,
+        completion_and_pop_share_a_statement_through_pgbouncer,
+        only_several_new_events_with_the_recommended_defaults_cause_a_pause,
+        under_once_the_next_event_of_a_key_needs_only_a_pop,
+        a_locked_completion_holds_up_no_pop,
+        a_failing_pop_undoes_no_completion,
+        a_stop_during_a_pop_keeps_its_completion_and_leaves_no_lease,
+        a_completion_outlasts_a_connection_that_goes_silent,
+        an_extension_without_ack_leases_gets_the_older_statements,
+        a_login_without_ack_leases_sends_the_older_statements,
+    }];
     let outages = trials![Route::Router; lost_shards::{
         the_jobs_of_other_shards_go_on_while_one_is_suspended,
         the_jobs_of_other_shards_go_on_while_one_is_stopped,
@@ -159,6 +172,8 @@ fn main() -> ExitCode {
         locks,
         suite(Route::Direct),
         once::trials(),
+        round_trips,
+        trials![Route::Router; round_trips::{a_refusal_of_ack_leases_causes_no_warning}],
         outages,
         router::select(suite(Route::Router)),
     ];

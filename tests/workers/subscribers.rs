@@ -25,7 +25,7 @@ impl Scene<'_> {
     }
 
     /// `a1:fail` is an event of the type `a`, with the id `a1` and an action.
-    async fn publish(&self, key: &str, events: &str) {
+    pub async fn publish(&self, key: &str, events: &str) {
         let item = |word: &str| {
             let (id, action) = word.split_once(':').unwrap_or((word, ""));
             json!({"queue": QUEUE, "partition": key, "transactionId": id, "payload": {"type": id[..1], "id": id, "action": action}})
@@ -50,7 +50,7 @@ impl Scene<'_> {
             .await;
     }
 
-    fn calls(&self, event: &str) -> Vec<String> {
+    pub fn calls(&self, event: &str) -> Vec<String> {
         self.all(event).into_iter().map(|one| one.id).collect()
     }
 }

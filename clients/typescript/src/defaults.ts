@@ -12,6 +12,7 @@ export interface Defaults {
   readonly undoneCompletionFails?: boolean;
   readonly lostLeasesFailProbe?: boolean;
   readonly bigIntegersAsStrings?: boolean;
+  readonly gatherEvents?: boolean;
   /** Names them in the log. */
   readonly description: string;
 }

@@ -67,6 +67,18 @@ impl Database {
 pub(crate) trait Backend: Send + Sync {
     /// Takes the next messages of a queue.
     fn take<'a>(&'a self, request: &'a Take<'a>) -> BoxFuture<'a, Result<Vec<Delivered>, Error>>;
+    /// Returns whether [`Self::complete_and_take`] is worth a try.
+    fn can_ack_leases(&self) -> bool {
+        false
+    }
+    /// Completes leases, and takes the next events in the same transaction. It waits only briefly for a lock.
+    fn complete_and_take<'a>(
+        &'a self,
+        leases: &'a [Uuid],
+        request: &'a Take<'a>,
+    ) -> BoxFuture<'a, Result<Taken, Error>> {
+        Box::pin(async { Ok(Taken { messages: self.take(request).await?, not_completed: leases.to_vec() }) })
+    }
     /// Settles messages. Returns the indexes of those that the broker has refused, because their lease had ended.
     fn settle<'a>(&'a self, settling: &'a Settling<'a>) -> BoxFuture<'a, Result<Vec<usize>, Error>>;
     /// Waits until one of the queues may have a message, or until `time` has passed. Must not run at the same time as
@@ -139,6 +151,13 @@ pub(crate) struct Take<'a> {
     pub reads_events: bool,
 }
 
+/// The result of [`Backend::complete_and_take`].
+#[derive(Default)]
+pub(crate) struct Taken {
+    pub messages: Vec<Delivered>,
+    pub not_completed: Vec<Uuid>,
+}
+
 /// Messages whose jobs have ended, with the settlement of each.
 pub(crate) struct Settling<'a> {
     pub group: &'a str,
@@ -203,6 +222,11 @@ impl MessageKey {
         self.event.as_ref().map_or(&[], |event| &event.events)
     }
 
+    /// Returns whether a further event waits behind the lease.
+    pub fn has_more(&self) -> bool {
+        self.event.as_ref().is_some_and(|event| event.more)
+    }
+
     /// Returns the other events of a batch.
     pub fn others(&self) -> &[OtherEvent] {
         self.event.as_ref().map_or(&[], |event| &event.others)
@@ -221,6 +245,8 @@ pub(crate) struct EventLease {
     /// Only for the handler of a batch, and only from queen 0.5 on.
     #[serde(default)]
     pub events: Vec<LeasedEvent>,
+    #[serde(default)]
+    pub more: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -249,6 +275,8 @@ pub(crate) struct Progress {
     has_returned: AtomicBool,
     /// How often the settlement has given up waiting for a lock.
     pub lock_timeouts: AtomicU32,
+    /// Whether a pop that was to complete the message has got no answer.
+    pub may_be_settled: AtomicBool,
     lost: Notify,
     result: OnceLock<Returned>,
     clock: Mutex<Clock>,

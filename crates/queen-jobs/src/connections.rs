@@ -9,7 +9,7 @@ use crate::sql::{Driver, Line, wait_statement};
 use crate::statement::Statement;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -76,7 +76,14 @@ pub(crate) trait Pool: Send + Sync + 'static {
 pub(crate) fn database<P: Pool>(pool: P) -> Database {
     let timeout_ms = AtomicU64::new(call_timeout(DEFAULT_LEASE).as_millis() as u64);
     let place = || Mutex::new(Place { session: None, doublings: 0 });
-    Database(Arc::new(Connections { pool, taking: place(), settling: place(), timeout_ms, last_silence: None.into() }))
+    Database(Arc::new(Connections {
+        pool,
+        taking: place(),
+        settling: place(),
+        timeout_ms,
+        last_silence: None.into(),
+        can_ack_leases: true.into(),
+    }))
 }
 
 /// A call takes its connection out of its place, and puts it back only if it succeeds. So after an error, a missed
@@ -88,6 +95,7 @@ struct Connections<P: Pool> {
     settling: Mutex<Place<P>>,
     timeout_ms: AtomicU64,
     last_silence: std::sync::Mutex<Option<Instant>>,
+    can_ack_leases: AtomicBool,
 }
 
 struct Place<P: Pool> {
@@ -219,6 +227,14 @@ impl<P: Pool> Driver for Connections<P> {
 
     fn last_silence(&self) -> Option<Instant> {
         *self.last_silence.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn can_ack_leases(&self) -> bool {
+        self.can_ack_leases.load(Relaxed)
+    }
+
+    fn give_up_ack_leases(&self) {
+        self.can_ack_leases.store(false, Relaxed);
     }
 
     fn limit_calls(&self, timeout: Duration) {

@@ -17,6 +17,7 @@ pub(crate) struct Defaults {
     pub grace: Option<u64>,
     pub undone_completion_fails: bool,
     pub lost_leases_fail_probe: bool,
+    pub gather_events: bool,
     /// Only `run_all` needs it, because a worker leaves this default to `queen.refuse_job`.
     #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
     pub unknown_jobs_wait: Option<u64>,

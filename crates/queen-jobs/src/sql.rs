@@ -11,7 +11,7 @@ mod take;
 
 use crate::backend::{
     BRIEF_LOCK_TIMEOUT, Backend, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Refusal, Settling,
-    Take, Waited, broken,
+    Take, Taken, Waited, broken,
 };
 use crate::defaults::Defaults;
 use crate::error::Error;
@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 use std::time::Duration;
-use take::{read_message, take_statement};
+use take::{read_message, take_argument, take_statement};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -42,6 +42,11 @@ pub(crate) trait Driver: Send + Sync {
     fn last_silence(&self) -> Option<Instant> {
         None
     }
+    /// Returns whether to call `queen.ack_leases`. It needs queen 0.5, and a router refuses it.
+    fn can_ack_leases(&self) -> bool {
+        false
+    }
+    fn give_up_ack_leases(&self) {}
     /// Returns false if a call of the function with this signature would fail, and a failure does harm.
     fn may_try<'a>(&'a self, _function: &'a str) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async { Ok(true) })
@@ -97,6 +102,10 @@ SELECT a.index::text
 /// Completes whole leases. Returns the leases that had ended.
 const COMPLETE_LEASES: &str =
     "SELECT l.id FROM json_array_elements_text($1::json -> 'leases') l (id) WHERE queen.ack_lease(l.id::uuid) = 0";
+
+/// The same at a lower cost for each lease.
+const ACK_LEASES: &str = "\
+SELECT a.lease_id::text FROM queen.ack_leases(translate($1::json ->> 'leases', '[]', '{}')::uuid[]) a WHERE a.messages = 0";
 
 const RENEW: &str = "\
 SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'first', r.first_offset,
@@ -188,16 +197,39 @@ fn refused_rate(error: Error) -> Error {
 impl<D: Driver> Backend for D {
     fn take<'a>(&'a self, request: &'a Take<'a>) -> BoxFuture<'a, Result<Vec<Delivered>, Error>> {
         Box::pin(async move {
-            let argument = json!({
-                "group": request.group, "queue": request.queue, "places": request.places.min(i32::MAX as usize),
-                "lease": request.lease.as_secs(), "ownLeases": request.has_own_leases, "settings": request.settings,
-            });
+            let argument = take_argument(request);
             let rows = self.query(Line::Taking, &take_statement(request.reads_events), &argument.to_string()).await?;
             let mut messages = rows.iter().map(|row| read_message(row)).collect::<Result<Vec<_>, _>>()?;
             if !request.reads_events {
                 originals::add_originals(self, &mut messages).await?;
             }
             Ok(messages)
+        })
+    }
+
+    fn can_ack_leases(&self) -> bool {
+        Driver::can_ack_leases(self)
+    }
+
+    fn complete_and_take<'a>(
+        &'a self,
+        leases: &'a [Uuid],
+        request: &'a Take<'a>,
+    ) -> BoxFuture<'a, Result<Taken, Error>> {
+        Box::pin(async move {
+            let mut argument = take_argument(request);
+            argument["leases"] = json!(leases);
+            let limit = limit_lock_waits(Some(BRIEF_LOCK_TIMEOUT));
+            // The branches run in order, so the pop finds the next events of the completed keys.
+            let sql = format!("{ACK_LEASES} AND {limit}\nUNION ALL\n{}", take_statement(request.reads_events));
+            let mut taken = Taken::default();
+            for row in self.query(Line::Taking, &sql, &argument.to_string()).await? {
+                match Uuid::try_parse(&row) {
+                    Ok(lease) => taken.not_completed.push(lease),
+                    Err(_) => taken.messages.push(read_message(&row)?),
+                }
+            }
+            Ok(taken)
         })
     }
 
@@ -227,17 +259,24 @@ impl<D: Driver> Backend for D {
                 .partition(|&n| settling.completed_leases.contains(&settling.settlements[n].0.lease));
             let named = || single.iter().map(|&n| &settling.settlements[n]);
             let acknowledgments: Vec<_> = named().map(acknowledgment).chain(named().flat_map(of_others)).collect();
-            let sql = match (whole.is_empty(), single.is_empty()) {
+            let sql = |complete: &str| match (whole.is_empty(), single.is_empty()) {
                 (true, _) => format!("{SETTLE} AND {limit}"),
-                (false, true) => format!("{COMPLETE_LEASES} AND {limit}"),
-                (false, false) => format!("{COMPLETE_LEASES} AND {limit}\nUNION ALL\n{SETTLE} AND {limit}"),
+                (false, true) => format!("{complete} AND {limit}"),
+                (false, false) => format!("{complete} AND {limit}\nUNION ALL\n{SETTLE} AND {limit}"),
             };
             let has_results = acknowledgments.iter().any(|ack| ack.result.is_some());
             let line = if has_results { Line::SettlingWithData } else { Line::Settling };
             let argument =
                 Settlements { group: settling.group, leases: settling.completed_leases, settlements: acknowledgments };
             let argument = serde_json::to_string(&argument).map_err(Error::Encode)?;
-            for row in self.query(line, &sql, &argument).await? {
+            let has_events = whole.iter().any(|&n| settling.settlements[n].0.event.is_some());
+            let complete = if has_events && Driver::can_ack_leases(self) { ACK_LEASES } else { COMPLETE_LEASES };
+            let mut rows = self.query(line, &sql(complete), &argument).await;
+            if complete == ACK_LEASES && rows.as_ref().is_err_and(Error::lacks_function) {
+                self.give_up_ack_leases();
+                rows = self.query(line, &sql(COMPLETE_LEASES), &argument).await;
+            }
+            for row in rows? {
                 match row.parse::<Uuid>() {
                     Ok(lease) => {
                         refused.extend(whole.iter().copied().filter(|&n| settling.settlements[n].0.lease == lease));

@@ -3,9 +3,11 @@
 mod arguments;
 mod attempt;
 mod cron;
+mod event_pops;
 mod keep;
 mod leases;
 mod outages;
+mod pace;
 mod presence;
 mod probe;
 mod report;

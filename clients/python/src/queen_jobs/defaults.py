@@ -4,11 +4,9 @@ import json
 from dataclasses import dataclass
 from threading import Event
 
-from psycopg import errors
-
 from .database import DEFAULTS
 from .policy import UNSET_RETRY, Retry
-from .worker_connection import WorkerConnection
+from .worker_connection import NOT_CALLABLE, WorkerConnection
 
 delayed_jobs_are_linked = Event()
 """Is set once a worker of this process has read `linkDelayedJobs`."""
@@ -28,6 +26,7 @@ class Defaults:
     undone_completion_fails: bool = False
     converts_all_annotations: bool = False
     lost_leases_fail_probe: bool = False
+    gathers_events: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -38,7 +37,7 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
     """Return the original defaults if the database has no others, or does not tell them to this login."""
     try:
         [(answer,)] = await connection.fetch(DEFAULTS, {})
-    except (errors.InsufficientPrivilege, errors.UndefinedFunction, errors.FeatureNotSupported):
+    except NOT_CALLABLE:
         return Defaults(description="the original defaults, because it cannot call queen.defaults")
     if answer is None:
         return Defaults()
@@ -54,4 +53,5 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         undone_completion_fails=found.get("undoneCompletionFails", False),
         converts_all_annotations=found.get("convertAllAnnotations", False),
         lost_leases_fail_probe=found.get("lostLeasesFailProbe", False),
+        gathers_events=found.get("gatherEvents", False),
     )

@@ -58,6 +58,8 @@ class Held(Caller):
     handled_ids: Sequence[str] = ()
     """The events of a batch that the handler has got under `once`."""
     if_undone: IfUndone | None = None
+    may_be_settled: bool = False
+    """Whether a pop that was to complete it has got no answer."""
 
     @property
     def is_stuck(self) -> bool:
@@ -78,6 +80,11 @@ def by_queue(jobs: Iterable[Held]) -> list[list[Held]]:
     for held in jobs:
         parts.setdefault(held.message.queue, []).append(held)
     return list(parts.values())
+
+
+def lease_ids(jobs: Iterable[Held]) -> str:
+    """Return the text of a `uuid[]`, which costs psycopg less than a list."""
+    return "{" + ",".join(held.message.lease_id.hex for held in jobs) + "}"
 
 
 class Leases:

@@ -8,10 +8,8 @@ from datetime import datetime
 from typing import NamedTuple
 from uuid import UUID
 
-from psycopg import errors
-
 from .database import ORIGINALS, Message
-from .worker_connection import WorkerConnection
+from .worker_connection import NOT_CALLABLE, WorkerConnection
 
 _CRON_RUN = re.compile(r"cron:.*:(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)", re.DOTALL)
 
@@ -52,7 +50,7 @@ async def read_originals(connection: WorkerConnection, messages: Sequence[Messag
     arguments = {"partitions": [one.partition_id for one in asked], "offsets": [one.offset for one in asked]}
     try:
         rows = await connection.fetch(ORIGINALS, arguments)
-    except (errors.InsufficientPrivilege, errors.UndefinedFunction, errors.FeatureNotSupported):
+    except NOT_CALLABLE:
         return {}
     answers = {message.message_id: json.loads(text) for message, (text,) in zip(asked, rows, strict=True) if text}
     return {own: Original(UUID(first["messageId"]), first["transactionId"] or "") for own, first in answers.items()}

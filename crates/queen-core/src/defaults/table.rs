@@ -124,4 +124,6 @@ pub(super) const V0_5: &[Setting] = &[
         "in TypeScript, an integer that is too large for a number arrives as a string, with all its digits"),
     setting(Worker, "convertAllAnnotations", "true", "false",
         "in Python, the fields of SQLModel tables, generic dataclasses and partly resolved dataclasses get their annotated types"),
+    setting(Worker, "gatherEvents", "true", "false",
+        "in a stream of events, a subscriber pops every 10 ms, which takes fewer statements and adds up to 10 ms of latency; a lone event does not wait"),
 ];

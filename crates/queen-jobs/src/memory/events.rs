@@ -140,6 +140,7 @@ impl Queues {
             ids: all().map(|event| event.id).collect(),
             others: followers.iter().map(|_| OtherEvent::default()).collect(),
             events,
+            more: false,
         }));
         for event in followers {
             self.attempts.push(event.envelope());

@@ -1,10 +1,11 @@
 //! The statement that takes messages, and the form of its rows.
 
-use crate::backend::{Delivered, EventLease, MessageKey, broken};
+use crate::backend::{Delivered, EventLease, MessageKey, Take, broken};
 use crate::error::Error;
 use crate::headers::read_headers;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -32,6 +33,13 @@ pub(super) fn take_statement(reads_events: bool) -> String {
                                 ($1::json ->> 'lease')::int, ($1::json ->> 'ownLeases')::boolean, $1::json ->> 'settings') m,
                  (SELECT NULL::json) e (event)"
     )
+}
+
+pub(super) fn take_argument(request: &Take<'_>) -> Value {
+    json!({
+        "group": request.group, "queue": request.queue, "places": request.places.min(i32::MAX as usize),
+        "lease": request.lease.as_secs(), "ownLeases": request.has_own_leases, "settings": request.settings,
+    })
 }
 
 /// The first part of a row of [`take_statement`].

@@ -6,18 +6,22 @@
 //!
 //! Taking messages does not wait for the disk, but settling them does, so the loop never waits for a settlement. While
 //! one is in progress, more jobs end, and the next statement settles all of them.
+//!
+//! A subscriber saves some of these statements: see [`EventPops`] and [`Pace`].
 
 use super::Worker;
 use super::attempt::Shared;
+use super::event_pops::EventPops;
 use super::leases::{Ended, Held, Leases};
+use super::pace::{Next, Pace};
 use super::probe::Probe;
 use super::settle::Settler;
-use super::setup::Queue;
+use super::setup::{Queue, Setup};
 use super::turns::Turns;
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, Delivered, MAX_WAIT, Take, Waited, call_timeout};
 use crate::defaults::ORIGINAL_GRACE;
 use crate::panic::Panic;
-use crate::policy::{MAX_PAUSE, Mode};
+use crate::policy::{MAX_PAUSE, Mode, Settlement};
 use futures_util::FutureExt;
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -61,7 +65,7 @@ pub(super) async fn run(
     worker: Worker,
     name: String,
     database: Database,
-    queues: Vec<Queue>,
+    setup: Setup,
     leases: Leases,
     probe: &Probe,
     mut stop: Pin<&mut impl Future<Output = ()>>,
@@ -81,7 +85,9 @@ pub(super) async fn run(
         Instant::now() + grace
     };
     let mut run = Run {
-        turns: Turns::new(queues, worker.queues.len()),
+        turns: Turns::new(setup.queues, worker.queues.len()),
+        pace: Pace::new(setup.defaults.gather_events),
+        pops: EventPops::new(broker.clone(), leases.clone()),
         settler: Settler {
             broker: broker.clone(),
             group: worker.group.as_str().into(),
@@ -111,6 +117,9 @@ pub(super) async fn run(
         if deadline.is_none() && stop.as_mut().now_or_never().is_some() {
             deadline = Some(begin_to_stop(run.jobs.len()));
         }
+        if run.pace.resume() == Some(Next::Wait) && deadline.is_none() {
+            run.begin_to_wait();
+        }
         if deadline.is_none() && run.may_take() {
             let jobs = run.jobs.len();
             let mut taking = pin!(run.take(probe));
@@ -126,6 +135,12 @@ pub(super) async fn run(
         if deadline.is_none() && run.is_drained {
             deadline = Some(begin_to_stop(0));
         }
+        let paused_until = run.pace.paused_until().filter(|_| deadline.is_none());
+        if paused_until.is_none() && !run.pops.kept.is_empty() {
+            // No pop comes soon, or the last one has not completed them.
+            run.ended.append(&mut run.pops.kept);
+            continue;
+        }
         let is_settled = run.settling.is_empty() && run.ended.is_empty() && run.postponed.is_empty();
         if deadline.is_some() && run.jobs.is_empty() && is_settled {
             break;
@@ -135,6 +150,7 @@ pub(super) async fn run(
             Some(left) = run.settling.join_next() => run.postpone(left.unwrap_or_default()),
             () = sleep_until(run.retry_at.unwrap_or_else(Instant::now)), if run.retry_at.is_some() && run.settling.is_empty() => {}
             Some(_) = run.waiting.join_next() => {}
+            () = sleep_until(paused_until.unwrap_or_else(Instant::now)), if paused_until.is_some() => {}
             () = sleep_until(run.suspect.map_or_else(Instant::now, |(_, until)| until)), if run.suspect.is_some() => {}
             _ = &mut stop, if deadline.is_none() => deadline = Some(begin_to_stop(run.jobs.len())),
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
@@ -149,6 +165,8 @@ struct Run {
     shared: Arc<Shared>,
     broker: Arc<dyn Backend>,
     turns: Turns,
+    pace: Pace,
+    pops: EventPops,
     leases: Leases,
     settler: Settler,
     /// A job keeps its place until its task has ended, also if its handler was to be dropped.
@@ -188,6 +206,7 @@ impl Run {
         let max_unsettled = if self.settler.is_divided { 2 * MAX_UNSETTLED } else { MAX_UNSETTLED };
         self.jobs.len() < concurrency
             && self.waiting.is_empty()
+            && self.pace.paused_until().is_none()
             && self.suspect.is_none()
             && self.leases.len() < max_unsettled.saturating_mul(concurrency)
     }
@@ -211,8 +230,13 @@ impl Run {
                 settings: settings.as_ref(),
                 reads_events: shared.worker.events.is_some(),
             };
-            match self.broker.take(&request).await {
-                Ok(messages) => {
+            match self.pops.pop(&request).await {
+                Ok(None) => return,
+                Ok(Some(messages)) => {
+                    // A completion that the pop has left over goes to the settler without a pause.
+                    if self.pops.kept.is_empty() {
+                        self.pace.note_taken(&messages, places);
+                    }
                     probe.note_successful_pop();
                     empty_queues += usize::from(messages.is_empty());
                     self.turns.record(index, messages.len(), places);
@@ -232,14 +256,20 @@ impl Run {
                 return;
             }
         }
-        let (queues, mut pause) = self.turns.to_wait_for();
         if *stops_when_empty {
             let all = shared.worker.all_queues();
             let is_idle = empty_queues == all.len() && self.jobs.is_empty() && self.leases.len() == 0;
             self.is_drained = is_idle && !may_have_work(&*self.broker, &all, group).await;
-            if self.is_drained {
-                return;
-            }
+        }
+        if !self.is_drained && self.pace.paused_until().is_none() {
+            self.begin_to_wait();
+        }
+    }
+
+    fn begin_to_wait(&mut self) {
+        let Worker { group, stops_when_empty, .. } = &self.shared.worker;
+        let (queues, mut pause) = self.turns.to_wait_for();
+        if *stops_when_empty {
             pause = Some(pause.map_or(EMPTY_CHECK_INTERVAL, |pause| pause.min(EMPTY_CHECK_INTERVAL)));
         }
         self.waiting.spawn(wait(self.broker.clone(), group.clone(), queues, pause));
@@ -259,11 +289,23 @@ impl Run {
     async fn collect(&mut self, job: Result<Ended, JoinError>) {
         let (first, mut next) = (Instant::now(), Some(job));
         while let Some(job) = next.take() {
-            self.ended.extend(job.map_or_else(|error| self.leases.settlement_for(error), Some));
+            if let Some(ended) = job.map_or_else(|error| self.leases.settlement_for(error), Some) {
+                self.add_ended(ended);
+            }
             if first.elapsed() < MAX_END_DELAY {
                 next = timeout(END_GAP, self.jobs.join_next()).await.ok().flatten();
             }
         }
+    }
+
+    fn add_ended(&mut self, ended: Ended) {
+        let is_kept = self.pops.may_keep(&ended);
+        let (key, settlement) = &ended;
+        if key.has_more() {
+            let frees_key = is_kept || matches!(settlement, Settlement::Committed);
+            self.pace.end_pause(if frees_key { Next::Pop } else { Next::Wait });
+        }
+        if is_kept { self.pops.kept.push(ended) } else { self.ended.push(ended) }
     }
 
     /// Drops the handlers that still run, settles the other jobs, and gives the rest back.

@@ -128,7 +128,7 @@ impl Settler {
                     warn!(%message_id, "the transaction that completed the job was not committed, so the job is not done");
                     if_undone.report.clone().await;
                 }
-                (_, true) if is_repeated => {
+                (_, true) if is_repeated || key.progress.may_be_settled.load(Relaxed) => {
                     warn!(%message_id, "the job was settled by the call that failed, or its lease had ended and it runs again");
                 }
                 (_, true) => {

@@ -50,7 +50,7 @@ async fn serve(
         tokio::select! {
             biased;
             never = probe.watch(worker.timeout, count_lost) => match never {},
-            () = run::run(worker, name, database, setup.queues, leases, &probe, stop) => {}
+            () = run::run(worker, name, database, setup, leases, &probe, stop) => {}
         }
     }
     drop(probe);
