@@ -138,5 +138,7 @@ fn main() -> ExitCode {
     }
     trials.extend(rollout::trials());
     trials.extend(python_package::trials());
+    // It takes longest, and would otherwise run alone at the end.
+    trials.sort_by_key(|trial| trial.name() != "python_package::test_examples");
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

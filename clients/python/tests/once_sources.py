@@ -1,7 +1,8 @@
 """Each kind of source for `once`, and a way to write one handler for all of them."""
 
+import os
 from asyncio import current_task
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -11,6 +12,7 @@ import django.conf
 import django.db
 import psycopg
 import psycopg2.pool
+import pytest
 import sqlalchemy
 from psycopg.conninfo import conninfo_to_dict
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
@@ -45,7 +47,24 @@ KINDS = [
     "django",
 ]
 
+MAIN_KINDS = [
+    "psycopg pool",
+    "async psycopg pool autocommit",
+    "psycopg2 pool",
+    "async asyncpg pool",
+    "sqlalchemy psycopg2 sessionmaker begin",
+    "async sqlalchemy asyncpg scoped autocommit",
+    "django",
+]
+"""These have each driver and ORM."""
+
 POOL_TIMEOUT = 0.05
+
+
+def main_or_long(kinds: Iterable[str]) -> list[object]:
+    """Return parameters for a test. Only the main kinds run without QUEEN_LONG=1."""
+    long = pytest.mark.skipif(os.environ.get("QUEEN_LONG") != "1", reason="repeats the rule with another source")
+    return [pytest.param(kind, marks=() if kind in MAIN_KINDS else long) for kind in kinds]
 
 
 @dataclass

@@ -17,7 +17,7 @@ from psycopg.conninfo import make_conninfo
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from conftest import URL, drain, running, value, wait_for, wait_until_settled
-from once_sources import KINDS, execute, open_source
+from once_sources import KINDS, execute, main_or_long, open_source
 from queen_jobs import Deferred, JobError, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
 from queen_jobs.connections import is_sqlalchemy
 from queen_jobs.database import TRANSACTION_STATUS
@@ -55,7 +55,7 @@ def mark(database: psycopg.Connection, consumer: str, message_id: object, group:
     assert value(database, "SELECT queen.process_once(%s, %s, consumer_group => %s)", consumer, message_id, group)
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", main_or_long(KINDS))
 async def test_each_way_to_end_books_once(
     kind: str, database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt], caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -345,7 +345,9 @@ def proxy(database: psycopg.Connection) -> Iterator[Proxy]:
         thread.join()
 
 
-@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind.endswith(("pool", "sessionmaker begin", "django"))])
+@pytest.mark.parametrize(
+    "kind", main_or_long(kind for kind in KINDS if kind.endswith(("pool", "sessionmaker begin", "django")))
+)
 async def test_a_silent_connection_frees_its_slot_and_its_place_in_the_pool(
     kind: str, database: psycopg.Connection, queue: str, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -508,7 +510,7 @@ async def test_wrong_uses_are_explained(database: psycopg.Connection) -> None:
                 use()
 
 
-@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "django"])
+@pytest.mark.parametrize("kind", main_or_long(kind for kind in KINDS if kind != "django"))
 async def test_the_test_helpers_use_the_source_or_a_savepoint(kind: str, database: psycopg.Connection) -> None:
     async def body(event: dict[str, str], tx: Any) -> None:
         await book(event["type"], tx)
@@ -540,7 +542,7 @@ async def test_the_test_helpers_use_the_source_or_a_savepoint(kind: str, databas
         assert booked(database) == ["event", "job"]
 
 
-@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "django"])
+@pytest.mark.parametrize("kind", main_or_long(kind for kind in KINDS if kind != "django"))
 async def test_use_transaction_explains_an_ended_or_aborted_transaction(kind: str) -> None:
     async def body(case: str, tx: Any) -> None:
         if case == "swallow":

@@ -53,6 +53,11 @@ const DRIVERS = [
   ["a function", 5, (own: pg.Pool) => (run: Transactional<Database>) => drizzle(own).transaction(run)],
 ] as const;
 
+/** Without QUEEN_LONG=1, the other drivers run only some of the tests. */
+const mainOrLong = (driver: string) => ({
+  skip: !["pg", "Drizzle on pg"].includes(driver) && process.env.QUEEN_LONG !== "1",
+});
+
 const book = async (tx: Database, queue: string, n: number) => queryOf(tx)(BOOK, [queue, String(n)]);
 const send = async (tx: Database, text: string) => queryOf(tx)(text, []);
 
@@ -91,7 +96,7 @@ describe("once", { concurrency: 4 }, () => {
       for (const id of ids) assert.equal((await task.result(pool, id)).value.runs, 2);
     });
 
-    test(`${driver}: an early commit is a dead letter, whether the handler returns or throws`, async (t) => {
+    test(`${driver}: an early commit is a dead letter, whether the handler returns or throws`, mainOrLong(driver), async (t) => {
       const { source } = await open(t);
       const handler = once(source, async (n: number, tx, { queue }) => {
         await book(tx, queue, n);
@@ -120,7 +125,7 @@ describe("once", { concurrency: 4 }, () => {
       });
     }
 
-    test(`${driver}: runJob explains an ended or aborted transaction`, async (t) => {
+    test(`${driver}: runJob explains an ended or aborted transaction`, mainOrLong(driver), async (t) => {
       const { source } = await open(t);
       const handler = once(source, async (text: string, tx) => {
         await send(tx, text).catch(() => {});
@@ -140,7 +145,7 @@ describe("once", { concurrency: 4 }, () => {
       }
     });
 
-    test(`${driver}: a cancelled handler loses its locks, and can write no more`, async (t) => {
+    test(`${driver}: a cancelled handler loses its locks, and can write no more`, mainOrLong(driver), async (t) => {
       const { source } = await open(t);
       const handler = once(source, async (_: object, tx, { id, queue, signal }): Promise<void> => {
         const lock = `hashtext('${queue}')`;
@@ -173,7 +178,7 @@ describe("once", { concurrency: 4 }, () => {
       assert.equal(Number(counts[2]) - Number(counts[1]), roundTrips);
     });
 
-    test(`${driver}: runJob uses a savepoint of the test's transaction, or else the source`, async (t) => {
+    test(`${driver}: runJob uses a savepoint of the test's transaction, or else the source`, mainOrLong(driver), async (t) => {
       const { source } = await open(t);
       const handler = once(source, (n: number, tx, { queue }) => book(tx, queue, n));
       const task = job(options(), handler);
@@ -193,7 +198,7 @@ describe("once", { concurrency: 4 }, () => {
 describe("a silent connection frees its slot, and its place in the pool", { concurrency: true }, () => {
   for (const [driver, , create] of DRIVERS.filter(([name]) => ["pg", "Drizzle on pg", "Knex"].includes(name))) {
     for (const answer of ["isNew", "COMMIT"]) {
-      test(`${driver}, at the answer ${answer}`, async (t) => {
+      test(`${driver}, at the answer ${answer}`, mainOrLong(driver), async (t) => {
         const wire = await wired(t, { max: 1 });
         const handler = once(create(wire.pool, t), async (n: number, tx, { queue }) => void (await book(tx, queue, n)));
         const task = job(options(1), handler);
