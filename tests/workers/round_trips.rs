@@ -134,7 +134,7 @@ pub async fn a_key_needs_one_statement_for_each_event_but_a_backlog_is_completed
     let scene = Scene::new(language).await;
     let mut statements = Statements::record(&scene).await;
     let _subscriber = handle_one_key(&scene, json!({})).await;
-    let is_prepared = |line: &&str| line.contains("LOG:  execute ") && !line.contains("<unnamed>");
+    let is_prepared = |line: &&str| line.contains(" execute ") && !line.contains("<unnamed>");
     let prepared = statements.log().lines().filter(is_prepared).count();
     assert_eq!(prepared > EVENTS / 2, language.name != "rust");
     assert_one_statement_each(&statements.until_idle().await);
