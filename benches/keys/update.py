@@ -23,7 +23,7 @@ Answers = dict[str, list[tuple[Any, ...]]]
 def add_unsettled_events(db: Connection, keys: int) -> dict[str, str]:
     """Add backlogs in old and new keys, a dead letter, a retry, an erased key and a pause. Return the questions.
 
-    No answer depends on the time of day.
+    No answer depends on the time of day, or on the counters that a restart resets.
     """
     since = value(db, "SELECT now()::text")
     shop.publish(db, 1, 20)
@@ -45,7 +45,7 @@ def add_unsettled_events(db: Connection, keys: int) -> dict[str, str]:
                             oldest_pending_at FROM queen.queues""",
         "consumer_groups": """SELECT consumer_group, partitions, pending, processing, oldest_pending_at, settled,
                                      partitions_with_lag, total_lag, paused_at FROM queen.consumer_groups ORDER BY 1""",
-        "depths": "SELECT to_jsonb(d) - 'reason' FROM queen.depths() d ORDER BY consumer_group",
+        "depths": "SELECT to_jsonb(d) - 'reason' - 'retries' FROM queen.depths() d ORDER BY consumer_group",
         "group_lag": "SELECT consumer_group, pending, distribution[1] FROM queen.group_lag('shop') ORDER BY 1",
         "has_work": f"SELECT queen.has_work('shop', g) FROM {groups}",
         "count_jobs": """SELECT queen.count_jobs('{"queue": "shop"}', 60000)""",
