@@ -122,6 +122,24 @@ groups:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} scheduled messages are late"
           description: "The background worker and the sidecar store scheduled messages. The reason for each one: SELECT queue, timer_key, deliver_at, last_error FROM queen.timers WHERE deliver_at < now() ORDER BY deliver_at LIMIT 10. The view queen.schedules has last_error too."
 
+      - alert: QueenDiskLow
+        expr: max by (database) (queen_disk_low) >= 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.database }}{{ . }}: {{ end }}The disk of the database is low on space"
+          description: "When it is full, all writes fail. queen.problems() names the longest queues, and the groups that keep their messages. Add space, shorten retention, or drop unused groups."
+
+      - alert: QueenDiskNearlyFull
+        expr: max by (database) (queen_disk_low) >= 2
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ with $labels.database }}{{ . }}: {{ end }}The disk of the database is nearly full"
+          description: "When it is full, all writes fail. queen.problems() names the longest queues, and the groups that keep their messages. Add space, shorten retention, or drop unused groups."
+
       - alert: QueenTablesGrow
         expr: predict_linear(queen_database_bytes[6h], 7 * 86400) > 2 * queen_database_bytes and queen_database_bytes > 10e9
         for: 6h

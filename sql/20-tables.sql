@@ -195,6 +195,7 @@ ALTER TABLE queen.event_type SET (vacuum_truncate = off);
 ALTER TABLE queen.event_type REPLICA IDENTITY FULL;
 
 -- When a consumer group was last active, in queues with the option groupIdleSeconds. The newest row of a group is valid.
+-- A row with the negative gid says until when no message had waited for a group that pops only by name.
 -- A dump does not contain these rows, so the idle time starts anew after a restore.
 -- Bounded by: groupIdleSeconds, or drop_consumer_group
 -- Dumped: no
@@ -1013,7 +1014,8 @@ CREATE TABLE queen.maintenance_progress (
     clock_lead bigint,                     -- microseconds by which the clock was ahead of the monotonic one,
     server_started_at timestamptz,         -- on the server that has started at this time
     summarized_qid bigint NOT NULL DEFAULT 0,     -- the summaries continue in this queue, after this partition
-    summarized_pid bigint NOT NULL DEFAULT 0
+    summarized_pid bigint NOT NULL DEFAULT 0,
+    bookmarks  text NOT NULL DEFAULT '{}'  -- JSON: where the searches for unused groups, expired messages and leftovers go on
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 

@@ -744,13 +744,17 @@ CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints,
        CASE WHEN m.spent > 0 AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
             THEN greatest(clock_timestamp() - m.due_at, '0') ELSE '0' END AS behind,
-       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partition', p.name, 'offset', h."offset",
-                                                     'messages', h.messages) ORDER BY h.messages DESC), '[]')
-          FROM json_to_recordset(m.held::json) h(gid bigint, pid bigint, "offset" bigint, messages bigint)
-          JOIN queen.subscription s ON s.gid = h.gid
-          JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
-          JOIN queen.partition p ON p.pid = h.pid
-         WHERE h.messages > 0) AS held,
+       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', coalesce(s.name, h.absent_group), 'partition', p.name,
+                                                     'offset', h."offset", 'messages', h.messages) ORDER BY h.messages DESC), '[]')
+          FROM json_to_recordset(m.held::json) h(qid bigint, gid bigint, absent_group text, pid bigint, "offset" bigint, messages bigint)
+          JOIN queen.queue q ON q.qid = h.qid AND q.tenant = queen.current_tenant()
+         CROSS JOIN LATERAL (SELECT w.name FROM queen.partition w WHERE w.pid = h.pid OFFSET 0) p
+          LEFT JOIN queen.subscription s ON s.gid = h.gid
+         -- Leave out a group that was dropped since, and an absent one that has arrived.
+         WHERE h.messages > 0 AND (s.gid IS NOT NULL OR h.absent_group IN (
+                   SELECT f.consumer_group FROM queen.first_poll f WHERE f.tenant = q.tenant
+                    UNION SELECT f.consumer_group FROM queen.first_wait f WHERE f.tenant = q.tenant AND f.queue = q.name
+                   EXCEPT SELECT g.name FROM queen.subscription g WHERE g.qid = q.qid))) AS held,
        (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partitions', h.empty_partitions)
                                   ORDER BY h.empty_partitions DESC), '[]')
           FROM json_to_recordset(m.held::json) h(gid bigint, empty_partitions bigint)

@@ -26,6 +26,7 @@ static MIN_COMPRESS_BYTES: Number = Number::new(512);
 static MAX_PAYLOAD_BYTES: Number = Number::new(64 << 20);
 static PROCESSED_MESSAGE_DAYS: Number = Number::new(30);
 static SUMMARY_MIN_PARTITIONS: Number = Number::new(100);
+static LOW_DISK_PERCENT: Number = Number::new(15);
 static TRACE_DAYS: Number = Number::new(0);
 static AUDIT_LOG_DAYS: Number = Number::new(0);
 static BACKGROUND_WORKER: Switch = Switch::new(true);
@@ -188,6 +189,15 @@ pub fn declare() {
         0,
     );
     number(
+        &LOW_DISK_PERCENT,
+        c"queen.low_disk_percent",
+        c"Share of free disk space below which queen reports the problem disk_low, in percent. 0 means never.",
+        c"The problem is critical below a third of it. A disk of more than 500 GB counts as 500 GB.",
+        (0, 100),
+        ChangeableBy::Superuser,
+        0,
+    );
+    number(
         &TRACE_DAYS,
         c"queen.trace_days",
         c"How long traces and the notes of jobs are kept, in days. 0 means for ever.",
@@ -306,6 +316,10 @@ pub fn processed_message_days() -> i32 {
 
 pub fn summary_min_partitions() -> usize {
     SUMMARY_MIN_PARTITIONS.get() as usize
+}
+
+pub fn low_disk_percent() -> u32 {
+    LOW_DISK_PERCENT.get().unsigned_abs()
 }
 
 pub fn trace_days() -> i32 {

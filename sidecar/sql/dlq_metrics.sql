@@ -7,6 +7,7 @@ WITH stat AS MATERIALIZED (
       FROM queen.dlq_stats() s
      ORDER BY pending + approved DESC, queue, consumer_group
      LIMIT 1000),
+disk AS MATERIALIZED (SELECT * FROM queen.disk_space()),
 series(name, labels, value) AS MATERIALIZED (
     SELECT 'queen_dlq_depth', '[["scope", "cluster"]]'::json, coalesce(sum(dead_letters), 0)::float8 FROM queen.dlq_depth
      UNION ALL
@@ -30,6 +31,10 @@ series(name, labels, value) AS MATERIALIZED (
       FROM queen.stalls() s GROUP BY s.queue, s.what
      UNION ALL
     SELECT 'queen_blocking_transactions', '[]', count(DISTINCT b.statement) FROM queen.blocking_transactions() b
+     UNION ALL
+    SELECT 'queen_disk_free_bytes', '[]', min(d.free_bytes) FROM disk d
+     UNION ALL
+    SELECT 'queen_disk_low', '[]', max(CASE d.level WHEN 'critical' THEN 2 WHEN 'low' THEN 1 ELSE 0 END) FROM disk d
      UNION ALL
     SELECT 'queen_timers_pending', '[]', count(*) FROM queen.timers
      UNION ALL
@@ -104,6 +109,8 @@ SELECT json_agg(json_build_object(
        ('queen_deleted_unread_total', 'Messages that retention has deleted before the group had settled them.'),
        ('queen_blocking_transactions', 'Transactions that have been open for a minute, and hold up messages.'),
        ('queen_stalled', 'Groups, schedules or flows in which work is due, but nothing has ended for 30 minutes.'),
+       ('queen_disk_free_bytes', 'Free bytes on the disk that stores the messages.'),
+       ('queen_disk_low', '1 if less than queen.low_disk_percent of that disk is free, 2 below a third of that, otherwise 0.'),
        ('queen_timers_pending', 'Messages that are scheduled for later.'),
        ('queen_timers_overdue', 'Scheduled messages and runs of schedules that are more than 10 seconds late.'),
        ('queen_schedule_last_success_timestamp_seconds', 'Unix time at which the last completed run of the schedule was pushed, or 0.'),

@@ -804,6 +804,7 @@ ALTER TABLE queen.event_type SET (vacuum_truncate = off);
 ALTER TABLE queen.event_type REPLICA IDENTITY FULL;
 
 -- When a consumer group was last active, in queues with the option groupIdleSeconds. The newest row of a group is valid.
+-- A row with the negative gid says until when no message had waited for a group that pops only by name.
 -- A dump does not contain these rows, so the idle time starts anew after a restore.
 -- Bounded by: groupIdleSeconds, or drop_consumer_group
 -- Dumped: no
@@ -1622,7 +1623,8 @@ CREATE TABLE queen.maintenance_progress (
     clock_lead bigint,                     -- microseconds by which the clock was ahead of the monotonic one,
     server_started_at timestamptz,         -- on the server that has started at this time
     summarized_qid bigint NOT NULL DEFAULT 0,     -- the summaries continue in this queue, after this partition
-    summarized_pid bigint NOT NULL DEFAULT 0
+    summarized_pid bigint NOT NULL DEFAULT 0,
+    bookmarks  text NOT NULL DEFAULT '{}'  -- JSON: where the searches for unused groups, expired messages and leftovers go on
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -4093,6 +4095,31 @@ COMMENT ON FUNCTION queen.depths() IS
 Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;';
 REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 
+-- functions/inspect/disk_space.sql
+
+-- Returns the free space of the disk that stores the messages.
+--
+-- Result: One row, or none if the file system does not tell its size. A router returns a row for each shard. level is low if less
+--         than queen.low_disk_percent of the disk is free, critical below a third of that, and otherwise ok. A disk of more
+--         than 500 GB counts as 500 GB there. severity is that of the problem disk_low in queen.status, or NULL.
+-- Errors: None.
+-- Example: SELECT pg_size_pretty(free_bytes), level FROM queen.disk_space();
+-- Tables: queen.compatible_release (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
+-- Inherits: dlq_stats since 0.5.0
+-- Test: SELECT queen.disk_space();
+CREATE FUNCTION queen.disk_space()
+    RETURNS TABLE (free_bytes bigint, total_bytes bigint, level text, severity text)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_disk_space';
+
+COMMENT ON FUNCTION queen.disk_space() IS
+'Returns the free space of the disk that stores the messages.
+Example: SELECT pg_size_pretty(free_bytes), level FROM queen.disk_space();';
+REVOKE ALL ON FUNCTION queen.disk_space() FROM PUBLIC;
+
 -- functions/inspect/find_messages.sql
 
 -- Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
@@ -4720,7 +4747,11 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
---   not settled them or an earlier one. Also partition and offset of such a message.
+--   not settled them or an earlier one. Also partition and offset of such a message. Each such group is listed, also one that
+--   has only waited for the queue, or popped its namespace.
+-- - disk_low: less than queen.low_disk_percent of the disk is free (see queen.disk_space); critical below a third of that.
+--   It is info without the defaults 0.5. Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
+--   groups that keep their messages; queue and count are those of the longest.
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
 --   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
@@ -4854,7 +4885,21 @@ BEGIN
         SELECT q.name AS queue, s.name AS consumer_group, m.cause, sum(m.messages) AS messages, min(m.at) AS since
           FROM queen.missed_count m JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid)
          WHERE q.tenant = me AND m.at > now - interval '24 hours' GROUP BY 1, 2, 3),
-    -- Messages with the number of their deliveries that have ended without an answer.
+    -- A group keeps the messages that it has not settled, also before retention has found them old.
+    longest AS (
+        SELECT d.queue, d.messages, nullif(array_to_string(ARRAY(
+                   SELECT k.name
+                     FROM (SELECT h."group", h.messages
+                             FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, messages bigint)
+                            WHERE h.queue = d.queue
+                            UNION ALL
+                           SELECT g.consumer_group, g.total_lag FROM place g
+                            WHERE g.queue = d.queue AND g.gid IS NOT NULL AND g.total_lag > d.messages / 10) k(name, messages)
+                    GROUP BY k.name ORDER BY max(k.messages) DESC, k.name LIMIT 5), ', '), '') AS holders
+          FROM (SELECT w.queue, w.messages FROM depth w WHERE w.consumer_group IS NULL AND w.messages > 0
+                 ORDER BY w.messages DESC, w.queue LIMIT 3) d),
+    -- Messages with the number of their deliveries that have ended without an answer. A limit that the planner cannot see
+    -- makes it prefer the index to a table of empty pages.
     unanswered AS MATERIALIZED (
         SELECT g.queue, g.consumer_group, g.rank, nullif(g.options::json ->> 'maxDeliveries', '0') AS most, m.*
           FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
@@ -4862,13 +4907,13 @@ BEGIN
          CROSS JOIN LATERAL (
                (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
                        d.attempts - d.failures - (d.lease_id IS NOT NULL AND d.due_at > now)::int AS deliveries
-                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT 200)
+                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT (SELECT 200))
                 UNION ALL
                -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
                SELECT c.pid, c.passed + 1, 1,
                       (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
                           - c.retries - coalesce(c.expires_at > now, false)::int
-                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT 200)
+                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT (SELECT 200))
                         UNION
                        (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
                 CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
@@ -4910,10 +4955,26 @@ BEGIN
                     'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
                     'partition', h.partition, 'offset', h."offset",
                     'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
-                                   'partition %s. If that job rests before a retry, queen.run_now ends its pause. If nobody uses the group, drop it.',
-                                   h.messages, h.queue, h."group", h."offset", h.partition))
+                                   'partition %s. %s If nobody uses the group, drop it: SELECT queen.drop_consumer_group(%s);',
+                                   h.messages, h.queue, h."group", h."offset", h.partition,
+                                   CASE WHEN s.registered THEN 'If that job rests before a retry, queen.run_now ends its pause.'
+                                        WHEN NOT s.registered THEN 'It pops only the partitions that it names.'
+                                        ELSE 'It has waited for the queue, or popped its namespace or task, but has never read it.' END,
+                                   concat_ws(', ', quote_literal(h."group"), CASE WHEN s.gid IS NOT NULL THEN quote_literal(h.queue) END)))
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
+           JOIN queen.queue q ON q.tenant = me AND q.name = h.queue
+           LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = h."group"
           WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
+         UNION ALL
+        SELECT array_position(severities, d.severity), 0, 0, NULL::timestamptz, json_build_object(
+                   'kind', 'disk_low', 'freeBytes', d.free_bytes, 'totalBytes', d.total_bytes,
+                   'queue', (SELECT l.queue FROM longest l ORDER BY l.messages DESC, l.queue LIMIT 1),
+                   'count', (SELECT coalesce(max(l.messages), 0) FROM longest l),
+                   'text', format('Only %s of %s are free on the disk. When it is full, all writes fail. Add space, shorten '
+                                  'retention, or drop unused groups.%s', pg_size_pretty(d.free_bytes), pg_size_pretty(d.total_bytes),
+                                  (SELECT ' The longest queues: ' || string_agg(format('%s (%s messages%s)', l.queue, l.messages,
+                                              ', kept for ' || l.holders), '; ' ORDER BY l.messages DESC, l.queue) || '.' FROM longest l)))
+          FROM queen.disk_space() d WHERE d.severity IS NOT NULL
          UNION ALL
         (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
                     'kind', 'partitions_held', 'queue', h.queue, 'group', h."group", 'count', h.partitions,
@@ -8226,7 +8287,7 @@ BEGIN
         (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule keep_schedule run_timers'),
         (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases begin_once finish_once fail_once process_once original_message declare_events has_handler has_work job_setup pop_each pop_events pop_jobs refuse_job report_worker'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
-        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs list_jobs rate stalls'),
+        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group declare_jobs drop_consumer_group drop_queue erase keep_rate run_jobs_now run_now'),
         (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
@@ -8301,7 +8362,7 @@ REVOKE ALL ON FUNCTION queen.key_problems() FROM PUBLIC;
 --
 -- It works on all queues of the session's tenant, and also merges counters. queen does the same by itself in small
 -- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work at once.
--- Only those steps remove empty partitions.
+-- Only those steps remove empty partitions. Each call searches the next 64 partitions of each group for unused rows.
 -- Like each automatic round, it also checks the next 1,000 partitions of all tenants for lost delivery hints.
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
@@ -12441,13 +12502,17 @@ CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints,
        CASE WHEN m.spent > 0 AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
             THEN greatest(clock_timestamp() - m.due_at, '0') ELSE '0' END AS behind,
-       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partition', p.name, 'offset', h."offset",
-                                                     'messages', h.messages) ORDER BY h.messages DESC), '[]')
-          FROM json_to_recordset(m.held::json) h(gid bigint, pid bigint, "offset" bigint, messages bigint)
-          JOIN queen.subscription s ON s.gid = h.gid
-          JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
-          JOIN queen.partition p ON p.pid = h.pid
-         WHERE h.messages > 0) AS held,
+       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', coalesce(s.name, h.absent_group), 'partition', p.name,
+                                                     'offset', h."offset", 'messages', h.messages) ORDER BY h.messages DESC), '[]')
+          FROM json_to_recordset(m.held::json) h(qid bigint, gid bigint, absent_group text, pid bigint, "offset" bigint, messages bigint)
+          JOIN queen.queue q ON q.qid = h.qid AND q.tenant = queen.current_tenant()
+         CROSS JOIN LATERAL (SELECT w.name FROM queen.partition w WHERE w.pid = h.pid OFFSET 0) p
+          LEFT JOIN queen.subscription s ON s.gid = h.gid
+         -- Leave out a group that was dropped since, and an absent one that has arrived.
+         WHERE h.messages > 0 AND (s.gid IS NOT NULL OR h.absent_group IN (
+                   SELECT f.consumer_group FROM queen.first_poll f WHERE f.tenant = q.tenant
+                    UNION SELECT f.consumer_group FROM queen.first_wait f WHERE f.tenant = q.tenant AND f.queue = q.name
+                   EXCEPT SELECT g.name FROM queen.subscription g WHERE g.qid = q.qid))) AS held,
        (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partitions', h.empty_partitions)
                                   ORDER BY h.empty_partitions DESC), '[]')
           FROM json_to_recordset(m.held::json) h(gid bigint, empty_partitions bigint)
@@ -12566,6 +12631,7 @@ GRANT EXECUTE ON PROCEDURE queen.wait_job(text, uuid, int, text, text) TO queen_
 GRANT EXECUTE ON FUNCTION queen.blocking_transactions() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.count_jobs(jsonb, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.disk_space() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job(text, uuid, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job_counts(text, text) TO queen_viewer, queen_sidecar;

@@ -1,4 +1,4 @@
-//! SQL functions that run maintenance, which deletes expired messages and unused rows.
+//! SQL functions that run maintenance, which deletes expired messages and unused rows, and that tell how much room is left.
 
 use crate::api::arguments;
 use crate::broker::housekeeping::retention::Removed;
@@ -9,10 +9,13 @@ use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::procedure;
 use crate::pg::process::clock;
+use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
+use crate::tables::compatible_release;
 use pgrx::pg_sys::Datum;
+use queen_core::defaults::Rule;
 
 pub fn maintain(call: &Call, _: NoArguments) -> Result<Datum> {
     let done = round::run_all(&Tables::default(), settings::tenant()?)?;
@@ -48,4 +51,20 @@ pub fn run_maintenance(call: &Call, args: RunMaintenanceArguments<'_>) -> Result
     });
     let result = serde_json::json!({"nextMs": next.as_millis() as u64});
     Ok(call.row(&[Value::Jsonb(&result.to_string())]))
+}
+
+pub fn disk_space(call: &Call, _: NoArguments) -> Result<Datum> {
+    let mut rows = call.rows();
+    if let Some(disk) = reserve::disk_of_messages() {
+        let level = disk.level(settings::low_disk_percent());
+        let severity = match level {
+            "ok" => None,
+            _ if !Rule::LowDiskIsFault.holds_with(compatible_release::defaults()) => Some("info"),
+            "low" => Some("warning"),
+            _ => Some("critical"),
+        };
+        let bytes = |bytes: u64| Value::Int8(i64::try_from(bytes).unwrap_or(i64::MAX));
+        rows.put(&[bytes(disk.free_bytes), bytes(disk.total_bytes), Value::Text(level), Value::opt_text(severity)]);
+    }
+    rows.done()
 }

@@ -8,7 +8,6 @@ use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
-use crate::tables::{partition, subscription};
 use queen_core::id::lease_id;
 use std::collections::HashSet;
 
@@ -362,11 +361,6 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
     due.deliveries.truncate(limit);
     bounded.end();
     due
-}
-
-/// Deletes the deliveries of consumer groups and partitions that no longer exist.
-pub fn remove_orphans() -> i64 {
-    subscription::delete_rows_without_group("delivery") + partition::delete_rows_without_partition("delivery")
 }
 
 /// Locks the rows that [`remove_all`] deletes, in its order.

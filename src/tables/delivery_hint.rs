@@ -9,7 +9,6 @@ use crate::pg::shared::hint_times;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
-use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 
@@ -160,18 +159,13 @@ pub fn delete_of_queue(qid: i64) {
     delete_where("gid IN (SELECT gid FROM queen.subscription WHERE qid = $1)", qid);
 }
 
-/// Leaves locked hints to [`delete_orphans`], because the pop that holds one may be waiting for the caller.
+/// Leaves locked hints to housekeeping, because the pop that holds one may be waiting for the caller.
 fn delete_where(condition: &str, key: i64) {
     let statement = format!(
         "DELETE FROM queen.ready \
           WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.ready WHERE {condition} FOR UPDATE SKIP LOCKED))"
     );
     spi::execute("deleting delivery hints", &statement, &[key.into()]);
-}
-
-/// Deletes the rows of the table `ready` whose group or partition no longer exists.
-pub fn delete_orphans() -> i64 {
-    subscription::delete_rows_without_group("ready") + partition::delete_rows_without_partition("ready")
 }
 
 /// A delivery hint that is due: a row that tells a group where it may find messages now.

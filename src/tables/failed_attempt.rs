@@ -60,13 +60,14 @@ pub fn replace(tables: &Tables, attempt: &FailedAttempt) {
 
 /// Deletes the rows that are not valid any more, usually because their message is settled.
 pub fn remove_outdated() {
+    // `OFFSET 0` keeps the planner from reading all cursors.
     let statement = "DELETE FROM queen.failed_attempt WHERE ctid = ANY (ARRAY( \
          SELECT f.ctid FROM queen.failed_attempt f \
           WHERE NOT EXISTS (SELECT FROM (SELECT gid, pid, generate_series(first_offset, last_offset) AS at_offset, failures \
                                            FROM queen.delivery WHERE failures > 0) d \
                              WHERE (d.gid, d.pid, d.at_offset, d.failures) = (f.gid, f.pid, f.at_offset, f.failures)) \
             AND NOT EXISTS (SELECT FROM queen.cursor c \
-                             WHERE (c.gid, c.pid, c.retries) = (f.gid, f.pid, f.failures) AND c.committed < f.at_offset) \
+                             WHERE (c.gid, c.pid, c.retries) = (f.gid, f.pid, f.failures) AND c.committed < f.at_offset OFFSET 0) \
             FOR UPDATE OF f SKIP LOCKED))";
     spi::execute("deleting the errors of settled messages", statement, &[]);
 }

@@ -1,6 +1,5 @@
 //! Deletes from `outcome` and `job_value`, whose rows both belong to an offset of a group, and end with its message.
 
-use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
@@ -65,28 +64,5 @@ pub fn delete_range(tables: &Tables, gid: i64, pid: i64, offsets: RangeInclusive
 pub fn delete_of_group(tables: &Tables, gid: i64) {
     for table in [tables.outcome(), tables.job_value()] {
         delete_matching(&table.borrow(), &[eq(1, Value::Int8(gid))]);
-    }
-}
-
-/// Deletes the rows that were committed after their message or their group was deleted. Reads one row for each group and
-/// partition.
-pub fn remove_orphans(tables: &Tables) {
-    for table in ["outcome", "job_value"] {
-        let statement = format!(
-            "WITH RECURSIVE place AS ( \
-                 (SELECT gid, pid, at_offset FROM queen.{table} ORDER BY 1, 2, 3 LIMIT 1) UNION ALL \
-                 SELECT n.* FROM place p, LATERAL (SELECT gid, pid, at_offset FROM queen.{table} \
-                     WHERE (gid, pid, at_offset) > (p.gid, p.pid, $1) ORDER BY 1, 2, 3 LIMIT 1) n) \
-             SELECT p.gid, p.pid, d.upto FROM place p, LATERAL (SELECT CASE \
-                     WHEN (SELECT s.gid FROM queen.subscription s WHERE s.gid = p.gid) IS NULL \
-                       OR p.pid > 0 AND (SELECT t.pid FROM queen.partition t WHERE t.pid = p.pid) IS NULL THEN $1 \
-                     ELSE (SELECT max(t.upto) FROM queen.trimmed t WHERE t.pid = p.pid) END OFFSET 0) d (upto) \
-              WHERE p.at_offset <= d.upto"
-        );
-        let places = spi::select("looking for unused outcomes", &statement, &[i64::MAX.into()], |row| {
-            let number = |column: usize| row[column].value::<i64>().map(Option::unwrap_or_default);
-            Ok((number(1)?, number(2)?, number(3)?))
-        });
-        places.into_iter().for_each(|(gid, pid, upto)| delete_range(tables, gid, pid, 0..=upto));
     }
 }

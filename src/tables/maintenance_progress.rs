@@ -1,13 +1,16 @@
 //! The single row of `queen.maintenance_progress`: the state of automatic maintenance.
 
 use crate::pg::calls::spi::{self, read_time};
+use crate::tables::maintenance_bookmarks::Bookmarks;
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     pub qid: i64,
+    /// 0 for a group that is absent from the queue, which has a name instead.
     pub gid: i64,
+    pub absent_group: Option<String>,
     /// The group's first unsettled message, in one of the partitions.
     pub pid: i64,
     pub offset: i64,
@@ -19,12 +22,15 @@ pub struct Held {
 impl Held {
     /// Keeps one entry for each group, with the place of the larger part, and only the largest entries.
     pub fn add_to(self, list: &mut Vec<Held>) {
-        const MAX_GROUPS: usize = 20;
-        match list.iter_mut().find(|known| known.gid == self.gid) {
+        const MAX_GROUPS: usize = 100;
+        match list.iter_mut().find(|known| known.has_group_of(&self)) {
             Some(known) => {
-                let larger = if self.messages > known.messages { self } else { *known };
-                let empty_partitions = known.empty_partitions + self.empty_partitions;
-                *known = Held { messages: known.messages + self.messages, empty_partitions, ..larger };
+                if self.messages > known.messages {
+                    known.pid = self.pid;
+                    known.offset = self.offset;
+                }
+                known.messages += self.messages;
+                known.empty_partitions += self.empty_partitions;
             }
             None => {
                 list.sort_by_key(|held| -held.messages - held.empty_partitions);
@@ -33,14 +39,29 @@ impl Held {
             }
         }
     }
+
+    /// Keeps these counts of an earlier pass in the `list` of one that has skipped partitions.
+    pub fn carry_over(&self, list: &mut Vec<Held>) {
+        match list.iter_mut().find(|known| known.has_group_of(self)) {
+            Some(known) => {
+                known.messages = known.messages.max(self.messages);
+                known.empty_partitions = known.empty_partitions.max(self.empty_partitions);
+            }
+            None => self.clone().add_to(list),
+        }
+    }
+
+    fn has_group_of(&self, other: &Held) -> bool {
+        (self.qid, self.gid, &self.absent_group) == (other.qid, other.gid, &other.absent_group)
+    }
 }
 
 /// Progress of automatic maintenance. Times are in microseconds since 2000-01-01 UTC. Durations are in microseconds.
 pub struct Progress {
     /// Id of the queue with which maintenance continues, or 0 if maintenance starts again with the first queue.
     pub qid: i64,
-    pub pid: i64,
-    /// The same for the summaries, which follow retention.
+    pub bookmarks: Bookmarks,
+    /// The queue and partition with which the summaries go on, after retention.
     pub summarized: (i64, i64),
     pub due_at: i64,
     /// Time that maintenance has spent so far on its current round through all queues.
@@ -66,13 +87,15 @@ impl Progress {
     /// time run maintenance.
     pub fn read() -> Progress {
         let statement = "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at, deleting, has_left_some, \
-                tidied_parts, held_so_far, held, summarized_qid, summarized_pid FROM queen.maintenance_progress";
+                tidied_parts, held_so_far, held, summarized_qid, summarized_pid, bookmarks FROM queen.maintenance_progress";
         let progress = spi::select("reading the progress of maintenance", statement, &[], |row| {
             let list =
                 |n: usize| row[n].value().map(|text| serde_json::from_str(text.unwrap_or("")).unwrap_or_default());
+            let mut bookmarks: Bookmarks = serde_json::from_str(row[15].value()?.unwrap_or("")).unwrap_or_default();
+            bookmarks.pass.after.pid = row[2].value()?.unwrap_or_default();
             Ok(Progress {
                 qid: row[1].value()?.unwrap_or_default(),
-                pid: row[2].value()?.unwrap_or_default(),
+                bookmarks,
                 due_at: read_time(&row[3])?.unwrap_or_default(),
                 spent: row[4].value()?.unwrap_or_default(),
                 last_spent: row[5].value()?.unwrap_or_default(),
@@ -89,13 +112,20 @@ impl Progress {
         progress.into_iter().next().unwrap_or_else(|| pgrx::error!("queen.maintenance_progress has no row"))
     }
 
+    /// Lets the round go on at the start of this queue.
+    pub fn turn_to(&mut self, qid: i64) {
+        self.qid = qid;
+        self.bookmarks.groups = Default::default();
+        self.bookmarks.pass = Default::default();
+    }
+
     pub fn write(&self) {
         let statement = "UPDATE queen.maintenance_progress SET qid = $1, pid = $2, due_at = $3, spent = $4, last_spent = $5, \
                 ended_at = $6, tidied_at = $7, deleting = $8, has_left_some = $9, tidied_parts = $10, \
-                held_so_far = $11, held = $12, summarized_qid = $13, summarized_pid = $14";
+                held_so_far = $11, held = $12, summarized_qid = $13, summarized_pid = $14, bookmarks = $15";
         let args = [
             self.qid.into(),
-            self.pid.into(),
+            self.bookmarks.pass.after.pid.into(),
             spi::time(self.due_at),
             self.spent.into(),
             self.last_spent.into(),
@@ -108,15 +138,17 @@ impl Progress {
             serde_json::json!(self.held).to_string().into(),
             self.summarized.0.into(),
             self.summarized.1.into(),
+            serde_json::json!(self.bookmarks).to_string().into(),
         ];
         spi::execute("writing the progress of maintenance", statement, &args);
     }
 }
 
-/// Stores what groups hold, and leaves the state of the round.
-pub fn write_held(held: &[Held]) {
-    let args = [serde_json::json!(held).to_string().into()];
-    spi::execute("writing the progress of maintenance", "UPDATE queen.maintenance_progress SET held = $1", &args);
+/// Stores what `maintain` has found, and leaves the times of the round.
+pub fn write_findings(held: &[Held], bookmarks: &Bookmarks) {
+    let args = [serde_json::json!(held).to_string().into(), serde_json::json!(bookmarks).to_string().into()];
+    let statement = "UPDATE queen.maintenance_progress SET held = $1, bookmarks = $2";
+    spi::execute("writing the progress of maintenance", statement, &args);
 }
 
 /// Where the search for lost delivery hints continues: in this queue and group, after this partition.

@@ -10,7 +10,6 @@ use crate::pg::shared::group_changes;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::newest_row::NewestRowCache;
-use crate::tables::{partition, subscription};
 use queen_core::delivery::parallel::{Received, Writer};
 
 thread_local! {
@@ -189,26 +188,29 @@ pub fn forget_places() {
     LAST_ROW.with(NewestRowCache::clear);
 }
 
+pub fn has_several_rows(tables: &Tables, gid: i64, pid: i64) -> bool {
+    let table = tables.parallel_cursor().borrow();
+    let mut scan = scan_from(&table, gid, pid, 0, Visibility::CommittedNow);
+    scan.forward().is_some() && scan.forward().is_some()
+}
+
 /// Deletes the cursors that newer ones have replaced. They reappear if the pop that deleted them rolls back after
 /// another pop has built on it. Does not wait for locked rows, because a consumer's transaction may stay open for long.
-pub fn remove_outdated() -> i64 {
+pub fn remove_outdated(gid: i64, pid: i64) -> i64 {
     let parallel = "DELETE FROM queen.parallel_cursor WHERE ctid = ANY (ARRAY( \
-           SELECT c.ctid FROM queen.parallel_cursor c WHERE c.seq < \
-             (SELECT n.oldest FROM queen.parallel_cursor n WHERE n.gid = c.gid AND n.pid = c.pid \
+           SELECT c.ctid FROM queen.parallel_cursor c WHERE c.gid = $1 AND c.pid = $2 AND c.seq < \
+             (SELECT n.oldest FROM queen.parallel_cursor n WHERE n.gid = $1 AND n.pid = $2 \
                ORDER BY n.seq DESC LIMIT 1) \
               FOR UPDATE SKIP LOCKED))";
     // Only 0.1.0 could leave an ordered cursor beside a parallel one.
     let ordered = "DELETE FROM queen.cursor WHERE ctid = ANY (ARRAY( \
            SELECT c.ctid FROM queen.cursor c \
-            WHERE EXISTS (SELECT FROM queen.parallel_cursor p WHERE p.gid = c.gid AND p.pid = c.pid) \
+            WHERE c.gid = $1 AND c.pid = $2 AND EXISTS (SELECT FROM queen.parallel_cursor p WHERE p.gid = $1 AND p.pid = $2) \
               FOR UPDATE SKIP LOCKED))";
-    [parallel, ordered].into_iter().map(|statement| spi::execute("removing outdated cursors", statement, &[])).sum()
-}
-
-/// Deletes the rows of the table `parallel_cursor` whose group or partition no longer exists.
-pub fn remove_orphans() -> i64 {
-    subscription::delete_rows_without_group("parallel_cursor")
-        + partition::delete_rows_without_partition("parallel_cursor")
+    [parallel, ordered]
+        .into_iter()
+        .map(|statement| spi::execute("removing outdated cursors", statement, &[gid.into(), pid.into()]))
+        .sum()
 }
 
 /// Moves a group's cursor, so that the group continues to read the partition after the offset `upto`. The caller must

@@ -1,6 +1,5 @@
 //! Reads, creates and locks partitions.
 
-use crate::pg::calls::spi;
 use crate::pg::commit::advisory_lock::{Resource, lock, share, unlock};
 use crate::pg::commit::{transaction, turn};
 use crate::pg::process::clock;
@@ -286,30 +285,11 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
     changed_partition::note_deletion(tables, partition.qid, partition.pid, segment::Size::default());
 }
 
-/// Deletes the rows of `table` that belong to partitions that no longer exist. Skips rows that other transactions have
-/// locked.
-pub(super) fn delete_rows_without_partition(table: &str) -> i64 {
-    spi::as_owner(|client| {
-        // Ignore negative partition ids, which in the table `ready` tell pops to search many partitions.
-        let gone = format!(
-            "SELECT DISTINCT pid FROM queen.{table} t WHERE pid > 0 \
-              AND NOT EXISTS (SELECT FROM queen.partition p WHERE p.pid = t.pid)"
-        );
-        let mut pids = Vec::new();
-        for row in client.select(&gone, None, &[])? {
-            // Do not mistake a partition that another transaction is still creating for a dropped one.
-            pids.extend(row["pid"].value::<i64>()?.filter(|&pid| !is_known(&Tables::default(), pid)));
-        }
-        if pids.is_empty() {
-            return Ok(0);
-        }
-        let delete = format!(
-            "DELETE FROM queen.{table} WHERE ctid = ANY (ARRAY( \
-               SELECT ctid FROM queen.{table} WHERE pid = ANY ($1) FOR UPDATE SKIP LOCKED))"
-        );
-        Ok::<_, pgrx::spi::Error>(client.update(&delete, None, &[pids.into()])?.len() as i64)
-    })
-    .unwrap_or_else(|e| pgrx::error!("removing rows of dropped partitions: {e}"))
+/// Returns whether the partition is gone, or an open transaction is removing it.
+pub fn is_being_removed(tables: &Tables, pid: i64) -> bool {
+    let table = tables.partition().borrow();
+    let mut scan = table.scan(1, &[eq(1, Value::Int8(pid))], Visibility::IncludingUncommitted);
+    scan.forward().is_none() || matches!(scan.in_progress(), Some(InProgress::Delete(_)))
 }
 
 /// Prevents other transactions from dropping the partition until this transaction ends, without blocking pushes.

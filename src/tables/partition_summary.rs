@@ -6,6 +6,7 @@ use crate::pg::rows::index_scan::{Compare, Key, LatestSnapshot, Visibility, cmp,
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
+use crate::tables::group_rows::Place;
 use std::ops::{AddAssign, SubAssign};
 
 const BY_PID: usize = 0;
@@ -184,4 +185,9 @@ pub fn page(
     read(&[queue, eq(2, Value::Time(time)), cmp(3, beyond, Value::Int8(pid))]);
     read(&[queue, cmp(2, beyond, Value::Time(time))]);
     found
+}
+
+/// Returns the place of the next summary, oldest first. For the holder of housekeeping's lock, who needs no snapshot.
+pub fn next_by_oldest(tables: &Tables, qid: i64, after: Place) -> Option<Place> {
+    after.next_in(&tables.partition_summary().borrow(), Order::OldestFirst as usize, qid, [2, 1])
 }

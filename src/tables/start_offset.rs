@@ -3,7 +3,6 @@
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
-use crate::tables::{partition, subscription};
 
 /// Returns the offset behind which the group gets all messages, whatever their time.
 pub fn find(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
@@ -16,8 +15,4 @@ pub fn lower_to(tables: &Tables, gid: i64, pid: i64, after: i64) {
     if find(tables, gid, pid).is_none_or(|known| known > after) {
         tables.start_offset().borrow().insert(&[gid, pid, after].map(Value::Int8));
     }
-}
-
-pub fn remove_orphans() -> i64 {
-    subscription::delete_rows_without_group("start_offset") + partition::delete_rows_without_partition("start_offset")
 }

@@ -82,6 +82,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("log_line_prefix", "%m [%p] %q%u@%d "),
     ("log_error_verbosity", "verbose"),
     ("timezone", "UTC"),
+    // No list of problems may depend on this machine's disk.
+    ("queen.low_disk_percent", "0"),
 ];
 
 /// The setting for a cluster whose tests run maintenance, replays or timers themselves. Shared clusters have it,

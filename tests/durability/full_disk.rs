@@ -143,3 +143,47 @@ async fn the_steps_of_the_manual_free_a_disk_with_many_partitions() {
     assert_eq!(session.pop("'q', batch => 100, max_partitions => 0").await.len(), 100);
     assert_eq!(session.pop("'other'").await.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_low_disk_is_a_problem_that_names_the_longest_queues_of_the_tenant() {
+    let cluster = Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER, ("queen.low_disk_percent", "15")]);
+    let Some(disk) = SmallDisk::mount(&cluster, "size=40m") else { return };
+    cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
+    cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
+    cluster.psql("shop", "CREATE EXTENSION queen");
+    let session = Session::open(&cluster, "shop").await;
+    session.append("orders", "p", &["a", "b", "c"]).await;
+    session.append("mails", "p", &["d", "e"]).await;
+    session.pop("'orders', 'billing', subscription_mode => 'all'").await;
+    let leave_free = async |percent: i32| {
+        let excess = format!("SELECT free_bytes - total_bytes * {percent} / 100 FROM queen.disk_space()");
+        let filler = vec![1; session.number(&excess).await as usize];
+        std::fs::write(disk.0.join(format!("filler{percent}")), filler).expect("room");
+    };
+    let problem = async |column: &str| {
+        session.one(&format!("SELECT coalesce(max({column}), '') FROM queen.problems() WHERE kind = 'disk_low'")).await
+    };
+    leave_free(17).await;
+    assert_eq!(problem("severity").await, "");
+    leave_free(13).await;
+    assert_eq!(problem("severity").await, "info");
+    for (defaults, severity) in [("0.4", "info"), ("0.5", "warning")] {
+        session.run(&format!("SELECT queen.use_defaults('{defaults}')")).await;
+        assert_eq!(problem("severity").await, severity);
+    }
+    leave_free(4).await;
+    assert_eq!(problem("severity || ' ' || queue").await, "critical orders");
+    let queues = "substring(description FROM 'longest queues: (.*)')";
+    assert_eq!(problem(queues).await, "orders (3 messages, kept for billing); mails (2 messages).");
+    let metrics = session.one(include_str!("../../sidecar/sql/dlq_metrics.sql")).await;
+    let metrics: Vec<serde_json::Value> = serde_json::from_str(&metrics).expect("JSON");
+    assert_eq!(
+        metrics.iter().find(|metric| metric["name"] == "queen_disk_low").expect("the metric")["values"][0][1],
+        2
+    );
+
+    session.run("SET queen.tenant = '00000000-0000-0000-0000-000000000002'").await;
+    assert_eq!([problem("severity").await, problem("queue").await, problem(queues).await], ["critical", "", ""]);
+    session.run("SET queen.low_disk_percent = 0").await;
+    assert_eq!(problem("severity").await, "");
+}

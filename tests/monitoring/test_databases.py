@@ -17,6 +17,7 @@ SERIES = [
     ("queen_database_up", "", "1+0", "0+0"),
     ("queen_shard_up", 'shard="1"', "1+0", "0+0"),
     ("queen_database_bytes", "", "90000000000+0", "20000000000+100000000"),
+    ("queen_disk_low", "", "0+0", "2+0"),
     ("queen_keys_invalid", "", "0+0", "1+0"),
     ("queen_maintenance_age_seconds", "", "1+0", "4000+0"),
     ("queen_retention_behind_seconds", "", "0+0", "700+0"),

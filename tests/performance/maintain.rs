@@ -73,3 +73,33 @@ async fn idle_maintain_writes_the_same_wal_with_10_and_10_000_fingerprints() {
     report.ratio("maintain/WAL of an idle call", 1.5, written.0, written.1);
     report.assert_within_limits();
 }
+
+/// Creates old keys that one group has settled, and another never reads.
+async fn create_held_keys(keys: usize) -> Backend {
+    let backend = Backend::open(&cluster().fresh_database().await).await;
+    let each_key = format!("generate_series(1, {keys}) n");
+    for statement in [
+        r#"SELECT queen.configure('q', '{"completedRetentionSeconds": 60, "retentionSeconds": 86400}')"#,
+        "SELECT queen.pop('q', name, subscription_mode => 'all') FROM unnest('{fast, gone}'::text[]) name",
+        &format!("SELECT count(queen.push('q', '1', n::text)) FROM {each_key}"),
+        &format!("SELECT count(*) FROM {each_key}, queen.pop('q', 'fast', partition => n::text, auto_ack => true)"),
+        "UPDATE queen.segment SET created_at = created_at - interval '1 hour'",
+        "UPDATE queen.partition SET created_at = created_at - interval '1 hour'",
+        "SELECT queen.maintain()",
+    ] {
+        backend.run(statement).await;
+    }
+    backend
+}
+
+#[queen_tests::on_ordered_engine]
+async fn a_round_does_not_visit_all_keys_that_a_group_holds() {
+    let (few, many) = (create_held_keys(300).await, create_held_keys(3000).await);
+    let round = async |backend: &Backend| {
+        backend.run("UPDATE queen.maintenance_progress SET due_at = '-infinity', tidied_at = NULL").await;
+        backend.cost(1, backend.run("CALL queen.run_maintenance(600000)")).await
+    };
+    let mut report = Report::default();
+    report.compare("a round that tidies", 2.0, &few, &many, round).await;
+    report.assert_within_limits();
+}

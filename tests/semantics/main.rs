@@ -117,6 +117,8 @@ mod release;
 mod repeated_ids;
 mod replaced_messages;
 mod retention;
+mod retention_holders;
+mod retention_idle_keys;
 mod retention_pace;
 mod retry;
 mod run_now;

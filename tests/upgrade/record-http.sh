@@ -38,6 +38,6 @@ QUEEN_TEST_REQUEST_LOG=$requests PGRX_PG_CONFIG_PATH=$pg_config \
     "$cargo" test "${packages[@]}" --test http -- --quiet --test-threads=4 "${skipped[@]}"
 
 new_cluster "$cluster" unused
-start_cluster "$cluster" listen_addresses= port=5432 fsync=off timezone=UTC queen.background_worker=off
+start_cluster "$cluster" listen_addresses= port=5432 fsync=off timezone=UTC queen.background_worker=off queen.low_disk_percent=0
 PGHOST=$cluster PGPORT=5432 PGUSER=postgres python3 -B tests/upgrade/http_replay/main.py record "$folder" \
     --program "$QUEEN_PROGRAM" --psql "$bin/psql" --requests "$requests"

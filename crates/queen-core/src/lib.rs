@@ -13,6 +13,7 @@ pub mod compatibility;
 pub mod deadline;
 pub mod defaults;
 pub mod delivery;
+pub mod disk_space;
 pub mod error;
 pub mod events;
 pub mod failure;

@@ -2671,6 +2671,7 @@ export interface LiveStatus {
             | "stalled"
             | "undecrypted"
             | "deleted_unread"
+            | "disk_low"
             | "blocking_transaction"
             | "dated_ahead"
             | "commits_queue_up"
@@ -2694,6 +2695,8 @@ export interface LiveStatus {
         flowId?: string | null
         pid?: number | null
         statement?: string
+        freeBytes?: number
+        totalBytes?: number
         what?: "group" | "schedule" | "flow"
         cause?: string
         shard?: number

@@ -14,7 +14,11 @@
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
---   not settled them or an earlier one. Also partition and offset of such a message.
+--   not settled them or an earlier one. Also partition and offset of such a message. Each such group is listed, also one that
+--   has only waited for the queue, or popped its namespace.
+-- - disk_low: less than queen.low_disk_percent of the disk is free (see queen.disk_space); critical below a third of that.
+--   It is info without the defaults 0.5. Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
+--   groups that keep their messages; queue and count are those of the longest.
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
 --   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
@@ -148,7 +152,21 @@ BEGIN
         SELECT q.name AS queue, s.name AS consumer_group, m.cause, sum(m.messages) AS messages, min(m.at) AS since
           FROM queen.missed_count m JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid)
          WHERE q.tenant = me AND m.at > now - interval '24 hours' GROUP BY 1, 2, 3),
-    -- Messages with the number of their deliveries that have ended without an answer.
+    -- A group keeps the messages that it has not settled, also before retention has found them old.
+    longest AS (
+        SELECT d.queue, d.messages, nullif(array_to_string(ARRAY(
+                   SELECT k.name
+                     FROM (SELECT h."group", h.messages
+                             FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, messages bigint)
+                            WHERE h.queue = d.queue
+                            UNION ALL
+                           SELECT g.consumer_group, g.total_lag FROM place g
+                            WHERE g.queue = d.queue AND g.gid IS NOT NULL AND g.total_lag > d.messages / 10) k(name, messages)
+                    GROUP BY k.name ORDER BY max(k.messages) DESC, k.name LIMIT 5), ', '), '') AS holders
+          FROM (SELECT w.queue, w.messages FROM depth w WHERE w.consumer_group IS NULL AND w.messages > 0
+                 ORDER BY w.messages DESC, w.queue LIMIT 3) d),
+    -- Messages with the number of their deliveries that have ended without an answer. A limit that the planner cannot see
+    -- makes it prefer the index to a table of empty pages.
     unanswered AS MATERIALIZED (
         SELECT g.queue, g.consumer_group, g.rank, nullif(g.options::json ->> 'maxDeliveries', '0') AS most, m.*
           FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
@@ -156,13 +174,13 @@ BEGIN
          CROSS JOIN LATERAL (
                (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
                        d.attempts - d.failures - (d.lease_id IS NOT NULL AND d.due_at > now)::int AS deliveries
-                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT 200)
+                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT (SELECT 200))
                 UNION ALL
                -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
                SELECT c.pid, c.passed + 1, 1,
                       (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
                           - c.retries - coalesce(c.expires_at > now, false)::int
-                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT 200)
+                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT (SELECT 200))
                         UNION
                        (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
                 CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
@@ -204,10 +222,26 @@ BEGIN
                     'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
                     'partition', h.partition, 'offset', h."offset",
                     'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
-                                   'partition %s. If that job rests before a retry, queen.run_now ends its pause. If nobody uses the group, drop it.',
-                                   h.messages, h.queue, h."group", h."offset", h.partition))
+                                   'partition %s. %s If nobody uses the group, drop it: SELECT queen.drop_consumer_group(%s);',
+                                   h.messages, h.queue, h."group", h."offset", h.partition,
+                                   CASE WHEN s.registered THEN 'If that job rests before a retry, queen.run_now ends its pause.'
+                                        WHEN NOT s.registered THEN 'It pops only the partitions that it names.'
+                                        ELSE 'It has waited for the queue, or popped its namespace or task, but has never read it.' END,
+                                   concat_ws(', ', quote_literal(h."group"), CASE WHEN s.gid IS NOT NULL THEN quote_literal(h.queue) END)))
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
+           JOIN queen.queue q ON q.tenant = me AND q.name = h.queue
+           LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = h."group"
           WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
+         UNION ALL
+        SELECT array_position(severities, d.severity), 0, 0, NULL::timestamptz, json_build_object(
+                   'kind', 'disk_low', 'freeBytes', d.free_bytes, 'totalBytes', d.total_bytes,
+                   'queue', (SELECT l.queue FROM longest l ORDER BY l.messages DESC, l.queue LIMIT 1),
+                   'count', (SELECT coalesce(max(l.messages), 0) FROM longest l),
+                   'text', format('Only %s of %s are free on the disk. When it is full, all writes fail. Add space, shorten '
+                                  'retention, or drop unused groups.%s', pg_size_pretty(d.free_bytes), pg_size_pretty(d.total_bytes),
+                                  (SELECT ' The longest queues: ' || string_agg(format('%s (%s messages%s)', l.queue, l.messages,
+                                              ', kept for ' || l.holders), '; ' ORDER BY l.messages DESC, l.queue) || '.' FROM longest l)))
+          FROM queen.disk_space() d WHERE d.severity IS NOT NULL
          UNION ALL
         (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
                     'kind', 'partitions_held', 'queue', h.queue, 'group', h."group", 'count', h.partitions,

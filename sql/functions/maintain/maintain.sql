@@ -2,7 +2,7 @@
 --
 -- It works on all queues of the session's tenant, and also merges counters. queen does the same by itself in small
 -- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work at once.
--- Only those steps remove empty partitions.
+-- Only those steps remove empty partitions. Each call searches the next 64 partitions of each group for unused rows.
 -- Like each automatic round, it also checks the next 1,000 partitions of all tenants for lost delivery hints.
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer

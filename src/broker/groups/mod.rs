@@ -2,6 +2,7 @@
 
 pub mod activity;
 pub mod drop;
+pub mod holders;
 pub mod idle;
 pub mod options;
 pub mod pause;

@@ -4,6 +4,7 @@
 //! **A removal must cost none of the partition's readers a message.** So a partition stays while anything knows it by its id, and its queue takes over
 //! its count of messages.
 
+use crate::broker::position;
 use crate::broker::position::progress::Readers;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
@@ -31,19 +32,24 @@ pub struct Removals {
 }
 
 impl Removals {
-    /// Removes a partition without messages, unless it is needed or another transaction is appending to it. Its cursors
-    /// remain until [`super::round`] deletes them.
-    pub fn try_remove(&mut self, tables: &Tables, readers: &Readers<'_>, partition: &Partition) {
+    /// Removes a partition without messages, unless it is needed or another transaction is appending to it. Returns
+    /// whether it is gone, with the positions of its readers.
+    pub fn try_remove(&mut self, tables: &Tables, readers: &Readers<'_>, partition: &Partition) -> bool {
         if self.is_needed(tables, readers, partition) || !partition::exclude_appends(tables, partition, IfLocked::Skip)
         {
-            return;
+            return false;
         }
         // An append may have committed before the lock.
         let tail = segment::tail(tables, partition.pid, Visibility::CommittedNow);
-        if tail.written_at.is_none() {
-            self.messages += tail.offset + 1;
-            partition::remove_empty(tables, partition);
+        if tail.written_at.is_some() {
+            return false;
         }
+        self.messages += tail.offset + 1;
+        partition::remove_empty(tables, partition);
+        for reader in &readers.all {
+            position::remove_with_partition(tables, reader.group.gid, partition.pid);
+        }
+        true
     }
 
     fn is_needed(&self, tables: &Tables, readers: &Readers<'_>, partition: &Partition) -> bool {

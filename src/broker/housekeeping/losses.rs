@@ -1,6 +1,6 @@
 //! Records what retention takes from groups, before it deletes the evidence.
 
-use crate::broker::groups::start;
+use crate::broker::groups::holders;
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::{Progress, Readers, State};
 use crate::pg::process::clock;
@@ -39,10 +39,9 @@ impl Losses {
 
     /// Counts the messages of these segments for each group that is yet to find the queue.
     pub fn count_awaited(&mut self, tables: &Tables, queue: &Queue, segments: &[Head]) {
-        let with_start = |group: String| start::asked_since(tables, queue, &group).map(|since| (group, since, 0));
-        let awaited = self
-            .awaited
-            .get_or_insert_with(|| early_loss::absent_groups(queue).into_iter().filter_map(with_start).collect());
+        let awaited = self.awaited.get_or_insert_with(|| {
+            holders::absent_groups(tables, queue).into_iter().map(|(group, since)| (group, since, 0)).collect()
+        });
         for (_, since, count) in awaited {
             *count += segments
                 .iter()

@@ -1,7 +1,10 @@
 //! Deletes what has expired or is unused. SQL calls this maintenance: `maintain`, `run_maintenance`.
 
+mod candidates;
 mod empty_partitions;
 pub mod erase;
+mod expiry;
+mod leftovers;
 pub mod losses;
 mod old_records;
 pub mod retention;

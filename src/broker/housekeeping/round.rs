@@ -8,12 +8,10 @@ use crate::broker::clock_steps;
 use crate::broker::consume::lost_hints;
 use crate::broker::dead_letters::plan;
 use crate::broker::groups::idle;
-use crate::broker::housekeeping::old_records;
-use crate::broker::housekeeping::retention::{self, EmptyPartition, Removed};
+use crate::broker::housekeeping::retention::{EmptyPartition, Removed};
 use crate::broker::housekeeping::summaries;
+use crate::broker::housekeeping::{candidates, expiry, leftovers, old_records};
 use crate::broker::inspect::stalls;
-use crate::broker::position;
-use crate::broker::storage::delivery_hints;
 use crate::broker::storage::delivery_hints::sweeps;
 use crate::error::Result;
 use crate::pg::calls::spi;
@@ -26,11 +24,12 @@ use crate::pg::values::row::IfLocked;
 use crate::settings;
 use crate::tables::early_loss;
 use crate::tables::hold::{self, Hold};
+use crate::tables::maintenance_bookmarks::{Bookmarks, LeftoverSearch, Pass};
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
-    group_offsets, group_replay, missed_count, queue, rate_window, refused_job, restored_table, stored_time,
-    subscriber_claim, worker_claim, worker_report,
+    group_replay, missed_count, queue, rate_window, refused_job, restored_table, stored_time, subscriber_claim,
+    worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -69,6 +68,13 @@ impl Scope {
         hold::begin_work().map(|()| scope)
     }
 
+    fn remove_leftovers(self, search: &mut LeftoverSearch, until: Option<i64>) -> old_records::Deleted {
+        match self {
+            Scope::All => leftovers::remove(&Tables::default(), search, until),
+            Scope::NoQueues => old_records::Deleted::default(),
+        }
+    }
+
     fn tidy_parts(self) -> &'static [fn() -> i64] {
         match self {
             Scope::All => &TIDY,
@@ -105,7 +111,7 @@ pub fn step_of(length: Duration) -> Duration {
         && (scope == Scope::NoQueues || summaries::step(&mut progress, until))
         && (!tidies || tidy_until(&mut progress, scope, until));
     if has_passed_all {
-        (progress.qid, progress.pid) = (0, 0);
+        progress.turn_to(0);
         progress.summarized = (0, 0);
         progress.held = std::mem::take(&mut progress.held_so_far);
         lost_hints::heal(&Tables::default(), None);
@@ -145,9 +151,10 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     let mut visited = HashSet::new();
     for queue in if scope == Scope::All { queue::of_tenant(tables, tenant)? } else { Vec::new() } {
         visited.insert(queue.qid);
-        idle::drop_idle(tables, &queue)?;
+        let mut from_start = Bookmarks::default();
+        idle::drop_idle(tables, &queue, &mut from_start.groups, None)?;
         sweeps::advance(tables, &queue, i64::MAX);
-        retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
+        expiry::apply(tables, &queue, &mut from_start, None, EmptyPartition::Keep, &mut removed);
     }
     if removed.lacked_room {
         pgrx::warning!(
@@ -159,27 +166,36 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
         reserve::release_for_traffic();
     }
     reserve::release_if_full();
-    record_held(tables, &visited, &removed.held);
+    let before = Progress::read();
+    let mut bookmarks = before.bookmarks.clone();
+    bookmarks.leftovers = LeftoverSearch { table: 0, gid: 0, ..bookmarks.leftovers };
+    let mut orphans = scope.remove_leftovers(&mut bookmarks.leftovers, None).rows;
+    record_findings(&before, &held_after(tables, &before.held, &visited, &removed.held), &bookmarks);
     summaries::write_all(tables, visited.iter().copied());
     lost_hints::heal(tables, Some(tenant));
     let [processed, ..] = old_records::KINDS.map(old_records::delete_all);
-    Ok(Some((removed, Tidied { orphans: scope.tidy_parts().iter().map(|part| part()).sum(), processed })))
+    orphans += scope.tidy_parts().iter().map(|part| part()).sum::<i64>();
+    Ok(Some((removed, Tidied { orphans, processed })))
 }
 
 /// Replaces the stored counts of held messages for the visited queues. Only a round counts empty partitions.
-fn record_held(tables: &Tables, visited: &HashSet<i64>, found: &[Held]) {
-    let before = Progress::read().held;
-    let mut held = before.clone();
+fn held_after(tables: &Tables, before: &[Held], visited: &HashSet<i64>, found: &[Held]) -> Vec<Held> {
+    let mut held = before.to_vec();
     held.iter_mut().filter(|one| visited.contains(&one.qid)).for_each(|one| one.messages = 0);
     held.retain(|one| one.messages + one.empty_partitions > 0 && queue::name_of(tables, one.qid).is_some());
-    found.iter().for_each(|one| one.add_to(&mut held));
+    found.iter().for_each(|one| one.clone().add_to(&mut held));
+    held
+}
+
+fn record_findings(before: &Progress, held: &[Held], bookmarks: &Bookmarks) {
     // This fails on a full disk, or with a snapshot from before the last round. The deletions must hold all the same.
     let write = || -> Result<()> {
-        maintenance_progress::write_held(&held);
+        maintenance_progress::write_findings(held, bookmarks);
         Ok(())
     };
-    if held != before
+    if (held != before.held || *bookmarks != before.bookmarks)
         && let Err(failure) = attempt(write)
+        && held != before.held
     {
         pgrx::warning!("maintenance has not recorded which groups hold retention back: {}", failure.into_message());
     }
@@ -188,6 +204,7 @@ fn record_held(tables: &Tables, visited: &HashSet<i64>, found: &[Held]) {
 /// Applies retention to each queue, continuing where the last maintenance step stopped. Returns `true` after the last
 /// queue, or `false` if it has to stop earlier, at the time `until`.
 fn apply_retention(progress: &mut Progress, until: i64) -> bool {
+    progress.bookmarks.shortcuts.retain(|_, shortcut| !candidates::has_ended(shortcut, clock::now()));
     let mut queues = 0;
     while let Some(qid) = queue::next_qid(&Tables::default(), progress.qid) {
         queues += 1;
@@ -195,34 +212,36 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
             return false;
         }
         if qid != progress.qid {
-            (progress.qid, progress.pid) = (qid, 0);
+            progress.turn_to(qid);
         }
         // If deleting the old messages of one queue fails, continue with the other queues.
         let mut removed = Removed::default();
-        let applied = attempt(|| apply_retention_to(qid, progress.pid, until, &mut removed));
+        let applied = attempt(|| apply_retention_to(qid, &mut progress.bookmarks, until, &mut removed));
         progress.deleting += removed.took;
         if removed.lacked_room {
             pgrx::warning!("the disk is full, so retention has left some expired messages");
         }
         progress.has_left_some |= removed.has_left_some;
-        removed.held.iter().for_each(|held| held.add_to(&mut progress.held_so_far));
+        progress.bookmarks.leftovers.removed_partitions += removed.partitions;
+        removed.held.into_iter().for_each(|held| held.add_to(&mut progress.held_so_far));
         match applied {
-            Ok(Some(pid)) => {
-                progress.pid = pid;
-                return false;
-            }
-            Ok(None) => {}
+            Ok(false) => return false,
+            Ok(true) => {}
             Err(failure) => {
                 warn_of_failure(qid, &failure.into_message());
                 reserve::release_if_full();
             }
         }
-        (progress.qid, progress.pid) = (qid + 1, 0);
+        if progress.bookmarks.pass.has_skipped {
+            let earlier = progress.held.iter().filter(|held| held.qid == qid);
+            earlier.for_each(|held| held.carry_over(&mut progress.held_so_far));
+        }
+        progress.turn_to(qid + 1);
     }
     true
 }
 
-/// Deletes old records, and then does the parts of [`TIDY`]. Returns `false` if it has to stop at the time `until`.
+/// Deletes old records, does the parts of [`TIDY`], and deletes leftovers. Returns `false` if it has to stop at the time `until`.
 fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
     let parts = scope.tidy_parts();
     loop {
@@ -233,6 +252,7 @@ fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
                 tidy();
                 true
             }
+            (None, None) if scope.remove_leftovers(&mut progress.bookmarks.leftovers, Some(until)).has_more => false,
             (None, None) => return true,
         };
         let now = clock::steady();
@@ -247,23 +267,23 @@ fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
     }
 }
 
-/// Deletes old messages in the queue's partitions whose ids are greater than the argument `after`. Returns the id of
-/// the last cleaned partition if it has to stop at the time `until`, or `None` if the queue is finished.
-fn apply_retention_to(qid: i64, after: i64, until: i64, removed: &mut Removed) -> Result<Option<i64>> {
+/// Drops a queue's idle groups, and deletes its expired messages. Returns `false` if it has to stop at the time `until`.
+fn apply_retention_to(qid: i64, bookmarks: &mut Bookmarks, until: i64, removed: &mut Removed) -> Result<bool> {
     let tables = Tables::default();
-    let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };
-    if after == 0 {
-        idle::drop_idle(&tables, &queue)?;
-        let began = clock::steady();
-        if !sweeps::advance(&tables, &queue, until) {
-            // This work does not recur, so it earns no pause.
-            removed.took += clock::steady() - began;
-            return Ok(Some(0));
-        }
+    let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(true) };
+    idle::drop_idle(&tables, &queue, &mut bookmarks.groups, Some(until))?;
+    if !bookmarks.groups.is_done {
+        return Ok(false);
+    }
+    let began = clock::steady();
+    if bookmarks.pass == Pass::default() && !sweeps::advance(&tables, &queue, until) {
+        // This work does not recur, so it earns no pause.
+        removed.took += clock::steady() - began;
+        return Ok(false);
     }
     let empty_partition =
         if compatible_release::read().removes_empty_partitions() { EmptyPartition::Drop } else { EmptyPartition::Keep };
-    retention::apply(&tables, &queue, after, Some(until), empty_partition, removed)
+    Ok(expiry::apply(&tables, &queue, bookmarks, Some(until), empty_partition, removed))
 }
 
 fn warn_of_failure(qid: i64, message: &str) {
@@ -279,13 +299,10 @@ pub struct Tidied {
 
 /// The ways to delete rows that nothing needs any more. Each returns how many rows of dropped groups and partitions it has
 /// deleted.
-const TIDY: [fn() -> i64; 7] = [
-    delivery_hints::remove_orphans,
-    position::remove_unused_rows,
+const TIDY: [fn() -> i64; 5] = [
     group_activity::remove_orphans,
     || {
         failed_attempt::remove_outdated();
-        group_offsets::remove_orphans(&Tables::default());
         0
     },
     || {

@@ -82,7 +82,7 @@ fn has_many_partitions(tables: &Tables, qid: i64) -> bool {
 /// leaves partitions active.
 fn visit(qid: i64, after: i64, caller: Caller) -> Option<i64> {
     // Queries with an old snapshot would see these rows, but not all that they describe.
-    if transaction::old_snapshot() || reserve::is_disk_low() {
+    if transaction::old_snapshot() || !reserve::has_room_to_spare() {
         return None;
     }
     attempt(|| summarize_queue(&Tables::default(), qid, after, caller)).unwrap_or_else(|failure| {
@@ -187,7 +187,7 @@ impl Pass<'_> {
                     return Some(partition.pid);
                 }
             }
-            if page.len() < PAGE || reserve::is_disk_low() {
+            if page.len() < PAGE || !reserve::has_room_to_spare() {
                 return None;
             }
         }

@@ -1,13 +1,14 @@
 //! Finds, moves and deletes positions of both kinds across the partitions of a lease or a group.
 
 use super::back_to_order;
-use crate::pg::commit::advisory_lock::Guard;
+use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery::{self, Delivery};
+use crate::tables::group_rows::{GroupRows, Place};
+use crate::tables::parallel_cursor;
 use crate::tables::subscription::Subscription;
-use crate::tables::{parallel_cursor, start_offset};
 
 /// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
@@ -136,11 +137,23 @@ pub fn remove_all(tables: &Tables, groups: &[Subscription]) -> i64 {
     removed
 }
 
-/// Deletes the rows of dropped groups and partitions, and cursors that newer ones have replaced. Returns their number.
-pub fn remove_unused_rows() -> i64 {
-    cursor::remove_orphans()
-        + delivery::remove_orphans()
-        + start_offset::remove_orphans()
-        + parallel_cursor::remove_orphans()
-        + parallel_cursor::remove_outdated()
+/// Deletes a group's position in a partition that this transaction has removed. It never waits, and leaves the rows that
+/// another transaction uses to the search for leftovers.
+pub fn remove_with_partition(tables: &Tables, gid: i64, pid: i64) {
+    let place = Place { pid, ..Place::START };
+    GroupRows::Cursors.delete_at(tables, gid, place);
+    GroupRows::StartOffsets.delete_at(tables, gid, place);
+    // A pop replaces a parallel cursor without a row lock. Once it has this lock, it sees the deletion.
+    if let Some(_no_pop) = Guard::exclusive(Resource::ParallelCursor(gid, pid), IfLocked::Skip)
+        && let Some(rows) = parallel_cursor::lock_committed(tables, gid, pid).filter(|rows| !rows.is_empty())
+    {
+        parallel_cursor::delete_locked(tables, &rows);
+        GroupRows::Deliveries.delete_at(tables, gid, place);
+    }
+}
+
+/// Deletes the cursors of a parallel partition that newer ones have replaced. Returns their number.
+pub fn remove_outdated(tables: &Tables, gid: i64, pid: i64) -> i64 {
+    let may_have_some = parallel_cursor::has_several_rows(tables, gid, pid) || cursor::exists(tables, gid, pid);
+    if may_have_some { parallel_cursor::remove_outdated(gid, pid) } else { 0 }
 }

@@ -23,7 +23,10 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, BEGINNING, Subscription};
 use crate::tables::{delivery, overlap, parallel_cursor, segment, start_offset};
-pub use across::{holder_of, lock_all, lock_one, move_all, of_lease, partitions_of, remove_all, remove_unused_rows};
+pub use across::{
+    holder_of, lock_all, lock_one, move_all, of_lease, partitions_of, remove_all, remove_outdated,
+    remove_with_partition,
+};
 pub use busy::busy_partitions;
 use ordered::HeldCursor;
 use parallel::HeldReceived;

@@ -121,7 +121,8 @@ impl<'a> HeldReceived<'a> {
 fn is_being_converted(consumer: &Consumer<'_>, newest: &Newest) -> bool {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     if newest.is_being_deleted {
-        return cursor::is_known(tables, gid, pid);
+        // Nor may it build on a cursor that goes with its partition.
+        return cursor::is_known(tables, gid, pid) || partition::is_being_removed(tables, pid);
     }
     newest.writer == Writer::Running
         && cursor::exists(tables, gid, pid)

@@ -416,8 +416,3 @@ pub fn remove_of_group(gid: i64) {
 pub fn remove_of_queue(qid: i64) {
     delivery_hint::delete_of_queue(qid);
 }
-
-/// Deletes the rows of the table `ready` whose group or partition no longer exists.
-pub fn remove_orphans() -> i64 {
-    delivery_hint::delete_orphans()
-}

@@ -59,3 +59,8 @@ pub fn transaction_start() -> i64 {
     // SAFETY: the function only reads a global variable of this process.
     unsafe { pgrx::pg_sys::GetCurrentTransactionStartTimestamp() }
 }
+
+/// Returns whether there is a deadline, as a [`steady`] time, and it has passed.
+pub fn has_passed(deadline: Option<i64>) -> bool {
+    deadline.is_some_and(|deadline| steady() >= deadline)
+}

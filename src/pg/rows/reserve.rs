@@ -3,7 +3,9 @@
 #![allow(unsafe_code)]
 
 use crate::pg::calls::spi;
+use crate::pg::rows::table_layout::find_oid;
 use pgrx::pg_sys::{self, BlockNumber, ForkNumber, LOCKMODE, Oid, Relation};
+use queen_core::disk_space::DiskSpace;
 use std::ffi::c_char;
 
 /// The size of the reserve in the install script.
@@ -80,6 +82,15 @@ pub fn is_disk_low() -> bool {
     find().is_some_and(|reserve| free_pages(reserve) < PLENTY)
 }
 
+/// Returns whether rows that only save work may be written. They must not take what [`release_for_traffic`] has given.
+pub fn has_room_to_spare() -> bool {
+    let mut share = 0;
+    with_relation(find_oid(c"partition"), pg_sys::AccessShareLock, |_, pages| {
+        share = u64::from(pages) * PAGES_FOR_PARTITIONS.unsigned_abs();
+    });
+    find().is_none_or(|reserve| free_pages(reserve) >= PLENTY + share)
+}
+
 /// Fills the reserve again if the disk has room.
 pub fn refill() {
     fill(PLENTY as i64 / 2);
@@ -110,8 +121,17 @@ fn find() -> Option<Oid> {
 }
 
 /// Returns the free space of the file system that has the relation. If that is unknown, it counts as plenty.
-#[allow(clippy::useless_conversion, reason = "the fields have other types on other systems")]
 fn free_pages(relation: Oid) -> u64 {
+    disk_of(relation).map_or(u64::MAX, |disk| disk.free_bytes / u64::from(pg_sys::BLCKSZ))
+}
+
+/// Returns the space of the file system that has the messages, if it tells.
+pub fn disk_of_messages() -> Option<DiskSpace> {
+    disk_of(find_oid(c"segment"))
+}
+
+#[allow(clippy::useless_conversion, reason = "the fields have other types on other systems")]
+fn disk_of(relation: Oid) -> Option<DiskSpace> {
     // SAFETY: the path is relative to the data folder, which is the working directory. `statvfs` fills the whole struct.
     unsafe {
         let own = pg_sys::get_rel_tablespace(relation);
@@ -120,8 +140,8 @@ fn free_pages(relation: Oid) -> u64 {
         let mut disk: libc::statvfs = std::mem::zeroed();
         let is_known = libc::statvfs(path, &mut disk) == 0 && disk.f_blocks > 0;
         pg_sys::pfree(path.cast());
-        let bytes = u64::from(disk.f_bavail).saturating_mul(u64::from(disk.f_frsize));
-        if is_known { bytes / u64::from(pg_sys::BLCKSZ) } else { u64::MAX }
+        let bytes = |blocks: libc::fsblkcnt_t| u64::from(blocks).saturating_mul(u64::from(disk.f_frsize));
+        is_known.then(|| DiskSpace { free_bytes: bytes(disk.f_bavail), total_bytes: bytes(disk.f_blocks) })
     }
 }
 

@@ -140,9 +140,16 @@ impl History {
             is_old = is_old.and(Answer::Maybe);
         }
         // The recommended defaults also wait for groups that have never read the partition, or are yet to find the queue.
+        let idle_time = options.duration("groupIdleSeconds").filter(|_| self.defaults == Some("0.5"));
+        let may_have_lapsed = |place: &Place| {
+            let group = state.group_at(place);
+            let is_unused =
+                idle_time.is_some_and(|time| group.active_at.max(message.stored_at) + time <= self.now.latest);
+            is_unused && !group.is_paused && !state.is_reader(place)
+        };
+        let lets_go = |place: &Place| state.position(place).is_settled(message.offset) || may_have_lapsed(place);
         let is_unwanted = match self.defaults.is_some() {
-            true => Answer::of(places.iter().all(|place| state.position(place).is_settled(message.offset)))
-                .and(Answer::Maybe),
+            true => Answer::of(places.iter().all(lets_go)).and(Answer::Maybe),
             false => Answer::Yes,
         };
         // A result lasts from its own time.

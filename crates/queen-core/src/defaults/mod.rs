@@ -10,7 +10,7 @@ use crate::options::{Mode, QueueOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 pub use table::Rule;
-use table::Scope::{self, Behaviour, Copies, Queue, Worker};
+use table::Scope::{self, Behaviour, Copies, Database, Queue, Worker};
 use table::Setting;
 
 /// A version of the defaults.
@@ -42,6 +42,7 @@ impl Scope {
         match self {
             Queue | Behaviour => "new queues",
             Copies => "new queues *.dead",
+            Database => "the database",
             Worker => "workers",
         }
     }

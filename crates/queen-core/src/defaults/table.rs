@@ -4,7 +4,7 @@
 //! broker must act on it, give it a [`Rule`]. The libraries of earlier releases read the settings of workers too, so those keep
 //! their types.
 
-use Scope::{Behaviour, Copies, Queue, Worker};
+use Scope::{Behaviour, Copies, Database, Queue, Worker};
 
 /// A behaviour that depends on the defaults with which a queue was created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +29,10 @@ pub enum Rule {
     ChosenOptionsWin,
     /// A worker neither starts nor shortens the retention of a queue that has any other group.
     WorkersKeepSharedHistory,
+    /// `groupIdleSeconds` also ends the wait for a group that has not come to a partition or queue.
+    UnusedHoldsLapse,
+    /// The problem `disk_low` is a warning, or critical. The defaults of the database decide this.
+    LowDiskIsFault,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub(super) enum Scope {
     Copies,
     /// A rule of new queues for which there is no option.
     Behaviour,
+    /// A rule of the whole database, which holds at once.
+    Database,
     /// A setting of the libraries. Times are seconds.
     Worker,
 }
@@ -116,6 +122,13 @@ pub(super) const V0_5: &[Setting] = &[
         "also beside [some other groups](jobs.md#a-queue-that-other-groups-read)",
         "a worker that joins a queue cannot delete the history of its readers")
         .with(Rule::WorkersKeepSharedHistory),
+    setting(Behaviour, "groupIdleSeconds applies to", "every group that retention waits for",
+        "not to one that has only read the namespace, or other partitions by name",
+        "DELETES settled messages that only such an unused group has kept, if you set the option")
+        .with(Rule::UnusedHoldsLapse),
+    setting(Database, "the problem disk_low is", "a warning, or critical", "info",
+        "a check that ignores info notices a disk that is filling up")
+        .with(Rule::LowDiskIsFault),
     setting(Worker, "undoneCompletionFails", "true", "false",
         "a handler that calls `complete` but does not commit uses an attempt, so it ends as a dead letter"),
     setting(Worker, "lostLeasesFailProbe", "true", "false",

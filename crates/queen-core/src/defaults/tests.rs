@@ -7,7 +7,7 @@ fn the_manual_has_the_table_of_the_defaults() {
         "| for | setting | value | since | before | effect |\n| --- | --- | --- | --- | --- | --- |\n".to_owned();
     for &(defaults, settings) in VERSIONS {
         for &Setting { scope, name, value, before, effect, .. } in settings {
-            let name = if scope == Behaviour { name.to_owned() } else { format!("`{name}`") };
+            let name = if matches!(scope, Behaviour | Database) { name.to_owned() } else { format!("`{name}`") };
             let scope = scope.title().replace("*.dead", "`*.dead`");
             let effect = effect.replace("DELETES", "**deletes**");
             let value = value.trim_matches('"');
@@ -61,7 +61,7 @@ fn each_behaviour_has_a_rule_and_each_other_setting_a_valid_value() {
         defaults.of_queue("q.dead", &QueueOptions::default()).unwrap();
         for setting in settings {
             match setting.scope {
-                Behaviour => assert!(setting.rule.is_some(), "{}", setting.name),
+                Behaviour | Database => assert!(setting.rule.is_some(), "{}", setting.name),
                 _ => assert!(serde_json::from_str::<Value>(setting.value).is_ok(), "{}", setting.name),
             }
         }

@@ -1,0 +1,106 @@
+//! Deletes the rows that have outlived their group, partition or message, and cursors that newer ones have replaced.
+//!
+//! Most such rows come from races, and are rare. So a search reads only a slice of each group's rows in each table, and the
+//! next search goes on behind it. Deleted rows do not count toward a slice.
+
+use super::old_records::Deleted;
+use crate::broker::position;
+use crate::pg::process::clock;
+use crate::pg::rows::table::Tables;
+use crate::tables::group_rows::{GroupRows, Place};
+use crate::tables::maintenance_bookmarks::LeftoverSearch;
+use crate::tables::{group_offsets, partition, segment, subscription};
+
+/// Number of partitions in a slice.
+const SLICE: i64 = 64;
+/// No index finds the hints of a partition, so they outlive it if their group does not pop. To keep up with that, a slice of
+/// hints grows by this much for each removed partition.
+const HINTS_PER_REMOVAL: i64 = 8;
+/// Number of rows of a dropped group that are deleted between two looks at the clock.
+const BATCH_ROWS: i64 = 1000;
+
+/// Goes on with the search until it ends, or the [steady](clock::steady) time `until` has passed.
+pub fn remove(tables: &Tables, search: &mut LeftoverSearch, until: Option<i64>) -> Deleted {
+    let mut deleted = 0;
+    while let Some(&rows) = GroupRows::ALL.get(search.table) {
+        let Some(gid) = rows.first_group_from(tables, search.gid) else {
+            search.table += 1;
+            turn_to(search, 0);
+            continue;
+        };
+        if gid != search.gid {
+            turn_to(search, gid);
+        }
+        let part = if subscription::is_known(tables, gid) {
+            search_slice(tables, rows, search, until)
+        } else {
+            let limit = if until.is_some() { BATCH_ROWS } else { i64::MAX };
+            let rows = rows.delete_of_group(tables, gid, limit);
+            Deleted { rows, has_more: rows == limit }
+        };
+        // The result of `maintain` counts positions and hints.
+        if !matches!(rows, GroupRows::Outcomes | GroupRows::JobValues) {
+            deleted += part.rows;
+        }
+        if !part.has_more {
+            turn_to(search, gid + 1);
+        }
+        if clock::has_passed(until) {
+            return Deleted { rows: deleted, has_more: true };
+        }
+    }
+    search.places.retain(|&gid, _| subscription::is_known(tables, gid));
+    search.table = 0;
+    search.removed_partitions = 0;
+    Deleted { rows: deleted, has_more: false }
+}
+
+fn turn_to(search: &mut LeftoverSearch, gid: i64) {
+    search.gid = gid;
+    search.passed = 0;
+    search.has_seen_start = false;
+}
+
+/// A slice that reaches the end of the group's rows goes on at their start.
+fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, until: Option<i64>) -> Deleted {
+    let gid = search.gid;
+    let length = SLICE + if rows == GroupRows::Hints { HINTS_PER_REMOVAL * search.removed_partitions } else { 0 };
+    let mut places = search.places.remove(&gid).unwrap_or_default();
+    let mut last = places.remove(&rows);
+    let mut deleted = Deleted::default();
+    while search.passed < length && !deleted.has_more {
+        if last.is_none() && std::mem::replace(&mut search.has_seen_start, true) {
+            break;
+        }
+        last = rows.next(tables, gid, last.unwrap_or(Place::START));
+        let Some(place) = last else { continue };
+        if place.pid > 0 && !partition::is_known(tables, place.pid) {
+            deleted.rows += rows.delete_at(tables, gid, place);
+        } else {
+            deleted.rows += remove_outdated(tables, rows, gid, place.pid);
+            search.passed += 1;
+        }
+        pgrx::check_for_interrupts!();
+        deleted.has_more = clock::has_passed(until);
+    }
+    places.extend(last.map(|place| (rows, place)));
+    if !places.is_empty() {
+        search.places.insert(gid, places);
+    }
+    deleted
+}
+
+/// Deletes what a group does not need any more in a partition that exists. Returns the number of deleted cursors.
+fn remove_outdated(tables: &Tables, rows: GroupRows, gid: i64, pid: i64) -> i64 {
+    match rows {
+        // Deliveries lead to the busy partitions, which should not wait for their turn among the idle ones.
+        GroupRows::ParallelCursors | GroupRows::Deliveries => position::remove_outdated(tables, gid, pid),
+        GroupRows::Outcomes | GroupRows::JobValues => {
+            if let trimmed @ 0.. = segment::trimmed(tables, pid) {
+                group_offsets::delete_range(tables, gid, pid, 0..=trimmed);
+            }
+            0
+        }
+        GroupRows::Hints | GroupRows::Cursors | GroupRows::StartOffsets => 0,
+    }
+}
