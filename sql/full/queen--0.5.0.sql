@@ -1991,52 +1991,6 @@ COMMENT ON FUNCTION queen.job_state(text, uuid, text) IS
 Example: SELECT queen.job_state(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
 REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 
--- functions/produce/keep_schedule.sql
-
--- Declares a schedule for as long as a worker runs. The job libraries call it; other programs use queen.schedule.
---
--- Call it when the worker starts, and again after again_in seconds. Without calls, the schedule ends after two runs.
---
--- If workers declare it differently, the version that has started last holds, until its workers have stopped or are silent
--- (see queen.report_worker). A worker that starts beside others of its version is as old as they are. When a worker gets its
--- schedule back, one run makes up for its missed times, unless the other version has run less than half an interval before.
---
--- Arguments:
---   worker     Name of the worker, as in queen.report_worker.
---   is_start   True until one call of this worker for the schedule has succeeded.
---   queue      Queue name.
---   name       Name of the schedule in this queue.
---   cron       As in queen.schedule.
---   payload    Any JSON value.
---   partition  Partition name.
---   headers    A JSON object.
--- Result: One row. status is created, changed, unchanged, or superseded while a newer version holds.
--- Errors: Those of schedule, if it creates or changes one. The renewal of an unchanged schedule waits for no other change.
--- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report"}');
--- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
--- Locks: Those of schedule.
--- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
--- Inherits: schedule since 0.3.0
-CREATE FUNCTION queen.keep_schedule(
-    worker text,
-    is_start boolean,
-    queue text,
-    name text,
-    cron text,
-    payload jsonb,
-    partition text DEFAULT 'Default',
-    headers jsonb DEFAULT NULL
-)
-    RETURNS TABLE (status text, next_run_at timestamptz, again_in double precision)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000 ROWS 1
-    AS 'MODULE_PATHNAME', 'queen_keep_schedule';
-
-COMMENT ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) IS
-'Declares a schedule for as long as a worker runs. The job libraries call it; other programs use queen.schedule.
-Example: SELECT * FROM queen.keep_schedule(''web-1 4711'', true, ''reports'', ''weekly'', ''@weekly'', ''{"job_type": "report"}'');';
-REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) FROM PUBLIC;
-
 -- functions/produce/push.sql
 
 -- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
@@ -2599,246 +2553,6 @@ COMMENT ON FUNCTION queen.ack_leases(uuid[]) IS
 Example: SELECT * FROM queen.ack_leases(ARRAY(SELECT lease_id FROM queen.pop_each(''emails'', batch => 10)));';
 REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
 
--- functions/consume/begin_once.sql
-
--- Tells an exactly-once handler which of its messages are new. Call it first in the handler's transaction.
---
--- Do the work for the new messages, call queen.finish_once, and commit. The libraries' `once` does all that.
---
--- Arguments:
---   consumer        The same as in queen.process_once, whose entries the call reads. The libraries pass the name of a
---                   job, or `event`.
---   message_ids     Ids that stay the same through replays, from queen.pop_events or queen.original_message.
---   consumer_group  The group that has got the messages.
--- Result: {"transaction", "isNew"}. transaction is the text of pg_current_xact_id(). isNew has a boolean for each id,
---         which is false if the message was processed before, or stands earlier in the array.
--- Errors: QN001 (invalid name); 22023 (an id is NULL).
--- Example: SELECT queen.begin_once('billing', ARRAY[message_id], 'billing') FROM queen.pop('orders', 'billing');
--- Tables: queen.processed_message, queen.processed_in_group (read).
--- Locks: None.
--- Read-only: no
--- Router: refused; the completion must commit with the caller's work
--- Test: SELECT queen.begin_once('c', '{}', 'billing');
-CREATE FUNCTION queen.begin_once(consumer text, message_ids uuid[], consumer_group text)
-    RETURNS json
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_begin_once';
-
-COMMENT ON FUNCTION queen.begin_once(text, uuid[], text) IS
-'Tells an exactly-once handler which of its messages are new. Call it first in the handler''s transaction.
-Example: SELECT queen.begin_once(''billing'', ARRAY[message_id], ''billing'') FROM queen.pop(''orders'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
-
--- functions/consume/declare_events.sql
-
--- Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
---
--- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
---   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
--- - The handlers' types are added to those of the group, and the ignored ones are removed.
--- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
---   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
---   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
--- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
---
--- Arguments:
---   queue           Queue name. A missing queue is created, as by a push.
---   consumer_group  The subscriber's group.
---   settings        A JSON object with:
---                   - handlers: a list of {"types", "batch"}. The type * stands for all without another handler. batch, 1 to
---                     10000, is the most events of one call. Without it, the handler takes single events.
---                   - ignore: types that the group passes, although it has handled them before, or has *.
---                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
---                     ce-type or ce_type, else the payload's type, else its job_type. As in the HTTP binding of CloudEvents,
---                     ce-type may have any case, and a quoted or percent-encoded value. A group that has a handler for the
---                     type that results without this rule gets the event with that type.
---                   - ordered (true): the events of a partition come one after the other.
---                   - keyConcurrency: without order, the group's partitionConcurrency.
---                   - rate: [events, seconds].
---                   - attempts (5): the highest number of attempts among the handlers.
--- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
--- Errors: QN001 (invalid name); QN006 (invalid settings).
--- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
--- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
--- Locks: Those of queen.configure_group.
--- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
-CREATE FUNCTION queen.declare_events(
-    queue text,
-    consumer_group text,
-    settings jsonb
-)
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_declare_events';
-
-COMMENT ON FUNCTION queen.declare_events(text, text, jsonb) IS
-'Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
-Example: SELECT queen.declare_events(''shop'', ''payment'', ''{"handlers": [{"types": ["InventoryReserved"]}]}'');';
-REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
-
--- functions/consume/fail_once.sql
-
--- Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
---
--- Nobody knows which messages of such a batch were handled, so none of them may be delivered again by itself.
---
--- Arguments:
---   lease_id     The lease of the batch.
---   message_ids  The ids that queen.begin_once has called new.
---   failure      An object with error, and optionally reason, class, code, job and traceback, as in queen.ack_batch.
--- Result: The number of dead letters; 0 if the lease has ended.
--- Errors: QN008 (failure has no error); 22023 (an id is NULL).
--- Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], '{"error": "committed early"}') FROM queen.pop('orders', 'billing');
--- Tables: Those of ack.
--- Locks: Those of ack_lease.
--- Read-only: no
--- Router: refused; it refuses begin_once, too
--- Test: SELECT queen.fail_once(:id, '{}', '{"error": "e"}');
-CREATE FUNCTION queen.fail_once(lease_id uuid, message_ids uuid[], failure json)
-    RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_fail_once';
-
-COMMENT ON FUNCTION queen.fail_once(uuid, uuid[], json) IS
-'Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
-Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], ''{"error": "committed early"}'') FROM queen.pop(''orders'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.fail_once(uuid, uuid[], json) FROM PUBLIC;
-
--- functions/consume/finish_once.sql
-
--- Completes the messages of an exactly-once handler, and remembers them as processed. Raises an error if its work must not commit.
---
--- So you can send COMMIT without waiting for the answer. A result that this call stores outlasts a seek back, after
--- which the handler is skipped.
---
--- Arguments:
---   transaction     From the result of queen.begin_once.
---   consumer        The same as in queen.begin_once.
---   message_ids     Only the ids that were new. The array may be empty.
---   consumer_group  The same as in queen.begin_once.
---   lease_id        The lease of the messages.
---   messages        How many messages the lease has, new or not. The call completes them all.
---   acks            To complete only some messages of the lease, or to store results: their completions, as for
---                   queen.ack_batch. messages is then ignored.
--- Result: true.
--- Errors: QN032 (this is another transaction, so a part of the work may be stored; see queen.fail_once); QN033 (the
---         lease has ended); QN034 (a message was processed meanwhile, so begin again); QN008 (acks has no completions);
---         40001 as in process_once; those of begin_once.
--- Example: SELECT queen.finish_once(queen.begin_once('billing', '{}', 'billing') ->> 'transaction', 'billing', '{}', 'billing', lease_id) FROM queen.pop('orders', 'billing');
--- Tables: Those of ack and process_once.
--- Locks: Those of ack_lease, and then those of process_once.
--- Read-only: no
--- Router: refused; the completion must commit with the caller's work
--- Test: SELECT queen.finish_once(pg_catalog.pg_current_xact_id()::pg_catalog.text, 'c', '{}', 'billing', :id);
-CREATE FUNCTION queen.finish_once(
-    transaction text,
-    consumer text,
-    message_ids uuid[],
-    consumer_group text,
-    lease_id uuid,
-    messages int DEFAULT 1,
-    acks json DEFAULT NULL
-)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_finish_once';
-
-COMMENT ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) IS
-'Completes the messages of an exactly-once handler, and remembers them as processed. Raises an error if its work must not commit.
-Example: SELECT queen.finish_once(queen.begin_once(''billing'', ''{}'', ''billing'') ->> ''transaction'', ''billing'', ''{}'', ''billing'', lease_id) FROM queen.pop(''orders'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) FROM PUBLIC;
-
--- functions/consume/has_handler.sql
-
--- Returns whether another worker can run a job of this type. A worker that cannot should then give the job back.
---
--- It counts the workers of the group that read the queue, are alive and not stuck, and have named the type or * in jobTypes of
--- queen.report_worker. After an outage, and after the asking worker's start, silent ones get 30 seconds to report again.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
---   job_type        Name of the job.
---   worker          Name of the asking worker, which does not count.
--- Errors: QN001 (invalid name).
--- Example: SELECT queen.has_handler('emails', NULL, 'send_email', 'web-1 4711');
--- Tables: queen.worker_report (read).
--- Locks: None.
--- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
--- Inherits: pop since 0.3.0
-CREATE FUNCTION queen.has_handler(queue text, consumer_group text, job_type text, worker text)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_has_handler';
-
-COMMENT ON FUNCTION queen.has_handler(text, text, text, text) IS
-'Returns whether another worker can run a job of this type. A worker that cannot should then give the job back.
-Example: SELECT queen.has_handler(''emails'', NULL, ''send_email'', ''web-1 4711'');';
-REVOKE ALL ON FUNCTION queen.has_handler(text, text, text, text) FROM PUBLIC;
-
--- functions/consume/has_work.sql
-
--- Returns whether a consumer group has a message that is not settled. A worker that runs until its queue is empty asks
--- this after an empty pop.
---
--- Messages count while they run, wait for a retry or at a limit, or are due in a timer. So does the last job of a flow whose members
--- all run or have ended. Those for later do not count, and
--- a paused group has no work.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  Name of the consumer group, which its first pop creates. NULL means __QUEUE_MODE__.
--- Errors: QN001 (invalid name).
--- Example: SELECT queen.has_work('emails');
--- Tables: queen.timer, queen.flow, queen.watched_job, and those of depths (read).
--- Locks: None.
--- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
--- Inherits: pop since 0.3.0
-CREATE FUNCTION queen.has_work(queue text, consumer_group text DEFAULT NULL)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_has_work';
-
-COMMENT ON FUNCTION queen.has_work(text, text) IS
-'Returns whether a consumer group has a message that is not settled. A worker that runs until its queue is empty asks
-this after an empty pop.
-Example: SELECT queen.has_work(''emails'');';
-REVOKE ALL ON FUNCTION queen.has_work(text, text) FROM PUBLIC;
-
--- functions/consume/job_setup.sql
-
--- Tells a worker that may not call queen.declare_jobs how it must take the jobs of a queue. Changes nothing.
---
--- Arguments:
---   queue           The same as in queen.declare_jobs.
---   consumer_group  The same as in queen.declare_jobs.
---   settings        The same as in queen.declare_jobs.
--- Result: {"mode", "isDeclared", "rateLimit", "ratePeriodSeconds"}. mode is as in queen.declare_jobs. isDeclared says whether that call
---         would change nothing. The others are the queue's options.
--- Errors: Those of declare_jobs.
--- Example: SELECT queen.job_setup('emails');
--- Tables: queen.queue, queen.subscription, queen.first_wait (read).
--- Locks: None.
--- Read-only: yes
--- Router: one; queen_shards.of_queue({queue})
--- Inherits: pop, pop_each since 0.4.0
-CREATE FUNCTION queen.job_setup(
-    queue text,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    settings jsonb DEFAULT '{}'
-)
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_job_setup';
-
-COMMENT ON FUNCTION queen.job_setup(text, text, jsonb) IS
-'Tells a worker that may not call queen.declare_jobs how it must take the jobs of a queue. Changes nothing.
-Example: SELECT queen.job_setup(''emails'');';
-REVOKE ALL ON FUNCTION queen.job_setup(text, text, jsonb) FROM PUBLIC;
-
 -- functions/consume/nack.sql
 
 -- Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
@@ -3129,98 +2843,6 @@ COMMENT ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boole
 Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop_each(''emails'', batch => 10);';
 REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) FROM PUBLIC;
 
--- functions/consume/pop_events.sql
-
--- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
---
--- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
---   none of the rate. After about 5000, it returns, perhaps without a row.
--- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
---   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
---   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
--- - An event of the group that has no handler in settings is left to a living worker that has reported its type
---   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
---   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  The subscriber's group. If no subscriber has declared it, the call does.
---   settings        The JSON for queen.declare_events.
---   leases          Return at most this many rows.
---   lease_seconds   The same as in queen.pop.
--- Result: payload_text is the event, or a JSON array of events if the handler takes batches. event is {"type", "key",
---         "problem", "ids", "others"}. problem says why the event cannot be read, or is null. ids has an id for each event
---         that stays the same through replays, for queen.process_once. others has {"partitionId", "transactionId"} of each
---         event of the lease but the first, also of the foreign ones between those of a batch.
---         If the handler takes batches, event also has "events", with {"messageId", "key", "type", "headers"} for each id.
---         It has "more": true if the call has seen a further event that waits for this lease, so pop again when you complete it.
---         All else describes the first event, as in queen.pop.
--- Errors: Those of pop and declare_events.
--- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
--- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count (written).
--- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
--- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
--- Test: SELECT queen.pop_events('events', 'g', '{"handlers": [{"types": ["a"]}]}');
-CREATE FUNCTION queen.pop_events(
-    queue text,
-    consumer_group text,
-    settings text,
-    leases int DEFAULT 1,
-    lease_seconds int DEFAULT NULL
-)
-    RETURNS TABLE (lease_id uuid, payload_text text, event json, partition_id uuid, "offset" bigint, message_id uuid,
-                   transaction_id text, headers jsonb, created_at timestamptz, delivery_attempt int, failures int, deferrals int)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_pop_events';
-
-COMMENT ON FUNCTION queen.pop_events(text, text, text, int, int) IS
-'Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
-Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events(''shop'', ''audit'', ''{"handlers": [{"types": ["*"], "batch": 100}]}'');';
-REVOKE ALL ON FUNCTION queen.pop_events(text, text, text, int, int) FROM PUBLIC;
-
--- functions/consume/pop_jobs.sql
-
--- Takes jobs for a worker that runs them side by side. The job libraries call it.
---
--- Jobs share a lease only if all partitions of the queue are parallel at this moment. Otherwise the call is a queen.pop_each,
--- so the acknowledgment of one job never completes another. A new group starts with the oldest message.
---
--- Arguments:
---   queue           The same as in queen.pop.
---   consumer_group  The same as in queen.pop.
---   batch           Return at most this many messages, from any partitions.
---   lease_seconds   The same as in queen.pop.
---   own_leases      If true, each job gets a lease of its own in any case. Jobs that are acknowledged in their own
---                   transactions need that.
---   settings        The JSON for queen.declare_jobs. If the caller may call that, and the queue is not set up, as after
---                   queen.drop_queue, the call sets it up first.
--- Result: The messages. The column payload is NULL; payload_text has the payload.
--- Errors: Those of pop and declare_jobs.
--- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs('emails', batch => 10);
--- Tables: Those of pop and declare_jobs.
--- Locks: Those of pop, and of declare_jobs if it sets the queue up. The call waits for neither.
--- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
--- Inherits: pop, pop_each since 0.4.0
--- Test: SELECT queen.pop_jobs('nowhere');
-CREATE FUNCTION queen.pop_jobs(
-    queue text,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    batch int DEFAULT 1,
-    lease_seconds int DEFAULT NULL,
-    own_leases boolean DEFAULT false,
-    settings text DEFAULT NULL
-)
-    RETURNS SETOF queen.message
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_pop_jobs';
-
-COMMENT ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) IS
-'Takes jobs for a worker that runs them side by side. The job libraries call it.
-Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs(''emails'', batch => 10);';
-REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM PUBLIC;
-
 -- functions/consume/pop_matching.sql
 
 -- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
@@ -3307,46 +2929,6 @@ COMMENT ON FUNCTION queen.process_once(text, uuid, text) IS
 'Returns whether a consumer processes a message for the first time. If the caller''s transaction rolls back, the call does not count.
 Example: SELECT queen.process_once(''billing'', message_id) FROM queen.pop(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.process_once(text, uuid, text) FROM PUBLIC;
-
--- functions/consume/refuse_job.sql
-
--- Decides about a job that a worker cannot run, because it does not know the type or the arguments. The job libraries call it.
---
--- The job waits while queen.has_handler knows another worker for it, and until `wait` after its first refusal. Its delivery does not count
--- towards the rate limit. The worker settles the job afterwards, so that it can first report a dead letter.
---
--- Arguments:
---   lease_id        The lease under which the job was delivered.
---   transaction_id  Transaction id of the message.
---   worker          Name of the asking worker.
---   job_type        The unknown type. NULL if only the arguments do not fit.
---   wait            NULL means unknownJobsWait of queen.defaults; without that, the job waits only for another worker. With 0,
---                   it does not wait at all.
--- Result: The seconds for which the worker gives the job back, with the status release. NULL if it becomes a dead letter. 0 if the
---         lease has ended.
--- Errors: QN017 (the lease has this transaction id in several partitions).
--- Example: SELECT queen.refuse_job(lease_id, transaction_id, 'web-1 4711', 'send_fax', '15 minutes') FROM queen.pop_jobs('emails');
--- Tables: queen.cursor, queen.delivery, queen.segment, queen.worker_report (read); queen.refused_job, queen.rate_window (written).
--- Locks: The call never waits for a lock.
--- Read-only: no
--- Router: one; queen_shards.of_lease({lease_id})
--- Inherits: pop, pop_each since 0.4.0
--- Test: SELECT queen.refuse_job(:id, 't', 'w', 'j');
-CREATE FUNCTION queen.refuse_job(
-    lease_id uuid,
-    transaction_id text,
-    worker text,
-    job_type text,
-    wait interval DEFAULT NULL
-)
-    RETURNS float8
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_refuse_job';
-
-COMMENT ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) IS
-'Decides about a job that a worker cannot run, because it does not know the type or the arguments. The job libraries call it.
-Example: SELECT queen.refuse_job(lease_id, transaction_id, ''web-1 4711'', ''send_fax'', ''15 minutes'') FROM queen.pop_jobs(''emails'');';
-REVOKE ALL ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) FROM PUBLIC;
 
 -- functions/consume/release.sql
 
@@ -3435,39 +3017,6 @@ COMMENT ON FUNCTION queen.renew_leases(uuid[], int) IS
 'Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
 Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop(''orders'', ''billing'') LIMIT 1), 300);';
 REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
-
--- functions/consume/report_worker.sql
-
--- Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
---
--- It keeps a subscriber's claim alive (see queen.declare_events), and gives the group the order and limits that hold now.
--- If the transaction changes nothing else, its commit does not wait for the disk.
--- queen keeps the last report of a worker for an hour, and at most 5000 workers of a tenant.
---
--- Arguments:
---   worker          Name of the worker, such as its host and process id.
---   consumer_group  Its consumer group. NULL means __QUEUE_MODE__.
---   queues          The queues that it reads, at most 1000. They need not exist.
---   details         An object with the optional keys library (a text), concurrency (an integer), leases (the ids of the
---                   leases that it holds), stopped (true in its last call), jobTypes (up to 10,000 names, for
---                   queen.has_handler), stuck (as in the view) and subscriber (the settings of queen.declare_events).
---                   Other keys are ignored, and so are the last three if they have another form.
--- Errors: QN001 (invalid name); 22023 (too many queues, or a key of details has the wrong type).
--- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
--- Tables: queen.worker_report (written); for a subscriber, those of declare_events.
--- Locks: Those of declare_events if it changes a subscriber's group. The call does not wait for them.
--- Read-only: no
--- Router: repeatable; coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), '{}'), '{0}')
--- Inherits: pop since 0.2.0
-CREATE FUNCTION queen.report_worker(worker text, consumer_group text, queues text[], details jsonb DEFAULT '{}')
-    RETURNS void
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_report_worker';
-
-COMMENT ON FUNCTION queen.report_worker(text, text, text[], jsonb) IS
-'Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
-Example: SELECT queen.report_worker(''web-1 4711'', ''billing'', ''{orders}'', ''{"concurrency": 4}'');';
-REVOKE ALL ON FUNCTION queen.report_worker(text, text, text[], jsonb) FROM PUBLIC;
 
 -- functions/consume/wait.sql
 
@@ -5339,55 +4888,6 @@ COMMENT ON FUNCTION queen.configure_group(text, text, jsonb, text) IS
 Example: SELECT queen.configure_group(''orders'', ''mailer'', ''{"parallel": "none", "rateLimit": 14}'');';
 REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLIC;
 
--- functions/admin/declare_jobs.sql
-
--- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
---
--- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. No default overwrites what somebody has
---   chosen with queen.configure. Under a chosen parallel, the worker keeps the order. With defaults older than 0.5, a queue for
---   which an administrator has chosen a maxDeliveries above 0 counts as set up.
--- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
--- - Every worker raises maxDeliveries to three times its attempts, or with the recommended defaults to seven more.
---   A value from queen.configure stays, also 0, until
---   it is set to null.
--- - If another group reads an ordered queue that no worker has set up, the worker may lengthen its retention, and changes no other
---   option of it. The worker's group gets maxDeliveries and deadlines for itself.
--- - A worker neither starts nor shortens retention beside a subscriber, or a group that has its order from queen.configure_group.
---   With the defaults 0.5, that holds beside any other group. A note names each setting that is left out.
--- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
---
--- Arguments:
---   queue           Queue name. A missing queue is created.
---   consumer_group  The worker's group.
---   settings        A JSON object with any of:
---                   - attempts (5): the highest number of attempts among the worker's jobs.
---                   - ordered (false): the worker keeps the order of each partition.
---                   - copies (true): the first worker sets an empty deadLetterTo to .dead.
---                   - keepSeconds (0): the first worker sets completedRetentionSeconds, if the queue has no retention
---                     and no other group.
---                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. With the
---                     defaults 0.5, a value from queen.configure wins.
--- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
---         the call has changed a queue that existed. mode is one of:
---         - parallel: several jobs may share a lease.
---         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
--- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).
--- Example: SELECT queen.declare_jobs('emails', settings => '{"attempts": 25, "keepSeconds": 604800}');
--- Tables: queen.first_wait (read); queen.subscription (written as by a first pop); queen.queue, queen.dlq_event (written as by queen.configure).
--- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
--- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
--- Inherits: configure since 0.2.0
-CREATE FUNCTION queen.declare_jobs(queue text, consumer_group text DEFAULT '__QUEUE_MODE__', settings jsonb DEFAULT '{}')
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_declare_jobs';
-
-COMMENT ON FUNCTION queen.declare_jobs(text, text, jsonb) IS
-'Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
-Example: SELECT queen.declare_jobs(''emails'', settings => ''{"attempts": 25, "keepSeconds": 604800}'');';
-REVOKE ALL ON FUNCTION queen.declare_jobs(text, text, jsonb) FROM PUBLIC;
-
 -- functions/admin/drop_consumer_group.sql
 
 -- Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
@@ -5502,39 +5002,6 @@ COMMENT ON FUNCTION queen.erase(text, text, text, boolean, boolean) IS
 'Deletes all messages of a partition, such as those of one customer, with what queen has made of them.
 Example: SELECT queen.erase(queue, ''customer-17'', ''request 4711'', dry_run => true) FROM queen.queues;';
 REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBLIC;
-
--- functions/admin/keep_rate.sql
-
--- Sets the rate limit of a queue for a worker. The job libraries call it; other programs use queen.configure.
---
--- Call it when the worker starts, and again after again_in seconds. Versions rank as in queen.keep_schedule. A later call
--- sets the limit only if the newer version that has set it is gone, so a change by an administrator stays. In a queue with
--- the defaults 0.5, it also stays when a worker starts, until the administrator sets the option to null.
---
--- Arguments:
---   worker          Name of the worker, as in queen.report_worker.
---   is_start        True until one call of this worker for the queue has succeeded.
---   queue           Queue name. A missing queue is created at the start.
---   rate_limit      The option rateLimit.
---   period_seconds  The option ratePeriodSeconds.
--- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version holds. With the
---         defaults 0.5, it is also superseded while an administrator's limit holds.
--- Errors: QN001 (invalid name); QN006 (a value is out of range).
--- Example: SELECT * FROM queen.keep_rate('web-1 4711', true, 'newsletters', 14, 1);
--- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).
--- Locks: At the start, or if the queue has another limit: the name of the queue, as in declare_jobs.
--- Read-only: no
--- Router: one; queen_shards.of_queue({queue})
--- Inherits: configure since 0.3.0
-CREATE FUNCTION queen.keep_rate(worker text, is_start boolean, queue text, rate_limit integer, period_seconds integer)
-    RETURNS TABLE (status text, again_in double precision)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000 ROWS 1
-    AS 'MODULE_PATHNAME', 'queen_keep_rate';
-
-COMMENT ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) IS
-'Sets the rate limit of a queue for a worker. The job libraries call it; other programs use queen.configure.
-Example: SELECT * FROM queen.keep_rate(''web-1 4711'', true, ''newsletters'', 14, 1);';
-REVOKE ALL ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) FROM PUBLIC;
 
 -- functions/admin/pause_group.sql
 
@@ -8284,17 +7751,18 @@ BEGIN
     -- xtask fills in the tasks from sql/chapters.list.
     WITH task(n, title, names) AS (VALUES
         (0, 'Start with these', 'push push_items pop wait ack_lease nack renew_lease configure schedule cancel dlq problems'),
-        (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule keep_schedule run_timers'),
-        (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases begin_once finish_once fail_once process_once original_message declare_events has_handler has_work job_setup pop_each pop_events pop_jobs refuse_job report_worker'),
+        (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule run_timers'),
+        (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases process_once original_message pop_each'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
-        (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group declare_jobs drop_consumer_group drop_queue erase keep_rate run_jobs_now run_now'),
+        (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group drop_consumer_group drop_queue erase run_jobs_now run_now'),
         (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
         (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
-        (10, 'For the console', 'find_jobs find_names group_lag history message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
-        (11, 'For the sidecar', 'shorten_texts')),
+        (10, 'For library authors', 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate'),
+        (11, 'For the console', 'find_jobs find_names group_lag history message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
+        (12, 'For the sidecar', 'shorten_texts')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (
@@ -8579,6 +8047,539 @@ COMMENT ON FUNCTION queen.verify(text) IS
 'Checks the stored data. Returns one row for each problem, and none if everything is correct.
 Example: SELECT * FROM queen.verify(''orders'');';
 REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
+
+-- functions/libraries/begin_once.sql
+
+-- Tells an exactly-once handler which of its messages are new. Call it first in the handler's transaction.
+--
+-- Do the work for the new messages, call queen.finish_once, and commit. The libraries' `once` does all that.
+--
+-- Arguments:
+--   consumer        The same as in queen.process_once, whose entries the call reads. The libraries pass the name of a
+--                   job, or `event`.
+--   message_ids     Ids that stay the same through replays, from queen.pop_events or queen.original_message.
+--   consumer_group  The group that has got the messages.
+-- Result: {"transaction", "isNew"}. transaction is the text of pg_current_xact_id(). isNew has a boolean for each id,
+--         which is false if the message was processed before, or stands earlier in the array.
+-- Errors: QN001 (invalid name); 22023 (an id is NULL).
+-- Example: SELECT queen.begin_once('billing', ARRAY[message_id], 'billing') FROM queen.pop('orders', 'billing');
+-- Tables: queen.processed_message, queen.processed_in_group (read).
+-- Locks: None.
+-- Read-only: no
+-- Router: refused; the completion must commit with the caller's work
+-- Test: SELECT queen.begin_once('c', '{}', 'billing');
+CREATE FUNCTION queen.begin_once(consumer text, message_ids uuid[], consumer_group text)
+    RETURNS json
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_begin_once';
+
+COMMENT ON FUNCTION queen.begin_once(text, uuid[], text) IS
+'Tells an exactly-once handler which of its messages are new. Call it first in the handler''s transaction.
+Example: SELECT queen.begin_once(''billing'', ARRAY[message_id], ''billing'') FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
+
+-- functions/libraries/declare_events.sql
+
+-- Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
+--
+-- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
+--   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
+-- - The handlers' types are added to those of the group, and the ignored ones are removed.
+-- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
+--   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
+--   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
+-- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
+--
+-- Arguments:
+--   queue           Queue name. A missing queue is created, as by a push.
+--   consumer_group  The subscriber's group.
+--   settings        A JSON object with:
+--                   - handlers: a list of {"types", "batch"}. The type * stands for all without another handler. batch, 1 to
+--                     10000, is the most events of one call. Without it, the handler takes single events.
+--                   - ignore: types that the group passes, although it has handled them before, or has *.
+--                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
+--                     ce-type or ce_type, else the payload's type, else its job_type. As in the HTTP binding of CloudEvents,
+--                     ce-type may have any case, and a quoted or percent-encoded value. A group that has a handler for the
+--                     type that results without this rule gets the event with that type.
+--                   - ordered (true): the events of a partition come one after the other.
+--                   - keyConcurrency: without order, the group's partitionConcurrency.
+--                   - rate: [events, seconds].
+--                   - attempts (5): the highest number of attempts among the handlers.
+-- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
+-- Errors: QN001 (invalid name); QN006 (invalid settings).
+-- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
+-- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
+-- Locks: Those of queen.configure_group.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+CREATE FUNCTION queen.declare_events(
+    queue text,
+    consumer_group text,
+    settings jsonb
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_declare_events';
+
+COMMENT ON FUNCTION queen.declare_events(text, text, jsonb) IS
+'Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
+Example: SELECT queen.declare_events(''shop'', ''payment'', ''{"handlers": [{"types": ["InventoryReserved"]}]}'');';
+REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
+
+-- functions/libraries/declare_jobs.sql
+
+-- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
+--
+-- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. No default overwrites what somebody has
+--   chosen with queen.configure. Under a chosen parallel, the worker keeps the order. With defaults older than 0.5, a queue for
+--   which an administrator has chosen a maxDeliveries above 0 counts as set up.
+-- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
+-- - Every worker raises maxDeliveries to three times its attempts, or with the recommended defaults to seven more.
+--   A value from queen.configure stays, also 0, until
+--   it is set to null.
+-- - If another group reads an ordered queue that no worker has set up, the worker may lengthen its retention, and changes no other
+--   option of it. The worker's group gets maxDeliveries and deadlines for itself.
+-- - A worker neither starts nor shortens retention beside a subscriber, or a group that has its order from queen.configure_group.
+--   With the defaults 0.5, that holds beside any other group. A note names each setting that is left out.
+-- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
+--
+-- Arguments:
+--   queue           Queue name. A missing queue is created.
+--   consumer_group  The worker's group.
+--   settings        A JSON object with any of:
+--                   - attempts (5): the highest number of attempts among the worker's jobs.
+--                   - ordered (false): the worker keeps the order of each partition.
+--                   - copies (true): the first worker sets an empty deadLetterTo to .dead.
+--                   - keepSeconds (0): the first worker sets completedRetentionSeconds, if the queue has no retention
+--                     and no other group.
+--                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. With the
+--                     defaults 0.5, a value from queen.configure wins.
+-- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
+--         the call has changed a queue that existed. mode is one of:
+--         - parallel: several jobs may share a lease.
+--         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
+-- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).
+-- Example: SELECT queen.declare_jobs('emails', settings => '{"attempts": 25, "keepSeconds": 604800}');
+-- Tables: queen.first_wait (read); queen.subscription (written as by a first pop); queen.queue, queen.dlq_event (written as by queen.configure).
+-- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: configure since 0.2.0
+CREATE FUNCTION queen.declare_jobs(queue text, consumer_group text DEFAULT '__QUEUE_MODE__', settings jsonb DEFAULT '{}')
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_declare_jobs';
+
+COMMENT ON FUNCTION queen.declare_jobs(text, text, jsonb) IS
+'Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
+Example: SELECT queen.declare_jobs(''emails'', settings => ''{"attempts": 25, "keepSeconds": 604800}'');';
+REVOKE ALL ON FUNCTION queen.declare_jobs(text, text, jsonb) FROM PUBLIC;
+
+-- functions/libraries/fail_once.sql
+
+-- Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
+--
+-- Nobody knows which messages of such a batch were handled, so none of them may be delivered again by itself.
+--
+-- Arguments:
+--   lease_id     The lease of the batch.
+--   message_ids  The ids that queen.begin_once has called new.
+--   failure      An object with error, and optionally reason, class, code, job and traceback, as in queen.ack_batch.
+-- Result: The number of dead letters; 0 if the lease has ended.
+-- Errors: QN008 (failure has no error); 22023 (an id is NULL).
+-- Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], '{"error": "committed early"}') FROM queen.pop('orders', 'billing');
+-- Tables: Those of ack.
+-- Locks: Those of ack_lease.
+-- Read-only: no
+-- Router: refused; it refuses begin_once, too
+-- Test: SELECT queen.fail_once(:id, '{}', '{"error": "e"}');
+CREATE FUNCTION queen.fail_once(lease_id uuid, message_ids uuid[], failure json)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_fail_once';
+
+COMMENT ON FUNCTION queen.fail_once(uuid, uuid[], json) IS
+'Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
+Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], ''{"error": "committed early"}'') FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.fail_once(uuid, uuid[], json) FROM PUBLIC;
+
+-- functions/libraries/finish_once.sql
+
+-- Completes the messages of an exactly-once handler, and remembers them as processed. Raises an error if its work must not commit.
+--
+-- So you can send COMMIT without waiting for the answer. A result that this call stores outlasts a seek back, after
+-- which the handler is skipped.
+--
+-- Arguments:
+--   transaction     From the result of queen.begin_once.
+--   consumer        The same as in queen.begin_once.
+--   message_ids     Only the ids that were new. The array may be empty.
+--   consumer_group  The same as in queen.begin_once.
+--   lease_id        The lease of the messages.
+--   messages        How many messages the lease has, new or not. The call completes them all.
+--   acks            To complete only some messages of the lease, or to store results: their completions, as for
+--                   queen.ack_batch. messages is then ignored.
+-- Result: true.
+-- Errors: QN032 (this is another transaction, so a part of the work may be stored; see queen.fail_once); QN033 (the
+--         lease has ended); QN034 (a message was processed meanwhile, so begin again); QN008 (acks has no completions);
+--         40001 as in process_once; those of begin_once.
+-- Example: SELECT queen.finish_once(queen.begin_once('billing', '{}', 'billing') ->> 'transaction', 'billing', '{}', 'billing', lease_id) FROM queen.pop('orders', 'billing');
+-- Tables: Those of ack and process_once.
+-- Locks: Those of ack_lease, and then those of process_once.
+-- Read-only: no
+-- Router: refused; the completion must commit with the caller's work
+-- Test: SELECT queen.finish_once(pg_catalog.pg_current_xact_id()::pg_catalog.text, 'c', '{}', 'billing', :id);
+CREATE FUNCTION queen.finish_once(
+    transaction text,
+    consumer text,
+    message_ids uuid[],
+    consumer_group text,
+    lease_id uuid,
+    messages int DEFAULT 1,
+    acks json DEFAULT NULL
+)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_finish_once';
+
+COMMENT ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) IS
+'Completes the messages of an exactly-once handler, and remembers them as processed. Raises an error if its work must not commit.
+Example: SELECT queen.finish_once(queen.begin_once(''billing'', ''{}'', ''billing'') ->> ''transaction'', ''billing'', ''{}'', ''billing'', lease_id) FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) FROM PUBLIC;
+
+-- functions/libraries/has_handler.sql
+
+-- Returns whether another worker can run a job of this type. A worker that cannot should then give the job back.
+--
+-- It counts the workers of the group that read the queue, are alive and not stuck, and have named the type or * in jobTypes of
+-- queen.report_worker. After an outage, and after the asking worker's start, silent ones get 30 seconds to report again.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
+--   job_type        Name of the job.
+--   worker          Name of the asking worker, which does not count.
+-- Errors: QN001 (invalid name).
+-- Example: SELECT queen.has_handler('emails', NULL, 'send_email', 'web-1 4711');
+-- Tables: queen.worker_report (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop since 0.3.0
+CREATE FUNCTION queen.has_handler(queue text, consumer_group text, job_type text, worker text)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_has_handler';
+
+COMMENT ON FUNCTION queen.has_handler(text, text, text, text) IS
+'Returns whether another worker can run a job of this type. A worker that cannot should then give the job back.
+Example: SELECT queen.has_handler(''emails'', NULL, ''send_email'', ''web-1 4711'');';
+REVOKE ALL ON FUNCTION queen.has_handler(text, text, text, text) FROM PUBLIC;
+
+-- functions/libraries/has_work.sql
+
+-- Returns whether a consumer group has a message that is not settled. A worker that runs until its queue is empty asks
+-- this after an empty pop.
+--
+-- Messages count while they run, wait for a retry or at a limit, or are due in a timer. So does the last job of a flow whose members
+-- all run or have ended. Those for later do not count, and
+-- a paused group has no work.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group, which its first pop creates. NULL means __QUEUE_MODE__.
+-- Errors: QN001 (invalid name).
+-- Example: SELECT queen.has_work('emails');
+-- Tables: queen.timer, queen.flow, queen.watched_job, and those of depths (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop since 0.3.0
+CREATE FUNCTION queen.has_work(queue text, consumer_group text DEFAULT NULL)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_has_work';
+
+COMMENT ON FUNCTION queen.has_work(text, text) IS
+'Returns whether a consumer group has a message that is not settled. A worker that runs until its queue is empty asks
+this after an empty pop.
+Example: SELECT queen.has_work(''emails'');';
+REVOKE ALL ON FUNCTION queen.has_work(text, text) FROM PUBLIC;
+
+-- functions/libraries/job_setup.sql
+
+-- Tells a worker that may not call queen.declare_jobs how it must take the jobs of a queue. Changes nothing.
+--
+-- Arguments:
+--   queue           The same as in queen.declare_jobs.
+--   consumer_group  The same as in queen.declare_jobs.
+--   settings        The same as in queen.declare_jobs.
+-- Result: {"mode", "isDeclared", "rateLimit", "ratePeriodSeconds"}. mode is as in queen.declare_jobs. isDeclared says whether that call
+--         would change nothing. The others are the queue's options.
+-- Errors: Those of declare_jobs.
+-- Example: SELECT queen.job_setup('emails');
+-- Tables: queen.queue, queen.subscription, queen.first_wait (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop, pop_each since 0.4.0
+CREATE FUNCTION queen.job_setup(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    settings jsonb DEFAULT '{}'
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_job_setup';
+
+COMMENT ON FUNCTION queen.job_setup(text, text, jsonb) IS
+'Tells a worker that may not call queen.declare_jobs how it must take the jobs of a queue. Changes nothing.
+Example: SELECT queen.job_setup(''emails'');';
+REVOKE ALL ON FUNCTION queen.job_setup(text, text, jsonb) FROM PUBLIC;
+
+-- functions/libraries/keep_rate.sql
+
+-- Sets the rate limit of a queue for a worker. The job libraries call it; other programs use queen.configure.
+--
+-- Call it when the worker starts, and again after again_in seconds. Versions rank as in queen.keep_schedule. A later call
+-- sets the limit only if the newer version that has set it is gone, so a change by an administrator stays. In a queue with
+-- the defaults 0.5, it also stays when a worker starts, until the administrator sets the option to null.
+--
+-- Arguments:
+--   worker          Name of the worker, as in queen.report_worker.
+--   is_start        True until one call of this worker for the queue has succeeded.
+--   queue           Queue name. A missing queue is created at the start.
+--   rate_limit      The option rateLimit.
+--   period_seconds  The option ratePeriodSeconds.
+-- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version holds. With the
+--         defaults 0.5, it is also superseded while an administrator's limit holds.
+-- Errors: QN001 (invalid name); QN006 (a value is out of range).
+-- Example: SELECT * FROM queen.keep_rate('web-1 4711', true, 'newsletters', 14, 1);
+-- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).
+-- Locks: At the start, or if the queue has another limit: the name of the queue, as in declare_jobs.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: configure since 0.3.0
+CREATE FUNCTION queen.keep_rate(worker text, is_start boolean, queue text, rate_limit integer, period_seconds integer)
+    RETURNS TABLE (status text, again_in double precision)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_keep_rate';
+
+COMMENT ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) IS
+'Sets the rate limit of a queue for a worker. The job libraries call it; other programs use queen.configure.
+Example: SELECT * FROM queen.keep_rate(''web-1 4711'', true, ''newsletters'', 14, 1);';
+REVOKE ALL ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) FROM PUBLIC;
+
+-- functions/libraries/keep_schedule.sql
+
+-- Declares a schedule for as long as a worker runs. The job libraries call it; other programs use queen.schedule.
+--
+-- Call it when the worker starts, and again after again_in seconds. Without calls, the schedule ends after two runs.
+--
+-- If workers declare it differently, the version that has started last holds, until its workers have stopped or are silent
+-- (see queen.report_worker). A worker that starts beside others of its version is as old as they are. When a worker gets its
+-- schedule back, one run makes up for its missed times, unless the other version has run less than half an interval before.
+--
+-- Arguments:
+--   worker     Name of the worker, as in queen.report_worker.
+--   is_start   True until one call of this worker for the schedule has succeeded.
+--   queue      Queue name.
+--   name       Name of the schedule in this queue.
+--   cron       As in queen.schedule.
+--   payload    Any JSON value.
+--   partition  Partition name.
+--   headers    A JSON object.
+-- Result: One row. status is created, changed, unchanged, or superseded while a newer version holds.
+-- Errors: Those of schedule, if it creates or changes one. The renewal of an unchanged schedule waits for no other change.
+-- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report"}');
+-- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
+-- Locks: Those of schedule.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: schedule since 0.3.0
+CREATE FUNCTION queen.keep_schedule(
+    worker text,
+    is_start boolean,
+    queue text,
+    name text,
+    cron text,
+    payload jsonb,
+    partition text DEFAULT 'Default',
+    headers jsonb DEFAULT NULL
+)
+    RETURNS TABLE (status text, next_run_at timestamptz, again_in double precision)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_keep_schedule';
+
+COMMENT ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) IS
+'Declares a schedule for as long as a worker runs. The job libraries call it; other programs use queen.schedule.
+Example: SELECT * FROM queen.keep_schedule(''web-1 4711'', true, ''reports'', ''weekly'', ''@weekly'', ''{"job_type": "report"}'');';
+REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) FROM PUBLIC;
+
+-- functions/libraries/pop_events.sql
+
+-- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
+--
+-- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
+--   none of the rate. After about 5000, it returns, perhaps without a row.
+-- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
+--   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
+--   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
+-- - An event of the group that has no handler in settings is left to a living worker that has reported its type
+--   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
+--   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  The subscriber's group. If no subscriber has declared it, the call does.
+--   settings        The JSON for queen.declare_events.
+--   leases          Return at most this many rows.
+--   lease_seconds   The same as in queen.pop.
+-- Result: payload_text is the event, or a JSON array of events if the handler takes batches. event is {"type", "key",
+--         "problem", "ids", "others"}. problem says why the event cannot be read, or is null. ids has an id for each event
+--         that stays the same through replays, for queen.process_once. others has {"partitionId", "transactionId"} of each
+--         event of the lease but the first, also of the foreign ones between those of a batch.
+--         If the handler takes batches, event also has "events", with {"messageId", "key", "type", "headers"} for each id.
+--         It has "more": true if the call has seen a further event that waits for this lease, so pop again when you complete it.
+--         All else describes the first event, as in queen.pop.
+-- Errors: Those of pop and declare_events.
+-- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
+-- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count (written).
+-- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.pop_events('events', 'g', '{"handlers": [{"types": ["a"]}]}');
+CREATE FUNCTION queen.pop_events(
+    queue text,
+    consumer_group text,
+    settings text,
+    leases int DEFAULT 1,
+    lease_seconds int DEFAULT NULL
+)
+    RETURNS TABLE (lease_id uuid, payload_text text, event json, partition_id uuid, "offset" bigint, message_id uuid,
+                   transaction_id text, headers jsonb, created_at timestamptz, delivery_attempt int, failures int, deferrals int)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_events';
+
+COMMENT ON FUNCTION queen.pop_events(text, text, text, int, int) IS
+'Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
+Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events(''shop'', ''audit'', ''{"handlers": [{"types": ["*"], "batch": 100}]}'');';
+REVOKE ALL ON FUNCTION queen.pop_events(text, text, text, int, int) FROM PUBLIC;
+
+-- functions/libraries/pop_jobs.sql
+
+-- Takes jobs for a worker that runs them side by side. The job libraries call it.
+--
+-- Jobs share a lease only if all partitions of the queue are parallel at this moment. Otherwise the call is a queen.pop_each,
+-- so the acknowledgment of one job never completes another. A new group starts with the oldest message.
+--
+-- Arguments:
+--   queue           The same as in queen.pop.
+--   consumer_group  The same as in queen.pop.
+--   batch           Return at most this many messages, from any partitions.
+--   lease_seconds   The same as in queen.pop.
+--   own_leases      If true, each job gets a lease of its own in any case. Jobs that are acknowledged in their own
+--                   transactions need that.
+--   settings        The JSON for queen.declare_jobs. If the caller may call that, and the queue is not set up, as after
+--                   queen.drop_queue, the call sets it up first.
+-- Result: The messages. The column payload is NULL; payload_text has the payload.
+-- Errors: Those of pop and declare_jobs.
+-- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs('emails', batch => 10);
+-- Tables: Those of pop and declare_jobs.
+-- Locks: Those of pop, and of declare_jobs if it sets the queue up. The call waits for neither.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop, pop_each since 0.4.0
+-- Test: SELECT queen.pop_jobs('nowhere');
+CREATE FUNCTION queen.pop_jobs(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    own_leases boolean DEFAULT false,
+    settings text DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_jobs';
+
+COMMENT ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) IS
+'Takes jobs for a worker that runs them side by side. The job libraries call it.
+Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs(''emails'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM PUBLIC;
+
+-- functions/libraries/refuse_job.sql
+
+-- Decides about a job that a worker cannot run, because it does not know the type or the arguments. The job libraries call it.
+--
+-- The job waits while queen.has_handler knows another worker for it, and until `wait` after its first refusal. Its delivery does not count
+-- towards the rate limit. The worker settles the job afterwards, so that it can first report a dead letter.
+--
+-- Arguments:
+--   lease_id        The lease under which the job was delivered.
+--   transaction_id  Transaction id of the message.
+--   worker          Name of the asking worker.
+--   job_type        The unknown type. NULL if only the arguments do not fit.
+--   wait            NULL means unknownJobsWait of queen.defaults; without that, the job waits only for another worker. With 0,
+--                   it does not wait at all.
+-- Result: The seconds for which the worker gives the job back, with the status release. NULL if it becomes a dead letter. 0 if the
+--         lease has ended.
+-- Errors: QN017 (the lease has this transaction id in several partitions).
+-- Example: SELECT queen.refuse_job(lease_id, transaction_id, 'web-1 4711', 'send_fax', '15 minutes') FROM queen.pop_jobs('emails');
+-- Tables: queen.cursor, queen.delivery, queen.segment, queen.worker_report (read); queen.refused_job, queen.rate_window (written).
+-- Locks: The call never waits for a lock.
+-- Read-only: no
+-- Router: one; queen_shards.of_lease({lease_id})
+-- Inherits: pop, pop_each since 0.4.0
+-- Test: SELECT queen.refuse_job(:id, 't', 'w', 'j');
+CREATE FUNCTION queen.refuse_job(
+    lease_id uuid,
+    transaction_id text,
+    worker text,
+    job_type text,
+    wait interval DEFAULT NULL
+)
+    RETURNS float8
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_refuse_job';
+
+COMMENT ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) IS
+'Decides about a job that a worker cannot run, because it does not know the type or the arguments. The job libraries call it.
+Example: SELECT queen.refuse_job(lease_id, transaction_id, ''web-1 4711'', ''send_fax'', ''15 minutes'') FROM queen.pop_jobs(''emails'');';
+REVOKE ALL ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) FROM PUBLIC;
+
+-- functions/libraries/report_worker.sql
+
+-- Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
+--
+-- It keeps a subscriber's claim alive (see queen.declare_events), and gives the group the order and limits that hold now.
+-- If the transaction changes nothing else, its commit does not wait for the disk.
+-- queen keeps the last report of a worker for an hour, and at most 5000 workers of a tenant.
+--
+-- Arguments:
+--   worker          Name of the worker, such as its host and process id.
+--   consumer_group  Its consumer group. NULL means __QUEUE_MODE__.
+--   queues          The queues that it reads, at most 1000. They need not exist.
+--   details         An object with the optional keys library (a text), concurrency (an integer), leases (the ids of the
+--                   leases that it holds), stopped (true in its last call), jobTypes (up to 10,000 names, for
+--                   queen.has_handler), stuck (as in the view) and subscriber (the settings of queen.declare_events).
+--                   Other keys are ignored, and so are the last three if they have another form.
+-- Errors: QN001 (invalid name); 22023 (too many queues, or a key of details has the wrong type).
+-- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
+-- Tables: queen.worker_report (written); for a subscriber, those of declare_events.
+-- Locks: Those of declare_events if it changes a subscriber's group. The call does not wait for them.
+-- Read-only: no
+-- Router: repeatable; coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), '{}'), '{0}')
+-- Inherits: pop since 0.2.0
+CREATE FUNCTION queen.report_worker(worker text, consumer_group text, queues text[], details jsonb DEFAULT '{}')
+    RETURNS void
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_report_worker';
+
+COMMENT ON FUNCTION queen.report_worker(text, text, text[], jsonb) IS
+'Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
+Example: SELECT queen.report_worker(''web-1 4711'', ''billing'', ''{orders}'', ''{"concurrency": 4}'');';
+REVOKE ALL ON FUNCTION queen.report_worker(text, text, text[], jsonb) FROM PUBLIC;
 
 -- functions/console/dlq_list_json.sql
 
@@ -12579,7 +12580,6 @@ GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, quee
 GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.push_items(text) TO queen_producer;
@@ -12594,27 +12594,16 @@ GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, in
 GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_leases(uuid[]) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer;
 GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.original_message(uuid, bigint) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO queen_consumer;
 GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack_with_result(uuid, text, text) TO queen_consumer;
@@ -12650,11 +12639,9 @@ GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.declare_jobs(text, text, jsonb) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.erase(text, text, text, boolean, boolean) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
@@ -12713,6 +12700,20 @@ GRANT EXECUTE ON PROCEDURE queen.run_maintenance(int, jsonb) TO queen_admin, que
 GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.use_defaults(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
+GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.declare_jobs(text, text, jsonb) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_jobs(text, boolean) TO queen_viewer, queen_sidecar;

@@ -40,6 +40,7 @@ const SEARCHES = {
 /** Pages, and a text that each must show. Those of the APIs come from docstrings. */
 const TEXTS = {
   index: "make up",
+  "docs/reference/sql/consume": "Delivers messages of a queue",
   "api/python/queen_jobs": "Turn a function into a job",
   "api/typescript/queen-jobs": "Trying again cannot help",
   "api/rust/queen_jobs/struct.Retry": "Tries a job only once",

@@ -82,7 +82,9 @@ async fn the_objects_of_the_extension_are_those_in_surface_txt() {
 fn the_sql_reference_has_each_granted_function_and_view_with_its_roles() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let surface = fs::read_to_string(folder.join("security/surface.txt")).expect("surface.txt");
-    let page = fs::read_to_string(folder.join("../docs/reference/sql.md")).expect("docs/reference/sql.md");
+    let chapters = fs::read_dir(folder.join("../docs/reference/sql")).expect("docs/reference/sql");
+    let page: String =
+        chapters.map(|file| fs::read_to_string(file.expect("a chapter").path()).expect("its text")).collect();
     let objects =
         surface.lines().filter(|line| ["function ", "procedure ", "view "].iter().any(|k| line.starts_with(k)));
     for (object, granted) in objects.filter_map(|line| line.rsplit_once(" TO ")) {

@@ -30,7 +30,7 @@ pub struct Catalog {
 }
 
 pub struct Chapter {
-    folder: String,
+    pub folder: String,
     pub title: String,
     pub entries: Vec<Entry>,
 }

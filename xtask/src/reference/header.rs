@@ -16,7 +16,7 @@
 //! ```
 //!
 //! The reference needs only the summary and an example. The tests of the layer `docs` run the examples in the order of
-//! the page. `markdown.rs` says which words become code and links. `docs/internals/declarations.md` describes the fields
+//! their chapter. `markdown.rs` says which words become code and links. `docs/internals/declarations.md` describes the fields
 //! `Read-only`, `Router`, `Inherits` and `Test`, which come last.
 
 use crate::fields::{Fields, comment_text};

@@ -1,7 +1,8 @@
-//! Renders `openapi.json` as the generated part of `docs/reference/http.md`.
+//! Renders `openapi.json` as the generated parts of `docs/reference/http.md` and its chapters.
 //!
-//! Each tag is a chapter. A route shows its parameters, its body and its answers. Named schemas stand once, at the end.
+//! Each tag is a chapter. A route shows its parameters, its body and its answers. Named schemas stand once, on a page of their own.
 
+use super::chapters::{ChapterPage, Reference, file_name};
 use super::markdown::{Markdown, code_list, heading_link, table};
 use eyre::{Context, Result, ensure};
 use serde_json::Value;
@@ -29,7 +30,7 @@ struct Route<'a> {
 }
 
 /// The schemas of the file `generated` replace those in `openapi`, which was joined when this program was compiled.
-pub fn render(openapi: &str, generated: &str) -> Result<String> {
+pub fn render(openapi: &str, generated: &str) -> Result<Reference> {
     let mut document: Value = serde_json::from_str(openapi).wrap_err("openapi.json is not JSON")?;
     for (name, schema) in members(&serde_json::from_str::<Value>(generated)?["components"]["schemas"]) {
         document["components"]["schemas"][name] = schema.clone();
@@ -43,26 +44,34 @@ pub fn render(openapi: &str, generated: &str) -> Result<String> {
     // serde_json sorts keys. Its feature that keeps their order would also reach the sidecar in a common build.
     routes.sort_by_cached_key(|route| openapi.find(&format!("\"operationId\": {}", route.operation["operationId"])));
 
-    let (mut contents, mut chapters) = (Vec::new(), String::new());
+    let mut index = String::from("## Routes\n\n");
+    let mut chapters = Vec::new();
+    let mut add_chapter = |name: &str, title: &str, sections: String| {
+        let file = file_name(name);
+        index += &format!("- [{title}](http/{file})\n");
+        chapters.push(ChapterPage { file, text: format!("## Reference\n\n{sections}") });
+    };
     for tag in elements(&document["tags"]) {
-        let title = text(&tag["description"]);
-        contents.push(format!("- {}\n", heading_link(title, title)));
-        chapters += &format!("## {title}\n\n");
-        chapters.extend(
-            routes.extract_if(.., |route| route.operation["tags"][0] == tag["name"]).map(|r| describe(&r, &document)),
-        );
+        let tagged = routes.extract_if(.., |route| route.operation["tags"][0] == tag["name"]);
+        let sections = tagged.map(|route| describe(&route, &document)).collect();
+        add_chapter(text(&tag["name"]), text(&tag["description"]), sections);
     }
     let untagged: Vec<&str> = routes.iter().map(|route| route.title.as_str()).collect();
     ensure!(untagged.is_empty(), "openapi.json: these routes have no known tag: {}", untagged.join(", "));
 
-    let mut page = format!("## Routes\n\n{}- [Schemas](#schemas)\n\n{chapters}## Schemas\n\n", contents.concat());
+    add_chapter("schemas", "Schemas", describe_schemas(&document));
+    Ok(Reference { name: "http", index, chapters })
+}
+
+fn describe_schemas(document: &Value) -> String {
+    let mut page = String::new();
     for (name, schema) in members(&document["components"]["schemas"]) {
         let keys = keys(schema);
         let is_table = !keys.is_empty() && schema["type"] != "array";
         let kind = if is_table { String::new() } else { format!("Type: {}", kind(schema)) };
         page += &format!("### Schema {name}\n\n{}{keys}", paragraph(&sentences([meaning(schema), kind])));
     }
-    Ok(page)
+    page
 }
 
 fn describe(route: &Route, document: &Value) -> String {

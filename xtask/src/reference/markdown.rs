@@ -6,7 +6,7 @@
 const LINE_WIDTH: usize = 120;
 
 pub struct Markdown<'a> {
-    /// The functions and views that have a heading on the page.
+    /// The functions and views that have a heading in the reference.
     pub headings: Vec<&'a str>,
 }
 
@@ -112,10 +112,15 @@ pub fn code_block(code: &str) -> String {
     block + "\n\n"
 }
 
-/// Returns a link to a heading on the same page, with the anchor that GitHub gives it.
+/// Returns a link to a heading of the same reference.
 pub fn heading_link(text: &str, heading: &str) -> String {
+    format!("[{text}]({})", anchor(heading))
+}
+
+/// Returns the anchor that GitHub gives a heading, with its `#`.
+pub fn anchor(heading: &str) -> String {
     let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | ' '));
-    format!("[{text}](#{})", kept.collect::<String>().to_lowercase().replace(' ', "-"))
+    format!("#{}", kept.collect::<String>().to_lowercase().replace(' ', "-"))
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Generates the reference pages: `sql.md` from the sources in `sql/`, `http.md` from `sidecar/openapi/`, and the tables
 //! of `options.md` and `sidecar/openapi/queue-options.json` from the options that `queen-core` declares.
 //!
-//! What a page has outside of its markers is hand-written, and stays.
+//! What a page has outside of its markers is hand-written, and stays. For a chapter, that is its title and its worked example.
 
 mod catalog;
+mod chapters;
 mod function;
 mod header;
 mod http_page;
@@ -31,12 +32,14 @@ pub fn files(root: &Path) -> Result<Vec<(PathBuf, String)>> {
     let sql = sql_page::render(&Catalog::read(&root.join("sql"))?);
     let http = http_page::render(queen_openapi::DOCUMENT, &schemas)?;
     let folder = root.join("docs/reference");
-    Ok(vec![
+    let mut files = vec![
         (root.join("sidecar/openapi/queue-options.json"), schemas),
         page(folder.join("options.md"), OPTIONS_BEGIN, &options.manual(), Some(PART_END))?,
-        page(folder.join("sql.md"), MARKER, &sql, None)?,
-        page(folder.join("http.md"), MARKER, &http, None)?,
-    ])
+    ];
+    for (path, generated) in sql.pages().into_iter().chain(http.pages()) {
+        files.push(page(folder.join(path), MARKER, &generated, None)?);
+    }
+    Ok(files)
 }
 
 /// Returns the page with `generated` after the line `begin`, up to the line `end` or the end of the page.

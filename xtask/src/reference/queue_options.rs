@@ -166,6 +166,6 @@ mod tests {
 
     #[test]
     fn plain_text_keeps_the_words_of_links_and_other_brackets() {
-        assert_eq!(plain_text("`$.a[*]` of [`pop`](sql.md#pop) (or [b](c)), [d]"), "$.a[*] of pop (or b), [d]");
+        assert_eq!(plain_text("`$.a[*]` of [`pop`](sql/consume.md#pop) (or [b](c)), [d]"), "$.a[*] of pop (or b), [d]");
     }
 }

@@ -1,29 +1,33 @@
-//! Renders the catalog as the generated part of `docs/reference/sql.md`.
+//! Renders the catalog as the generated parts of `docs/reference/sql.md` and its chapters.
 
 use super::catalog::{Catalog, Chapter, ESSENTIALS_TITLE, Entry, Relation};
+use super::chapters::{ChapterPage, Reference, file_name};
 use super::function::Function;
 use super::markdown::{Markdown, code_block, code_list, heading_link, table};
 
-pub fn render(catalog: &Catalog) -> String {
-    let (internal, public): (Vec<&Chapter>, Vec<&Chapter>) = catalog.chapters.iter().partition(|c| c.is_internal());
-    let markdown = Markdown { headings: public.iter().flat_map(|c| &c.entries).map(Entry::name).collect() };
-    let mut page = essentials(catalog, &markdown);
-    page += &format!("## All chapters\n\n{}", contents(&public, &catalog.types));
-    for chapter in public {
-        page += &format!("## {}\n\n", chapter.title);
-        for entry in &chapter.entries {
-            page += &format!("### {}\n\n", entry.name());
-            page += &match entry {
-                Entry::Function(function) => describe_function(function, &catalog.types, &markdown),
-                Entry::View(view) => format!("A view. {}{}", describe_relation(view, &markdown), roles(&view.roles)),
-            };
+pub fn render(catalog: &Catalog) -> Reference {
+    let public = catalog.chapters.iter().filter(|chapter| !chapter.is_internal());
+    let markdown = Markdown { headings: public.flat_map(|chapter| &chapter.entries).map(Entry::name).collect() };
+    let mut contents = Vec::new();
+    let mut chapters = Vec::new();
+    let mut add_chapter = |name: &str, title: &str, links: Vec<String>, text: String| {
+        let file = file_name(name);
+        contents.push(vec![format!("[{title}](sql/{file})"), links.join(", ")]);
+        chapters.push(ChapterPage { file, text });
+    };
+    for chapter in &catalog.chapters {
+        if chapter.is_internal() {
+            add_chapter(&chapter.folder, &chapter.title, Vec::new(), list_internal(chapter, &markdown));
+        } else {
+            let links = chapter.entries.iter().map(|entry| heading_link(entry.name(), entry.name())).collect();
+            add_chapter(&chapter.folder, &chapter.title, links, describe_chapter(chapter, &catalog.types, &markdown));
         }
     }
-    page += "## Row types\n\n";
-    for row_type in &catalog.types {
-        page += &format!("### Type {}\n\n{}", row_type.name, describe_relation(row_type, &markdown));
-    }
-    internal.into_iter().fold(page, |page, chapter| page + &list_internal(chapter, &markdown))
+    let type_links = catalog.types.iter().map(type_link).collect();
+    add_chapter("types", "Row types", type_links, describe_types(&catalog.types, &markdown));
+    let index =
+        format!("{}## All chapters\n\n{}", essentials(catalog, &markdown), table(&["chapter", "names"], contents));
+    Reference { name: "sql", index, chapters }
 }
 
 fn essentials(catalog: &Catalog, markdown: &Markdown) -> String {
@@ -35,12 +39,24 @@ fn essentials(catalog: &Catalog, markdown: &Markdown) -> String {
     format!("## {ESSENTIALS_TITLE}\n\n{}", table(&["function", "purpose"], rows))
 }
 
-fn contents(chapters: &[&Chapter], types: &[Relation]) -> String {
-    let row = |title: &str, links: Vec<String>| vec![heading_link(title, title), links.join(", ")];
-    let rows = chapters.iter().map(|chapter| {
-        row(&chapter.title, chapter.entries.iter().map(|entry| heading_link(entry.name(), entry.name())).collect())
-    });
-    table(&["chapter", "names"], rows.chain([row("Row types", types.iter().map(type_link).collect())]))
+fn describe_chapter(chapter: &Chapter, types: &[Relation], markdown: &Markdown) -> String {
+    let mut text = String::from("## Reference\n\n");
+    for entry in &chapter.entries {
+        text += &format!("### {}\n\n", entry.name());
+        text += &match entry {
+            Entry::Function(function) => describe_function(function, types, markdown),
+            Entry::View(view) => format!("A view. {}{}", describe_relation(view, markdown), roles(&view.roles)),
+        };
+    }
+    text
+}
+
+fn describe_types(types: &[Relation], markdown: &Markdown) -> String {
+    let mut text = String::from("## Reference\n\n");
+    for row_type in types {
+        text += &format!("### Type {}\n\n{}", row_type.name, describe_relation(row_type, markdown));
+    }
+    text
 }
 
 fn type_link(row_type: &Relation) -> String {
@@ -106,6 +122,5 @@ fn list_internal(chapter: &Chapter, markdown: &Markdown) -> String {
         ]),
         Entry::View(_) => None,
     });
-    let advice = "Do not call these. Some are granted, because views and functions call them with your rights.";
-    format!("## {}\n\n{advice}\n\n{}", chapter.title, table(&["function", "purpose", "roles"], rows))
+    table(&["function", "purpose", "roles"], rows)
 }

@@ -33,7 +33,7 @@ const NEEDS_RETENTION: Effect = Effect::Unless(
 );
 
 queue_options! {
-    /// A word by which [`pop_matching`](sql.md#pop_matching) and other pops that name no queue select it.
+    /// A word by which [`pop_matching`](sql/consume.md#pop_matching) and other pops that name no queue select it.
     "namespace" => namespace: String = String::new(), Label, Delivery,
         other_default: Some("the name up to its first dot, if a push creates the queue");
 
@@ -135,7 +135,7 @@ queue_options! {
     /// How severe its dead letters are, as a text for alerts.
     "severity" => severity: String = String::new(), Label, People, audit: Audit::Masked;
 
-    /// The SQL function that [`dlq_effect`](sql.md#dlq_effect) calls to tell what dead letters mean for the business, such
+    /// The SQL function that [`dlq_effect`](sql/replay.md#dlq_effect) calls to tell what dead letters mean for the business, such
     /// as `shop.effect`.
     "deadLetterEffect" => dead_letter_effect: String = String::new(), FunctionName, DeadLetters, audit: Audit::Values;
 
@@ -156,7 +156,7 @@ queue_options! {
     /// `release` is not counted. In a parallel partition, neither is one that ends with `retry`.
     /// The limit is never exceeded. An expired batch is repeated whole once; its messages come alone from the second expiry, and
     /// for their last redelivery. With a limit of 1, a whole batch becomes dead letters if its lease expires.
-    /// [Workers](sql.md#declare_jobs) raise the limit unless you have set it. 0 means no limit.
+    /// [Workers](sql/libraries.md#declare_jobs) raise the limit unless you have set it. 0 means no limit.
     "maxDeliveries" => max_deliveries: i32 = 0, NOT_NEGATIVE, Retries, for_groups: true;
 
     /// A message becomes a dead letter instead of being delivered after its header `x-deadline`, an ISO timestamp with
