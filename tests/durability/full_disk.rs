@@ -109,8 +109,17 @@ async fn the_drop_of_a_queue_frees_a_full_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_steps_of_the_manual_free_a_disk_with_many_partitions() {
+    free_a_disk_with_many_partitions(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_steps_of_the_manual_free_a_disk_with_many_idle_partitions() {
+    free_a_disk_with_many_partitions(true).await;
+}
+
+async fn free_a_disk_with_many_partitions(are_idle: bool) {
     let cluster = Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER, ("autovacuum", "off")]);
-    let Some(disk) = SmallDisk::mount(&cluster, "size=96m") else { return };
+    let Some(disk) = SmallDisk::mount(&cluster, if are_idle { "size=160m" } else { "size=96m" }) else { return };
     cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
     cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
     cluster.psql("shop", "CREATE EXTENSION queen; SELECT queen.pop('q'), queen.push('other', '1')");
@@ -126,6 +135,11 @@ async fn the_steps_of_the_manual_free_a_disk_with_many_partitions() {
     let mut rounds = 0;
     while session.try_rows(&push(rounds)).await.inspect_err(|error| assert_eq!(sqlstate(error), "53100")).is_ok() {
         rounds += 1;
+        if are_idle && rounds == 50 {
+            session.run("SELECT queen.maintain()").await;
+            assert_eq!(session.number("SELECT partitions FROM queen.queue_summary").await, 50_000);
+            break;
+        }
     }
     assert_eq!(session.number("SELECT count(*) FROM queen.partition").await, 50_001);
     session.wait_for("SELECT max(created_at) < now() - interval '1 s' FROM queen.segment").await;

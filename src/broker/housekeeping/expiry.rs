@@ -44,12 +44,18 @@ pub fn apply(
     if bookmarks.pass.limits == Limits::default() {
         bookmarks.pass.limits = limits;
     }
+    let mut summarized_upto = queue_summary::find(tables, queue.qid).map_or(0, |(summary, _)| summary.upto_pid);
+    // With summaries, each deletion and each next push would need one more row, for which the reserve has no room.
+    if summarized_upto > 0 && reserve::is_disk_low() {
+        queue_summary::forget(tables, queue.qid);
+        summarized_upto = 0;
+    }
     let groups = &subscription::of_queue(tables, queue.qid);
     let mut candidates = Candidates {
         tables,
         qid: queue.qid,
         groups,
-        summarized_upto: queue_summary::find(tables, queue.qid).map_or(0, |(summary, _)| summary.upto_pid),
+        summarized_upto,
         empty_partition,
         // A pop moves a hint that is due too early to the end of its pause, where a later round finds it.
         hints_from: if until.is_some() { now } else { i64::MIN },
