@@ -222,11 +222,12 @@ BEGIN
                     'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
                     'partition', h.partition, 'offset', h."offset",
                     'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
-                                   'partition %s. %s If nobody uses the group, drop it: SELECT queen.drop_consumer_group(%s);',
+                                   'partition %s. %s If nobody uses the group%s, drop it: SELECT queen.drop_consumer_group(%s);',
                                    h.messages, h.queue, h."group", h."offset", h.partition,
                                    CASE WHEN s.registered THEN 'If that job rests before a retry, queen.run_now ends its pause.'
                                         WHEN NOT s.registered THEN 'It pops only the partitions that it names.'
                                         ELSE 'It has waited for the queue, or popped its namespace or task, but has never read it.' END,
+                                   CASE WHEN s.gid IS NULL THEN ' in any queue' END,
                                    concat_ws(', ', quote_literal(h."group"), CASE WHEN s.gid IS NOT NULL THEN quote_literal(h.queue) END)))
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
            JOIN queen.queue q ON q.tenant = me AND q.name = h.queue
