@@ -2848,8 +2848,9 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 -- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
 -- This includes queues that are created later: a group for new messages starts there at its first pop with this filter.
--- Retention waits for the group only from the first pop that finds the queue, but counts what it has deleted before. A queue
--- that a push creates takes both options from its name: shop and invoices for shop.invoices.
+-- With the recommended defaults, retention waits for the group in all these queues. Otherwise it waits only from the first
+-- pop that finds the queue, but counts what it has deleted before. A queue that a push creates takes both options from its
+-- name: shop and invoices for shop.invoices.
 --
 -- Arguments:
 --   namespace          Read only queues whose option namespace has exactly this value.
@@ -4504,11 +4505,12 @@ BEGIN
                     'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
                     'partition', h.partition, 'offset', h."offset",
                     'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
-                                   'partition %s. %s If nobody uses the group, drop it: SELECT queen.drop_consumer_group(%s);',
+                                   'partition %s. %s If nobody uses the group%s, drop it: SELECT queen.drop_consumer_group(%s);',
                                    h.messages, h.queue, h."group", h."offset", h.partition,
                                    CASE WHEN s.registered THEN 'If that job rests before a retry, queen.run_now ends its pause.'
                                         WHEN NOT s.registered THEN 'It pops only the partitions that it names.'
                                         ELSE 'It has waited for the queue, or popped its namespace or task, but has never read it.' END,
+                                   CASE WHEN s.gid IS NULL THEN ' in any queue' END,
                                    concat_ws(', ', quote_literal(h."group"), CASE WHEN s.gid IS NOT NULL THEN quote_literal(h.queue) END)))
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
            JOIN queen.queue q ON q.tenant = me AND q.name = h.queue
@@ -5162,7 +5164,7 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 --         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
---        In a queue with many partitions, it locks the group, and not the cursors of idle partitions that stay at their end.
+--        In a queue with many partitions, one lock stands for the cursors of the idle partitions that stay at their end.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.seek('orders', 'billing', to_end => true);

@@ -252,6 +252,12 @@ pub fn try_lock_group(qid: i64, name: &str) -> bool {
     acquire_group(qid, name, IfLocked::Skip)
 }
 
+/// Keeps other seeks, drops and changes of the start out of the group's idle partitions, whose cursors a seek does not
+/// lock. It comes after [`lock_group`].
+pub fn lock_idle_cursors(qid: i64, name: &str) {
+    lock(Resource::IdleCursors(qid, transaction_hash(name)), IfLocked::Wait);
+}
+
 fn acquire_group(qid: i64, name: &str, if_locked: IfLocked) -> bool {
     share(Resource::Groups(qid), if_locked) && lock(Resource::Group(qid, transaction_hash(name)), if_locked)
 }

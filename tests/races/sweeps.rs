@@ -217,6 +217,26 @@ async fn seek_to_the_end_waits_for_an_open_move_back_in_idle_keys() {
     }
 }
 
+#[queen_tests::on_ordered_engine]
+async fn consumer_can_pause_its_group_while_a_seek_waits_for_it() {
+    let s = with_idle_keys(3).await;
+    s[0].append("q", "k1", &["a"]).await;
+    s[0].run("BEGIN; SELECT queen.pop('q', 'g')").await;
+    let (seek, waits) = s[1].start_and_watch(&s[2], "SELECT queen.seek('q', 'g', to_end => true)").await;
+    assert!(waits);
+    s[0].run("SELECT queen.pause_group('q', 'g'); COMMIT").await;
+    seek.result().await;
+    assert_eq!(s[0].number("SELECT total_lag FROM queen.consumer_groups WHERE paused_at IS NOT NULL").await, 0);
+}
+
+#[queen_tests::on_both_engines]
+async fn verify_finds_nothing_while_an_earlier_start_is_uncommitted() {
+    let s = with_idle_keys(2).await;
+    s[0].pop("'q', 'late', subscription_mode => 'new'").await;
+    s[0].run("BEGIN; SELECT queen.set_subscription('late', '-infinity')").await;
+    assert_eq!(s[1].number("SELECT count(*) FROM queen.verify()").await, 0);
+}
+
 #[queen_tests::on_parallel_engine]
 async fn way_back_to_order_sees_open_pops_and_holds_for_idle_keys() {
     let s = with_idle_keys(2).await;

@@ -19,7 +19,7 @@
 --         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
---        In a queue with many partitions, it locks the group, and not the cursors of idle partitions that stay at their end.
+--        In a queue with many partitions, one lock stands for the cursors of the idle partitions that stay at their end.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
 -- Test: SELECT queen.seek('orders', 'billing', to_end => true);

@@ -39,6 +39,7 @@ pub fn drop_group(
         }
         subscription::lock_group(queue.qid, group_name);
         let Some(group) = subscription::find(tables, queue.qid, group_name) else { continue };
+        sweeps::wait_for_seeks(tables, &group);
         let detail = serde_json::json!({
             "consumerGroup": group_name, "subscriptionDeleted": remains == Remains::Nothing,
         });

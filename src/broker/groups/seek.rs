@@ -37,8 +37,11 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     let actor = settings::actor()?;
     let skips_idle = only.is_none() && !sweeps::is_small(tables, queue.qid);
     if skips_idle {
-        // Another seek, a drop or a new start could move the group in partitions whose cursors this seek does not lock.
-        subscription::lock_group(queue.qid, group_name);
+        // The sweep of a group that is created or registered meanwhile must not be deleted below.
+        if !subscription::find(tables, queue.qid, group_name).is_some_and(|group| group.registered) {
+            subscription::lock_group(queue.qid, group_name);
+        }
+        subscription::lock_idle_cursors(queue.qid, group_name);
     }
     watch::before_seek(queue, group_name);
     let start = match target {
@@ -245,6 +248,7 @@ pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, 
 fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) -> bool {
     subscription::lock_group(queue.qid, group_name);
     let Some(group) = subscription::find(tables, queue.qid, group_name) else { return false };
+    sweeps::wait_for_seeks(tables, &group);
     exclude_pops(group.gid);
     if !subscription::set_start(tables, group.gid, start_at) {
         return false;

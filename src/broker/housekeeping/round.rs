@@ -107,8 +107,8 @@ pub fn step_of(length: Duration) -> Duration {
     let Ok(scope) = Scope::begin() else { return hold::RETRY_INTERVAL };
     let until = began + micros(length);
     let tidies = began_at - progress.tidied_at >= micros(TIDY_INTERVAL);
-    let has_passed_all = (scope == Scope::NoQueues || apply_retention(&mut progress, until))
-        && (scope == Scope::NoQueues || summaries::step(&mut progress, until))
+    let has_passed_all = (scope == Scope::NoQueues
+        || (apply_retention(&mut progress, until) && summaries::step(&mut progress, until)))
         && (!tidies || tidy_until(&mut progress, scope, until));
     if has_passed_all {
         progress.turn_to(0);

@@ -18,8 +18,10 @@ const FEW_NAMES: usize = 1000;
 /// Returns a survey that leaves out only partitions in which none of `groups` has work: each registered one has settled
 /// all their messages, and the others do not read them.
 pub fn survey_work<'t>(tables: &'t Tables, qid: i64, groups: &[Subscription]) -> Survey<'t> {
-    // A group commits together with its first hints. So this comes before the survey's snapshot, which must have those.
-    let has_hints = |group: &Subscription| subscription::by_gid(tables, group.gid).is_some_and(|row| row.registered);
+    // A new group or an earlier start commits with its hints. So this comes before the snapshot, which must have those.
+    let has_hints = |group: &Subscription| {
+        subscription::by_gid(tables, group.gid).is_some_and(|row| row.registered && row.start_at <= group.start_at)
+    };
     let are_hints_committed = groups.iter().filter(|group| group.registered).all(has_hints);
     let mut survey = Survey::of(tables, qid);
     if !are_hints_committed {

@@ -46,6 +46,8 @@ pub enum Resource {
     Groups(i64),
     /// The right to create, change or drop one consumer group, identified by its queue's id and the hash of its name.
     Group(i64, u64),
+    /// Stands for the cursors of such a group in all idle partitions.
+    IdleCursors(i64, u64),
     /// Keeps a consumer group from being dropped as idle: transactions that use it take this lock in shared mode.
     GroupInUse(i64),
     /// Shared by the commits that file dead letters of this group, and exclusive to decide whether it must be paused.
@@ -107,6 +109,7 @@ fn key(what: &Resource) -> u64 {
         Resource::Sharing(pid) => mix(13, pid as u64),
         Resource::ProcessedMark(hash) => mix(14, hash),
         Resource::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
+        Resource::IdleCursors(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ !name),
         Resource::GroupInUse(gid) => mix(15, gid as u64),
         Resource::Count(gid) => mix(6, gid as u64),
         Resource::PartitionKey(qid) => mix(7, qid as u64),

@@ -24,6 +24,13 @@ pub fn is_small(tables: &Tables, qid: i64) -> bool {
     !partition::has_at_least(tables, qid, settings::summary_min_partitions())
 }
 
+/// Excludes the seeks that leave idle partitions out. A small queue has none, and takes no room in the lock table.
+pub fn wait_for_seeks(tables: &Tables, group: &Subscription) {
+    if !is_small(tables, group.qid) {
+        subscription::lock_idle_cursors(group.qid, &group.name);
+    }
+}
+
 /// Makes the group's pops check all partitions, after a change that may have left messages without a hint.
 pub fn sweep(tables: &Tables, group: &Subscription) {
     sweep_after(tables, group, 0);
