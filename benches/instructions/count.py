@@ -95,10 +95,10 @@ class Cluster:
         script: list[str] = []
         for n, call in enumerate(calls.values()):
             script += [*call.preparation, f"PREPARE c{n} AS {call.sql}"]
-            # The first calls fill the caches. Callgrind writes a file whenever pg_backend_pid() is called.
+            # The first calls fill the caches. Callgrind writes a file whenever pg_trigger_depth() is called.
             for repeats in (max(2, call.repeats // 10), call.repeats):
-                script += [*[f"EXECUTE c{n}"] * repeats, "SELECT pg_backend_pid()"]
-        callgrind = ("valgrind", "--tool=callgrind", "--dump-before=pg_backend_pid", "--callgrind-out-file=counts")
+                script += [*[f"EXECUTE c{n}"] * repeats, "SELECT pg_trigger_depth()"]
+        callgrind = ("valgrind", "--tool=callgrind", "--dump-before=pg_trigger_depth", "--callgrind-out-file=counts")
         # The slowed clock makes up for callgrind's own slowness, which would make queen write hints and lookup rows.
         self.backend(script, ("faketime", "-f", "+0 x0.01", *callgrind))
         return {

@@ -49,6 +49,11 @@ def calls(cluster: Cluster) -> dict[str, Call]:
     if cluster.has_function("begin_once"):
         once = f"queen.finish_once(queen.begin_once({MARK}) ->> 'transaction', {MARK}, lease_id)"
         found["pop and once"] = Call(f"SELECT 1 / count({once}) FROM {pop('single')}", repeats=20)
+    found["publish, idle key"] = Call(
+        PUBLISH.format(key="nextval('keys')"),
+        [*DRAIN, "SELECT setval('keys', 1), queen.maintain()"],
+        repeats=20,
+    )
     return found
 
 
