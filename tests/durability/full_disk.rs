@@ -31,7 +31,7 @@ impl SmallDisk {
     /// Takes the last free bytes, as other sessions would.
     fn fill(&self) {
         let name = format!("filler{}", std::fs::read_dir(&self.0).expect("the folder").count());
-        std::fs::write(self.0.join(name), vec![1; 8 << 20]).expect_err("the disk is full");
+        std::fs::write(self.0.join(name), vec![1; 160 << 20]).expect_err("the disk is full");
     }
 }
 
