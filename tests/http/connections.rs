@@ -8,6 +8,11 @@ use std::time::{Duration, Instant};
 async fn new_connection_replaces_the_longest_idle_one_at_the_limit() {
     let http = sidecar_with(&[("QUEEN_MAX_CONNECTIONS", "10")]).await;
     let waiting = raw::send(&http, &raw::get("/api/v1/pop/queue/q?wait=true&timeout=60000"));
+    // Until the server has read that request, its connection counts as idle. The pop creates the queue.
+    let (sql, mut pauses) = (http.sql().await, queen_tests::session::Pauses::default());
+    while sql.query("SELECT FROM queen.queues WHERE queue = 'q'", &[]).await.unwrap().is_empty() {
+        assert!(pauses.sleep().await, "the pop has not begun");
+    }
     // The server may close connections that sent nothing, half a request, or a request that it has answered.
     let idle: Vec<_> =
         (0..30).map(|n| raw::send(&http, ["", "GET /health HTTP/1.1\r\nho", &raw::get("/status")][n % 3])).collect();
