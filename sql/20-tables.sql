@@ -194,6 +194,20 @@ CREATE INDEX event_type_gid_idx ON queen.event_type (gid);
 ALTER TABLE queen.event_type SET (vacuum_truncate = off);
 ALTER TABLE queen.event_type REPLICA IDENTITY FULL;
 
+-- The events that a group has ignored because of their type. A row stands for the 64 offsets that end with at_offset. If they
+-- have several rows, the exclusive or of those is valid.
+-- Bounded by: ends with the last of its 64 messages, or with its group or partition
+-- Dumped: yes
+CREATE TABLE queen.ignored_event (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    bits      bigint NOT NULL              -- the lowest is for the first offset
+) USING heap;
+CREATE INDEX ignored_event_idx ON queen.ignored_event (gid, pid, at_offset);
+ALTER TABLE queen.ignored_event SET (vacuum_truncate = off, fillfactor = 80);
+ALTER TABLE queen.ignored_event REPLICA IDENTITY FULL;
+
 -- When a consumer group was last active, in queues with the option groupIdleSeconds. The newest row of a group is valid.
 -- A row with the negative gid says until when no message had waited for a group that pops only by name.
 -- A dump does not contain these rows, so the idle time starts anew after a restore.

@@ -803,6 +803,20 @@ CREATE INDEX event_type_gid_idx ON queen.event_type (gid);
 ALTER TABLE queen.event_type SET (vacuum_truncate = off);
 ALTER TABLE queen.event_type REPLICA IDENTITY FULL;
 
+-- The events that a group has ignored because of their type. A row stands for the 64 offsets that end with at_offset. If they
+-- have several rows, the exclusive or of those is valid.
+-- Bounded by: ends with the last of its 64 messages, or with its group or partition
+-- Dumped: yes
+CREATE TABLE queen.ignored_event (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    bits      bigint NOT NULL              -- the lowest is for the first offset
+) USING heap;
+CREATE INDEX ignored_event_idx ON queen.ignored_event (gid, pid, at_offset);
+ALTER TABLE queen.ignored_event SET (vacuum_truncate = off, fillfactor = 80);
+ALTER TABLE queen.ignored_event REPLICA IDENTITY FULL;
+
 -- When a consumer group was last active, in queues with the option groupIdleSeconds. The newest row of a group is valid.
 -- A row with the negative gid says until when no message had waited for a group that pops only by name.
 -- A dump does not contain these rows, so the idle time starts anew after a restore.
@@ -1814,6 +1828,7 @@ BEGIN
     'subscription',
     'subscription_gid_seq',
     'event_type',
+    'ignored_event',
     'first_wait',
     'start_offset',
     'first_poll',
@@ -7763,7 +7778,7 @@ BEGIN
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
         (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
         (10, 'For library authors', 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate'),
-        (11, 'For the console', 'find_jobs find_names group_lag history message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
+        (11, 'For the console', 'find_jobs find_names group_lag history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
         (12, 'For the sidecar', 'shorten_texts')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
@@ -8086,7 +8101,8 @@ REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
 --
 -- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
--- - The handlers' types are added to those of the group, and the ignored ones are removed.
+-- - The handlers' types are added to those of the group, and the ignored ones are removed. A note says how many events of a new
+--   type the group has ignored already, among the newest 5000 of the queue, or its newest 16 MB.
 -- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
 --   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
 --   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
@@ -8446,7 +8462,7 @@ REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, json
 --         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
--- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count (written).
+-- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count, queen.ignored_event (written).
 -- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
@@ -8888,6 +8904,49 @@ COMMENT ON FUNCTION queen.history(text, text, timestamptz, timestamptz) IS
 'Returns how many messages were pushed and processed in the past, and how far consumer groups were behind, for charts.
 Example: SELECT queen.history(''orders'', ''billing'', "from" => now() - interval ''1 day'');';
 REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM PUBLIC;
+
+-- functions/console/message_endings.sql
+
+-- Returns the rows of queen.message_outcomes, and tells an event that a group has ignored from one that it has handled.
+--
+-- A subscriber ignores the events for whose type its group has no handler. Their outcome is completed, too.
+--
+-- Arguments:
+--   partition_id  Partition of the message.
+--   at_offset     Offset of the message.
+-- Result: is_ignored says what the group did when it last reached the event, whatever types it has now. It is NULL if the
+--         event was stored before version 0.5.0, which began to record this, and the group may have ignored it then.
+-- Example: SELECT e.* FROM queen.partitions p, queen.message_endings(p.partition_id, 0) e WHERE p.queue = 'orders';
+-- Tables: Those of message_outcomes; queen.ignored_event, queen.missed_count, queen.version_history (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_partition({partition_id}::text)
+-- Inherits: message_outcomes since 0.5.0
+-- Test: SELECT queen.message_endings(:partition_id, 0);
+CREATE FUNCTION queen.message_endings(partition_id uuid, at_offset bigint)
+    RETURNS TABLE (consumer_group text, outcome text, ended_by text, ended_at timestamptz, is_ignored boolean)
+    LANGUAGE sql STABLE SECURITY DEFINER ROWS 1
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    SELECT o.*, CASE WHEN o.outcome NOT IN ('completed', 'settled') THEN false ELSE (
+           SELECT CASE WHEN queen.is_ignored(s.gid, p.pid, $2) THEN true
+                       WHEN NOT EXISTS (SELECT FROM queen.missed_count m WHERE m.gid = s.gid AND m.cause = 'passed') THEN false
+                       WHEN greatest(s.created_at, (SELECT g.created_at FROM queen.segment g
+                                                     WHERE g.pid = p.pid AND g.base <= $2 ORDER BY g.base DESC LIMIT 1))
+                            < (SELECT min(v.at) FROM queen.version_history v
+                                WHERE v.version NOT IN ('0.0.1', '0.1.0', '0.2.0', '0.3.0', '0.4.0')) THEN NULL
+                       ELSE false END
+             FROM queen.partition p
+             JOIN queen.subscription s ON s.qid = p.qid AND s.name = o.consumer_group
+            WHERE p.partition_id = $1) END
+      FROM queen.message_outcomes($1, $2) o
+$$;
+
+COMMENT ON FUNCTION queen.message_endings(uuid, bigint) IS
+'Returns the rows of queen.message_outcomes, and tells an event that a group has ignored from one that it has handled.
+Example: SELECT e.* FROM queen.partitions p, queen.message_endings(p.partition_id, 0) e WHERE p.queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.message_endings(uuid, bigint) FROM PUBLIC;
 
 -- functions/console/message_groups.sql
 
@@ -10443,6 +10502,27 @@ COMMENT ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) IS
 Example: SELECT queen.dlq_selected(NULL, ''{"queue": "orders"}'', 100);';
 REVOKE ALL ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) FROM PUBLIC;
 
+-- functions/internal/event_types_at.sql
+
+-- Part of key_history: returns the types of stored events.
+--
+-- Arguments:
+--   partition_id  Partition of the events.
+--   offsets       Their offsets.
+--   redacted      If true, redact a type as the queue's payloads, unless a subscriber has declared it.
+-- Example: SELECT t.* FROM queen.partitions p, queen.event_types_at(p.partition_id, '{0}', true) t;
+-- Tables: Those of messages_at; queen.event_type (read).
+-- Locks: None.
+CREATE FUNCTION queen.event_types_at(partition_id uuid, offsets bigint[], redacted boolean)
+    RETURNS TABLE (at_offset bigint, event_type text)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_event_types_at';
+
+COMMENT ON FUNCTION queen.event_types_at(uuid, bigint[], boolean) IS
+'Part of key_history: returns the types of stored events.
+Example: SELECT t.* FROM queen.partitions p, queen.event_types_at(p.partition_id, ''{0}'', true) t;';
+REVOKE ALL ON FUNCTION queen.event_types_at(uuid, bigint[], boolean) FROM PUBLIC;
+
 -- functions/internal/hold_reason.sql
 
 -- Part of background work: looks for signs of a restore or of a logical subscription.
@@ -10483,7 +10563,8 @@ BEGIN
                        ('{0,1,0}'::int[], '{count_history, delivery, parallel_cursor, timer}'::text[]),
                        ('{0,2,0}'::int[], '{compatible_release, first_wait, version_history}'::text[]),
                        ('{0,3,0}'::int[], '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'::text[]),
-                       ('{0,4,0}'::int[], '{early_loss, event_type, first_poll, flow_member, group_replay, job_alias, kept_outcome, missed_count, start_offset}'::text[])) r(release, names)
+                       ('{0,4,0}'::int[], '{early_loss, event_type, first_poll, flow_member, group_replay, job_alias, kept_outcome, missed_count, start_offset}'::text[]),
+                       ('{0,5,0}'::int[], '{ignored_event}'::text[])) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d
@@ -10538,6 +10619,27 @@ COMMENT ON FUNCTION queen.hold_reason() IS
 'Part of background work: looks for signs of a restore or of a logical subscription.
 Example: SELECT * FROM queen.hold_reason();';
 REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;
+
+-- functions/internal/is_ignored.sql
+
+-- Part of message_endings: tells whether a group has ignored a settled event because of its type.
+--
+-- Arguments:
+--   gid        The group.
+--   pid        The partition.
+--   at_offset  Offset of the event.
+-- Example: SELECT queen.is_ignored(1, 1, 0);
+-- Tables: queen.ignored_event (read).
+-- Locks: None.
+CREATE FUNCTION queen.is_ignored(gid bigint, pid bigint, at_offset bigint)
+    RETURNS boolean
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10
+    AS 'MODULE_PATHNAME', 'queen_is_ignored';
+
+COMMENT ON FUNCTION queen.is_ignored(bigint, bigint, bigint) IS
+'Part of message_endings: tells whether a group has ignored a settled event because of its type.
+Example: SELECT queen.is_ignored(1, 1, 0);';
+REVOKE ALL ON FUNCTION queen.is_ignored(bigint, bigint, bigint) FROM PUBLIC;
 
 -- functions/internal/is_same_person.sql
 
@@ -10734,6 +10836,8 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.group_replay FOR EACH STATEME
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.subscription FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.event_type FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.ignored_event FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
@@ -12722,6 +12826,7 @@ GRANT EXECUTE ON FUNCTION queen.find_jobs(text, boolean) TO queen_viewer, queen_
 GRANT EXECUTE ON FUNCTION queen.find_names(text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.group_lag(text, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.history(text, text, timestamptz, timestamptz) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.message_endings(uuid, bigint) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.message_groups(uuid, bigint) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.message_life(uuid, bigint, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.message_outcomes(uuid, bigint) TO queen_viewer, queen_sidecar;

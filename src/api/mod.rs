@@ -41,6 +41,7 @@ pub mod queue;
 pub mod replay_plan;
 pub mod search;
 pub mod stalls;
+pub mod stored_events;
 pub mod timer;
 pub mod times;
 pub mod trace;

@@ -1,10 +1,10 @@
-//! Deletes from `outcome` and `job_value`, whose rows both belong to an offset of a group, and end with its message.
+//! Deletes from `outcome`, `job_value` and `ignored_event`, whose rows belong to an offset of a group, and end with its message.
 
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength};
-use crate::tables::job_value;
+use crate::tables::{ignored_event, job_value};
 use std::ops::RangeInclusive;
 
 pub(super) fn delete(table: &Table, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {
@@ -29,7 +29,7 @@ pub(super) fn delete_matching(table: &Table, keys: &[Key<'_>]) {
 /// The result of an exactly-once handler stays, because that handler will be skipped.
 fn forget(tables: &Tables, keys: &[Key<'_>]) {
     let results = [keys, &[eq(4, Value::Bool(true))]].concat();
-    for (table, keys) in [(tables.outcome(), keys), (tables.job_value(), &results)] {
+    for (table, keys) in [(tables.outcome(), keys), (tables.job_value(), &results), (tables.ignored_event(), keys)] {
         let table = table.borrow();
         let mut scan = table.scan(0, keys, Visibility::CommittedNow);
         while let Some((tid, stays)) = scan.forward().map(|row| (row.tid, job_value::outlasts_seek(&table, &row))) {
@@ -49,7 +49,8 @@ fn forget(tables: &Tables, keys: &[Key<'_>]) {
 
 pub(super) fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64) {
     let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(offset + 1));
-    forget(tables, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), from]);
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), from];
+    ignored_event::keep_before(tables, (gid, pid), offset + 1, || forget(tables, &keys));
 }
 
 pub fn forget_of_group(tables: &Tables, gid: i64) {
@@ -58,11 +59,12 @@ pub fn forget_of_group(tables: &Tables, gid: i64) {
 
 pub fn delete_range(tables: &Tables, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {
     delete(&tables.outcome().borrow(), gid, pid, offsets.clone());
+    delete(&tables.ignored_event().borrow(), gid, pid, offsets.clone());
     delete(&tables.job_value().borrow(), gid, pid, offsets);
 }
 
 pub fn delete_of_group(tables: &Tables, gid: i64) {
-    for table in [tables.outcome(), tables.job_value()] {
+    for table in [tables.outcome(), tables.job_value(), tables.ignored_event()] {
         delete_matching(&table.borrow(), &[eq(1, Value::Int8(gid))]);
     }
 }

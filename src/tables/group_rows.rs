@@ -16,6 +16,7 @@ pub enum GroupRows {
     StartOffsets,
     Outcomes,
     JobValues,
+    IgnoredEvents,
 }
 
 /// A place in an index that is ordered by time and partition. Most tables ignore the time.
@@ -53,7 +54,7 @@ impl Default for Place {
 }
 
 impl GroupRows {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Hints,
         Self::Cursors,
         Self::ParallelCursors,
@@ -61,6 +62,7 @@ impl GroupRows {
         Self::StartOffsets,
         Self::Outcomes,
         Self::JobValues,
+        Self::IgnoredEvents,
     ];
 
     fn table(self, tables: &Tables) -> Ref<'_, Table> {
@@ -72,6 +74,7 @@ impl GroupRows {
             Self::StartOffsets => tables.start_offset(),
             Self::Outcomes => tables.outcome(),
             Self::JobValues => tables.job_value(),
+            Self::IgnoredEvents => tables.ignored_event(),
         }
         .borrow()
     }

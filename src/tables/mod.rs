@@ -32,6 +32,7 @@ pub mod group_pace;
 pub mod group_replay;
 pub mod group_rows;
 pub mod hold;
+pub mod ignored_event;
 pub mod job_alias;
 pub mod job_value;
 pub mod kept_outcome;

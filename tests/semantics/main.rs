@@ -10,6 +10,7 @@ mod event_costs;
 mod group_options;
 mod group_replays;
 mod group_start;
+mod ignored_events;
 mod job_ids;
 mod kept_flows;
 mod key_rotation;

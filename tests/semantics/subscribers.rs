@@ -124,7 +124,7 @@ async fn each_event_of_a_failed_batch_comes_alone_for_its_last_delivery() {
 }
 
 /// Pops one lease, and answers for all its events with these members. Returns their number, and their deferrals so far.
-async fn give_back(db: &Db, settings: &Value, answer: &Value) -> String {
+pub async fn give_back(db: &Db, settings: &Value, answer: &Value) -> String {
     db.rows(&format!(
         "SELECT json_array_length(event -> 'ids'), deferrals FROM queen.pop_events('q', 'g', '{settings}')
           WHERE (SELECT bool_and(success) FROM queen.ack_batch((

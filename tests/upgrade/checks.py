@@ -10,7 +10,7 @@ from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
 from job_checks import JOB_CHECKS
 from questions import answer, each_question
 from stored_defaults import check_defaults
-from stored_groups import check_starts
+from stored_groups import check_ignored, check_starts
 from stored_outcomes import check_kept_flow, check_outcomes
 from undumped import check_undumped
 
@@ -222,6 +222,8 @@ def steps(db, facts):
         yield job_check.__name__.replace("_", " "), partial(check_jobs, job_check)
     if "starts" in facts:
         yield "groups keep their start and their losses", partial(check_starts, db)
+    if "ignored" in facts:
+        yield "ignored events stay marked", partial(check_ignored, db)
     if "outcomes" in facts:
         yield "results stay, and a flow finishes", partial(check_outcomes, db, facts["outcomes"])
     if "keptFlow" in facts:

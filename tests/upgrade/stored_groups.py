@@ -21,6 +21,19 @@ def fill_services(db):
     db.rows("SELECT queen.dlq_move_v1(id) FROM queen.dlq('services')")
 
 
+def fill_ignored(db):
+    for kind in "xa":
+        db.push("ignoring", "one", kind, {"type": kind})
+    db.rows(f"SELECT queen.ack_lease(lease_id) FROM queen.pop_events('ignoring', 'subscriber', '{SUBSCRIBER}')")
+
+
+def check_ignored(db):
+    ignored = """SELECT string_agg(m.transaction_id, ' ') FROM queen.messages('ignoring') m,
+        queen.message_endings(m.partition_id, m."offset") e WHERE e.is_ignored IS NOT false"""
+    with db.as_tenant(TENANT):
+        expect("x", db.one(ignored))
+
+
 def check_services(db):
     expect(77, db.one("SELECT queen.configure_group('services', 'failed') -> 'rateLimit'"))
     expect(1, len(db.pop("services", "failed", 9)))
@@ -37,6 +50,7 @@ def fill_starts(db, facts):
             db.pop("late", "g", mode="new")
 
         fill_services(db)
+        fill_ignored(db)
         db.rows(POLL)
         db.push("shop.paid", "Default", "first", 1)
 
@@ -52,6 +66,7 @@ def fill_starts(db, facts):
             time.sleep(0.1)
     producer.connection.close()
     facts["starts"] = True
+    facts["ignored"] = True
 
 
 def check_starts(db):

@@ -2,7 +2,8 @@
 --
 -- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
--- - The handlers' types are added to those of the group, and the ignored ones are removed.
+-- - The handlers' types are added to those of the group, and the ignored ones are removed. A note says how many events of a new
+--   type the group has ignored already, among the newest 5000 of the queue, or its newest 16 MB.
 -- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
 --   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
 --   the group is ordered while any claim asks for that. A session's call replaces its earlier one.

@@ -24,7 +24,7 @@
 --         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
--- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count (written).
+-- Tables: Those of pop and declare_events; queen.worker_report (read); queen.missed_count, queen.ignored_event (written).
 -- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})

@@ -95,7 +95,7 @@ fn remove_outdated(tables: &Tables, rows: GroupRows, gid: i64, pid: i64) -> i64 
     match rows {
         // Deliveries lead to the busy partitions, which should not wait for their turn among the idle ones.
         GroupRows::ParallelCursors | GroupRows::Deliveries => position::remove_outdated(tables, gid, pid),
-        GroupRows::Outcomes | GroupRows::JobValues => {
+        GroupRows::Outcomes | GroupRows::JobValues | GroupRows::IgnoredEvents => {
             if let trimmed @ 0.. = segment::trimmed(tables, pid) {
                 group_offsets::delete_range(tables, gid, pid, 0..=trimmed);
             }

@@ -3,6 +3,7 @@
 pub mod behind;
 pub mod browse;
 pub mod depth;
+pub mod event_types;
 pub mod group_lag;
 pub mod has_work;
 pub mod id_search;
@@ -13,6 +14,7 @@ pub mod job_state;
 pub mod lease_holders;
 pub mod live_jobs;
 pub mod message_redaction;
+pub mod missed_events;
 pub mod partition_list;
 pub mod push_counts;
 pub mod received;

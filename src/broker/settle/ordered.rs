@@ -11,6 +11,7 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::tables::cursor::Cursor;
 use crate::tables::delivery::Delivery;
+use crate::tables::ignored_event;
 use queen_core::delivery::ack::{AckResult, AckedOffset, Acknowledgment, INVALID_LEASE, Settlement, Status, settle};
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none.
@@ -119,6 +120,7 @@ fn store(consumer: &Consumer<'_>, before: &Cursor, settlement: &Settlement, dela
     cursor.deliveries.advance(cursor.committed);
     if let Some(end) = settlement.released_upto {
         cursor.deliveries.take_back(end);
+        ignored_event::clear(consumer.tables, consumer.ids(), next.committed + 1..=end);
     }
     delivery_hints::replace_cursor(consumer, before, &cursor);
     transaction::require_durable();

@@ -15,6 +15,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
+use crate::tables::ignored_event;
 use crate::tables::queue;
 use crate::tables::subscription;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
@@ -151,6 +152,9 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
             // This attempt does not count towards `maxDeliveries`, which is for messages that crash their consumers.
             let attempts = message.attempts.saturating_sub(1);
             let deferrals = message.deferrals.saturating_add((verdict == Verdict::Deferred).into());
+            if verdict == Verdict::Released {
+                ignored_event::clear(consumer.tables, consumer.ids(), message.first..=message.last);
+            }
             let is_split = message.is_split || ack.splits_batch();
             give_back(consumer, &Delivery { due_at: pause_end(None), deferrals, attempts, is_split, ..*message });
         }

@@ -113,6 +113,7 @@ layouts! {
     missed_count: [INT8, TEXT, TIME, INT8], [c"missed_count_gid_idx"];
     group_replay: [INT8, INT8, INT8, TEXT], [c"group_replay_idx"];
     event_type: [INT8, TEXT], [c"event_type_gid_idx"];
+    ignored_event: [INT8, INT8, INT8, INT8], [c"ignored_event_idx"];
     subscriber_claim:
         [INT8, INT8, TIME, TIME, TIME, TIME, INT4, BOOL, TEXT, TEXT, TEXT],
         [c"subscriber_claim_owner_idx", c"subscriber_claim_seen_at_idx"];

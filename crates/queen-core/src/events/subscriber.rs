@@ -157,6 +157,7 @@ impl Subscriber {
         setup: &Setup,
         agreement: &Agreement<'_>,
     ) -> Answer {
+        group.type_at.clone_from(&self.type_at);
         setup.protect(group, queue, self.attempts.unwrap_or(5));
         let (terms, options) = (self.terms(), group.over(queue));
         let mut notes: Vec<String> = group.overruled().chain(agreement.notes_for(&terms)).collect();

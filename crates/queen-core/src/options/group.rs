@@ -26,6 +26,9 @@ pub struct GroupOptions {
     /// Whether a living subscriber expects parallel partitions, whether or not the group has them.
     #[serde(rename = "hasUnorderedSubscriber", skip_serializing_if = "std::ops::Not::not")]
     pub has_unordered_subscriber: bool,
+    /// The path to an event's type, as its last subscriber has declared it.
+    #[serde(rename = "typeAt", skip_serializing_if = "Vec::is_empty")]
+    pub type_at: Vec<String>,
     /// The types that its living subscribers ignore, unless a newer one handles them.
     #[serde(rename = "ignoredTypes", skip_serializing_if = "BTreeSet::is_empty")]
     pub ignored_types: BTreeSet<String>,

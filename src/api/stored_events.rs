@@ -1,0 +1,52 @@
+//! The parts of `queen.key_history` and `queen.message_endings` that SQL cannot do.
+
+use crate::broker::inspect::browse;
+use crate::broker::inspect::event_types::TypeFinder;
+use crate::broker::storage::encryption::Opener;
+use crate::error::Result;
+use crate::pg::calls::function_arguments::arguments;
+use crate::pg::calls::function_call::Call;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::settings;
+use crate::tables::ignored_event;
+use pgrx::pg_sys::Datum;
+
+arguments! {
+    pub struct OffsetArguments {
+        gid: i64,
+        pid: i64,
+        at_offset: i64,
+    }
+}
+
+pub fn is_ignored(call: &Call, args: OffsetArguments) -> Result<Datum> {
+    Ok(call.value(Value::Bool(ignored_event::contains(&Tables::default(), (args.gid, args.pid), args.at_offset))))
+}
+
+arguments! {
+    pub struct TypesArguments {
+        partition_id: u128,
+        offsets: Vec<i64>,
+        redacted: Option<bool>,
+    }
+}
+
+pub fn event_types_at(call: &Call, args: TypesArguments) -> Result<Datum> {
+    let (tables, opener) = (Tables::default(), Opener::new());
+    let addresses: Vec<_> = args.offsets.iter().map(|&offset| (args.partition_id, offset)).collect();
+    let mut finder = None;
+    let mut rows = call.rows();
+    browse::at(&tables, settings::tenant()?, &addresses, |message| {
+        let finder = finder.get_or_insert_with(|| TypeFinder::of(&tables, message.queue));
+        let (payload, is_encrypted) = opener.open_for_list(message.frame.payload, message.frame.encrypted);
+        let payload = if is_encrypted { "" } else { &payload };
+        let headers = message.frame.headers.and_then(|raw| str::from_utf8(raw).ok());
+        let name = match args.redacted {
+            Some(true) => finder.find_redacted(message.queue, payload, headers),
+            _ => finder.find(payload, headers),
+        };
+        rows.put(&[Value::Int8(message.offset), Value::opt_text(name.as_deref())]);
+    })?;
+    rows.done()
+}
