@@ -918,7 +918,7 @@ CREATE TABLE queen.kept_outcome (
     message_id     uuid NOT NULL,
     at             timestamptz,
     is_encrypted   boolean NOT NULL,
-    is_former      boolean NOT NULL,       -- written by a seek or a drop, without a partition or a result
+    is_former      boolean NOT NULL,       -- written by a seek or a drop
     queue          text COLLATE "C" NOT NULL,
     partition      text COLLATE "C" NOT NULL,
     consumer_group text COLLATE "C" NOT NULL,

@@ -25,5 +25,5 @@ pub fn job_state(call: &Call, args: JobStateArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let Some(message_id) = args.message_id else { return Ok(call.value(Value::Null)) };
     let state = job_state::of(&Tables::default(), &Job::new(settings::tenant()?, args.queue, message_id, Some(group)))?;
-    Ok(call.value(Value::Text(state.as_str())))
+    Ok(call.value(Value::Text(state)))
 }

@@ -2,12 +2,12 @@
 
 use crate::api::push::null_payload;
 use crate::api::wait::end_after;
-use crate::broker::inspect::job_outcome::{self, Question, Stage};
+use crate::broker::inspect::job_outcome;
 use crate::broker::outcomes::job_id::Job;
-use crate::broker::outcomes::judge::{Judge, Place};
-use crate::broker::outcomes::watch::Fate;
+use crate::broker::outcomes::offset_state::OffsetState;
 use crate::broker::outcomes::{results, schedule_runs};
-use crate::broker::position::progress::{Readers, State};
+use crate::broker::position::Consumer;
+use crate::broker::position::progress::Readers;
 use crate::broker::settle::lease;
 use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
@@ -19,9 +19,10 @@ use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::{segment, subscription};
+use crate::tables::{partition, queue, subscription};
 use pgrx::pg_sys::Datum;
-use queen_core::jobs::outcome::next_look;
+use queen_core::jobs::lifecycle::Stage;
+use queen_core::jobs::outcome::{Outcome, next_look};
 use queen_core::names;
 use std::time::Duration;
 
@@ -43,8 +44,8 @@ arguments! {
 pub fn job_result(call: &Call, args: JobResultArguments<'_>) -> Result<Datum> {
     let is_redacted = args.redacted.unwrap_or(false);
     let asked = job(args.queue, args.message_id, args.consumer_group)?;
-    let job = job_outcome::of(&Tables::default(), &asked, Question { is_redacted, ..Question::OF_PRODUCER })?;
-    let ending = if let Stage::Ended(ending) = &job.stage { Some(ending) } else { None };
+    let job = job_outcome::for_producer(&Tables::default(), &asked, is_redacted)?;
+    let ending = job.stage.ending();
     Ok(call.row(&[
         Value::Text(job.stage.as_str()),
         Value::opt_text(ending.map(|ending| ending.outcome.as_str())),
@@ -80,11 +81,12 @@ pub fn wait_job(call: &Call, args: WaitJobArguments<'_>) -> Result<Datum> {
     )?;
     let asked = job(args.queue, args.message_id, args.consumer_group)?;
     let (began, end) = (clock::steady(), end_after(args.timeout_ms)?);
+    let is_redacted = false;
     let stage = procedure::with_commits(|commits| -> Result<Stage> {
         loop {
             let memory = TemporaryContext::new();
             let stage = commits
-                .with_snapshot(|| memory.run(|| job_outcome::of(&Tables::default(), &asked, Question::OF_PRODUCER)))?
+                .with_snapshot(|| memory.run(|| job_outcome::for_producer(&Tables::default(), &asked, is_redacted)))?
                 .stage;
             drop(memory);
             let now = clock::steady();
@@ -130,14 +132,8 @@ pub fn message_outcomes(call: &Call, args: PlaceArguments) -> Result<Datum> {
     let Some((partition, queue)) = partition_of(tables, settings::tenant()?, partition_id)? else {
         return rows.done();
     };
-    let head = || segment::at_or_before(tables, partition.pid, offset).filter(|head| head.end >= offset);
-    let Some(place) = head().map(|head| Place { offset, stored_at: head.created_at }) else { return rows.done() };
     for reader in Readers::of(tables, &queue, &partition, &subscription::one_per_name(tables, queue.qid)).all {
-        // A damaged message, or one that retention has deleted meanwhile, has no outcome.
-        if matches!(reader.delivery_state_of(offset), State::Settled)
-            && let Ok(ending) = Judge::default().ending(&reader, place)
-            && head().is_some()
-        {
+        if let OffsetState::Processed(Some(ending)) = OffsetState::of(&reader, offset) {
             rows.put(&[
                 Value::Text(&reader.group.name),
                 Value::Text(ending.outcome.as_str()),
@@ -158,11 +154,41 @@ arguments! {
 
 pub fn run_state(call: &Call, args: RunArguments<'_>) -> Result<Datum> {
     let Some(message_id) = args.message_id else { return Ok(call.row(&[Value::Null; 2])) };
-    let (state, outcome) = match schedule_runs::fate(&Tables::default(), settings::tenant()?, args.queue, message_id) {
-        Some(Fate::Waiting) => ("waiting", None),
-        Some(Fate::Running) => ("running", None),
-        Some(Fate::Ended(outcome)) => ("ended", Some(outcome.as_str())),
-        None => ("unknown", None),
+    let stage =
+        schedule_runs::stage(&Tables::default(), settings::tenant()?, args.queue, message_id).unwrap_or_default();
+    Ok(call.row(&[Value::Text(stage.as_str()), Value::opt_text(stage.outcome().map(Outcome::as_str))]))
+}
+
+arguments! {
+    pub struct OffsetArguments {
+        gid: Option<i64>,
+        pid: Option<i64>,
+        at_offset: Option<i64>,
+    }
+}
+
+pub fn offset_state(call: &Call, args: OffsetArguments) -> Result<Datum> {
+    let tables = &Tables::default();
+    let unknown = || Ok(call.row(&[Value::Null; 5]));
+    let (Some(gid), Some(pid), Some(offset)) = (args.gid, args.pid, args.at_offset) else { return unknown() };
+    // The background worker asks for the replay plans of all tenants.
+    let Some((group, partition)) = subscription::by_gid(tables, gid).zip(partition::by_pid(tables, pid)) else {
+        return unknown();
     };
-    Ok(call.row(&[Value::Text(state), Value::opt_text(outcome)]))
+    let Some(queue) = queue::by_qid(tables, partition.qid)? else { return unknown() };
+    let state = OffsetState::of(&Consumer { tables, queue: &queue, partition: &partition, group: &group }, offset);
+    let (word, until, ending) = match &state {
+        OffsetState::Processed(ending) => ("processed", None, ending.as_ref()),
+        OffsetState::LeasedUntil(end) => ("in_progress", Some(*end), None),
+        OffsetState::RestingUntil(end) => ("resting", Some(*end), None),
+        OffsetState::Waiting => ("waiting", None, None),
+        OffsetState::Removed => ("removed", None, None),
+    };
+    Ok(call.row(&[
+        Value::Text(word),
+        Value::opt_time(until),
+        Value::opt_text(ending.map(|ending| ending.outcome.as_str())),
+        Value::opt_text(ending.and_then(|ending| ending.by.as_deref())),
+        Value::opt_time(ending.and_then(|ending| ending.at)),
+    ]))
 }

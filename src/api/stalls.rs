@@ -2,7 +2,7 @@
 
 use crate::broker::inspect::lease_holders;
 use crate::broker::inspect::stalls::{self, Stall};
-use crate::broker::outcomes::watch::Lookouts;
+use crate::broker::outcomes::lookout::Lookouts;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{NoArguments, arguments};
 use crate::pg::calls::function_call::Call;

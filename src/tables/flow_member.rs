@@ -122,6 +122,10 @@ pub fn of_queue(
     read(tables, BY_QUEUE, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), from, upto], limit)
 }
 
+pub fn any_in(tables: &Tables, tenant: u128, queue: &str) -> bool {
+    !of_queue(tables, tenant, queue, 0..=u128::MAX, 1).is_empty()
+}
+
 pub fn of_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, Listed)> {
     of_queue(tables, tenant, queue, message_id..=message_id, usize::MAX)
 }

@@ -15,7 +15,7 @@ pub enum Kind {
     Progress,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 pub struct JobValue {
     pub at: i64,
     pub started_at: Option<i64>,

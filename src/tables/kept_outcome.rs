@@ -6,23 +6,24 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::job_value::JobValue;
-use crate::tables::outcome::Ending;
 use crate::tables::queue::Queue;
+use queen_core::jobs::lifecycle::{Ending, Kept};
 use queen_core::jobs::outcome::Outcome;
+use std::collections::BTreeMap;
 
-pub struct KeptOutcome {
-    pub group: String,
-    pub ending: Ending,
-    pub result: Option<JobValue>,
-    /// Whether a seek or a drop has kept it. The message may still be stored, and the group may read it again.
-    pub is_former: bool,
-}
+pub type KeptOutcome = Kept<JobValue>;
 
 fn keys(tenant: u128, queue: &str, message_id: u128) -> [Key<'_>; 3] {
     [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Uuid(message_id))]
 }
 
-pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, kept: KeptOutcome) {
+/// Replaces the record of a group, without waiting.
+pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, group: &str, kept: KeptOutcome) {
+    for (tid, ..) in read(tables, queue.tenant, &queue.name, message_id).iter().filter(|(_, name, _)| name == group) {
+        tables.kept_outcome().borrow().delete_unless_locked(*tid);
+    }
+    // The key is stored only so that its erasure finds the result.
+    let partition = if kept.result.is_some() { partition } else { "" };
     let result = kept.result.unwrap_or_default();
     tables.kept_outcome().borrow().insert(&[
         Value::Uuid(queue.tenant),
@@ -32,7 +33,7 @@ pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128,
         Value::Bool(kept.is_former),
         Value::Text(&queue.name),
         Value::Text(partition),
-        Value::Text(&kept.group),
+        Value::Text(group),
         Value::Text(kept.ending.outcome.as_str()),
         Value::opt_text(kept.ending.by.as_deref()),
         Value::opt_text(result.json.as_deref()),
@@ -40,12 +41,21 @@ pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128,
     ]);
 }
 
-/// Returns a row for each group that retention has found, and the former outcomes.
-pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<KeptOutcome> {
-    read(tables, tenant, queue, message_id).into_iter().map(|(_, kept)| kept).collect()
+/// Returns the record of each group. That has several rows if 0.4.0 wrote them, or a seek beside retention.
+pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> BTreeMap<String, KeptOutcome> {
+    let mut rows = read(tables, tenant, queue, message_id);
+    rows.sort_by_key(|(.., kept)| (!kept.is_former, kept.ending.at));
+    let mut records = BTreeMap::<String, KeptOutcome>::new();
+    for (_, group, mut kept) in rows {
+        if let Some(earlier) = records.remove(&group) {
+            kept = earlier.followed_by(kept);
+        }
+        records.insert(group, kept);
+    }
+    records
 }
 
-fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, KeptOutcome)> {
+fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, String, KeptOutcome)> {
     let table = tables.kept_outcome().borrow();
     let mut scan = table.scan(0, &keys(tenant, queue, message_id), Visibility::LatestSnapshot);
     let next = || {
@@ -58,22 +68,9 @@ fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Ti
             ..JobValue::default()
         });
         let ending = Ending { outcome: Outcome::from_stored(row.text(8)), by, at: row.opt_int8(2) };
-        Some((row.tid, KeptOutcome { group: row.text(7).to_owned(), ending, result, is_former: row.bool(4) }))
+        Some((row.tid, row.text(7).to_owned(), Kept { ending, result, is_former: row.bool(4) }))
     };
     std::iter::from_fn(next).collect()
-}
-
-/// Replaces or deletes the former outcome of a group.
-pub fn set_former(tables: &Tables, queue: &Queue, message_id: u128, group: &str, ending: Option<Ending>) {
-    for (tid, kept) in read(tables, queue.tenant, &queue.name, message_id) {
-        if kept.is_former && kept.group == group {
-            tables.kept_outcome().borrow().delete_unless_locked(tid);
-        }
-    }
-    if let Some(ending) = ending {
-        let kept = KeptOutcome { group: group.to_owned(), ending, result: None, is_former: true };
-        insert(tables, queue, "", message_id, kept);
-    }
 }
 
 pub fn delete(tables: &Tables, tenant: u128, queue: &str, message_id: u128) {

@@ -5,8 +5,8 @@ use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
-use crate::tables::outcome::Ending;
 use queen_core::id;
+use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
 

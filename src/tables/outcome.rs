@@ -8,34 +8,11 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Row;
 use crate::tables::group_offsets;
+use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 
 /// The `pid` of the rows that remember a group's former start.
 const NO_PARTITION: i64 = 0;
-
-#[derive(Clone)]
-pub struct Ending {
-    pub outcome: Outcome,
-    pub by: Option<String>,
-    pub at: Option<i64>,
-}
-
-impl Ending {
-    pub fn rank(&self) -> (Outcome, Outcome) {
-        self.outcome.rank(self.by.is_some())
-    }
-
-    /// Returns `false` if the group may only have begun behind the message.
-    pub fn shows_handling(&self) -> bool {
-        self.rank().0.shows_handling()
-    }
-}
-
-impl From<Outcome> for Ending {
-    fn from(outcome: Outcome) -> Self {
-        Ending { outcome, by: None, at: None }
-    }
-}
 
 /// Marks the offsets `first..=last`, which the caller settles in this transaction.
 pub fn record(tables: &Tables, gid: i64, pid: i64, first: i64, last: i64, outcome: Outcome, actor: Option<&str>) {

@@ -465,5 +465,55 @@ async fn members_that_have_ended_do_not_wait_again_when_the_last_group_is_droppe
     db.run("SELECT queen.seek('q', 'g', to_end => true)").await;
     db.last_jobs().await;
     db.run("SELECT queen.drop_consumer_group('g', 'q')").await;
-    assert_eq!(db.members_of(&flow).await, "completed, dead no mailbox, skipped");
+    assert_eq!(db.members_of(&flow).await, "completed 7, dead no mailbox, skipped");
+}
+
+const REWIND: &str = "SELECT queen.seek('q', 'g', to_timestamp => '-infinity')";
+
+#[queen_tests::on_both_engines]
+async fn only_another_result_or_an_erasure_takes_the_result_of_a_counted_member() {
+    let db = Db::new().await;
+    let flow = db.flow_with("stop_on_failure", 3).await;
+    db.return_next(1).await;
+    db.return_next(4).await;
+    db.settle_next("dlq").await;
+    db.replay_open().await;
+    db.return_next(9).await;
+    assert_eq!(db.last_jobs().await, "3 completed, 3 total");
+    let results = async || db.members_of(&flow).await.replace("completed ", "");
+    db.run(REWIND).await;
+    assert_eq!(results().await, "1, 4, 9");
+    db.return_next(2).await;
+    db.settle_next("dlq").await;
+    assert_eq!(results().await, "2, 4, 9");
+    for call in ["SELECT queen.seek('q', 'g', to_end => true)", "SELECT queen.drop_consumer_group('g', 'q')", REWIND] {
+        db.run(call).await;
+        assert_eq!(results().await, "2, 4, 9", "{call}");
+    }
+    db.settle_next("completed").await;
+    db.delete_all_messages().await;
+    assert_eq!(results().await, "2, 4, 9");
+    assert_eq!(db.rows("SELECT count(*) FROM queen.kept_outcome").await, "4");
+    db.run("SELECT queen.erase('q', 'Default', 'a request', false)").await;
+    assert_eq!(db.members_of(&flow).await, "completed, completed, completed");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_seek_keeps_the_result_of_the_acknowledgment_for_which_it_has_waited() {
+    let db = Db::new().await;
+    let flow = db.flow_with("keep_members", 1).await;
+    let (worker, operator) = (db.session().await, db.session().await);
+    worker.run(&format!("CREATE TABLE leased AS SELECT * FROM queen.pop({POP})")).await;
+    worker.run("BEGIN; SELECT queen.ack_with_result(lease_id, transaction_id, '7') FROM leased").await;
+    operator.run("BEGIN").await;
+    let commit = async {
+        while db.rows("SELECT count(*) FROM pg_locks WHERE NOT granted").await == "0" {
+            db.run("SELECT pg_sleep(0.01)").await;
+        }
+        worker.run("COMMIT").await;
+    };
+    tokio::join!(operator.run(REWIND), commit);
+    assert_eq!(db.last_jobs().await, "1 completed, 1 total");
+    operator.run("COMMIT").await;
+    assert_eq!(db.members_of(&flow).await, "completed 7");
 }

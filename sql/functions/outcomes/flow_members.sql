@@ -1,6 +1,7 @@
 -- Returns what became of each member of a flow with the option keep_members, in the order in which they were added.
 --
--- It shows the present, so a later replay or seek changes it, although the counts of a finished flow stay.
+-- A member that the flow has counted as completed stays so, also after a seek or the drop of its group, and only a later result replaces
+-- its result. Other members show the present, so a later replay or seek changes them, although the counts of a finished flow stay.
 -- The list lasts for seven days after the flow's end, and for as long as its last job is unfinished or an open dead letter.
 --
 -- Arguments:

@@ -2,7 +2,7 @@
 
 use crate::broker::groups::subscribe;
 
-use crate::broker::outcomes::watch::Lookout;
+use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
 use crate::broker::position::progress::State;
 use crate::broker::produce::message::TransactionPhase;
@@ -141,7 +141,7 @@ impl Cancellation<'_> {
         let mut lookout = Lookout::new(tables, queue.clone());
         // As for a single cancel, a queue without groups gets the default one.
         if subscription::of_queue(tables, queue.qid).is_empty()
-            && ids.iter().any(|&id| matches!(lookout.fate(id, None), Ok(Some(_))))
+            && ids.iter().any(|&id| matches!(lookout.stage(id, None), Ok(Some(_))))
         {
             subscribe::for_cancel(tables, &queue, group.unwrap_or(QUEUE_MODE))?;
             lookout = Lookout::new(tables, queue);

@@ -6,7 +6,7 @@
 use super::members::{self, Verdict};
 use super::parking::{self, Parking};
 use crate::broker::inspect::stalls;
-use crate::broker::outcomes::watch::{Fate, Lookouts};
+use crate::broker::outcomes::lookout::Lookouts;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::process::subtransaction::attempt;
@@ -17,6 +17,7 @@ use crate::tables::timer::{self, NewTimer};
 use crate::tables::watched_job::{self, Watched};
 use crate::tables::{flow, hold};
 use queen_core::jobs::flow::pause_after;
+use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::jobs::stall::STALL_TIME;
 use queen_core::options::Interface;
@@ -62,13 +63,16 @@ pub fn take_turn(tenant: Option<u128>) -> Option<Duration> {
 fn count_due(tenant: Option<u128>, reached: &[(Tid, u128)]) -> Result<Duration> {
     let (tables, parking) = (Tables::default(), Parking::now());
     parking::wake(&tables, reached);
-    let (began, due_by, mut in_vain) = (clock::steady(), clock::now(), None);
+    let began = clock::steady();
+    let due_by = clock::now();
+    let mut in_vain = None;
     let mut since = began;
     // A new flow waits for no crowd of old ones, and a stream of new ones starves none.
     for (choice, until) in [(Choice::LastChanged, began + TURN / 3), (Choice::LongestDue, began + TURN)] {
         while let Some(mut flow) = flow_turn::lock_due(tenant, due_by, choice) {
             let wasted = count_one(&tables, &mut flow, parking, since);
-            (in_vain, since) = (Some(in_vain.unwrap_or(0) + wasted), clock::steady());
+            in_vain = Some(in_vain.unwrap_or(0) + wasted);
+            since = clock::steady();
             if since >= until {
                 break;
             }
@@ -109,8 +113,8 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
     let mut count = |tid, job: &Watched, outcome| {
         let is_listed = flow.options.keeps_members;
         // Whoever deletes the evidence of an outcome changes the row, so a stale verdict is not counted.
-        if let Fate::Ended(outcome) =
-            if is_listed { members::after_replays(tables, job, outcome) } else { Fate::Ended(outcome) }
+        if let Some(outcome) =
+            if is_listed { members::after_replays(tables, job, outcome).outcome() } else { Some(outcome) }
             && watched_job::delete(tables, tid)
         {
             flow.counts.add(outcome);
@@ -127,11 +131,11 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
             break;
         }
         looked_at += same.len();
-        let fate = queues.fate(job);
+        let stage = queues.stage(job);
         for (tid, job) in same {
-            match job.outcome.map(Fate::Ended).or(fate) {
-                Some(Fate::Ended(outcome)) => count(*tid, job, outcome),
-                Some(Fate::Waiting | Fate::Running) => {}
+            match job.outcome.map(Stage::from).or_else(|| stage.clone()) {
+                Some(Stage::Ended(ending)) => count(*tid, job, ending.outcome),
+                Some(_) => {}
                 None => missing.push((*tid, job)),
             }
         }
@@ -141,7 +145,7 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
         // A timer may have fired, and created its queue, since the first look.
         let mut queues = Lookouts::new(tables);
         for (tid, job) in missing {
-            if !later.contains(&job.message_id) && queues.fate(job).is_none() {
+            if !later.contains(&job.message_id) && queues.stage(job).is_none() {
                 count(tid, job, if job.is_duplicate { Outcome::Settled } else { Outcome::Cancelled });
             }
         }
@@ -160,11 +164,11 @@ pub fn is_last_job_near(tables: &Tables, tenant: u128, queue: &str) -> bool {
             let Some((_, job)) = watched_job::of_watcher(tables, flow_id, from..=u128::MAX, 1).pop() else {
                 return true;
             };
-            let waits = match job.outcome.map(Fate::Ended).or_else(|| queues.fate(&job)) {
-                Some(Fate::Ended(outcome)) if *keeps_members => {
-                    members::after_replays(tables, &job, outcome) == Fate::Waiting
+            let waits = match job.outcome.map(Stage::from).or_else(|| queues.stage(&job)) {
+                Some(Stage::Ended(ending)) if *keeps_members => {
+                    members::after_replays(tables, &job, ending.outcome) == Stage::Waiting
                 }
-                Some(fate) => fate == Fate::Waiting,
+                Some(stage) => stage == Stage::Waiting,
                 None => !flow::not_stored_yet([job.message_id].into_iter()).is_empty(),
             };
             if waits {

@@ -1,8 +1,7 @@
 //! The flows that keep their members: they follow replays, can stop at a failure, and list outcomes and results.
 
-use crate::broker::inspect::job_outcome::{self, Groups, Question, Report, Stage};
+use crate::broker::inspect::job_outcome;
 use crate::broker::outcomes::job_id::Job;
-use crate::broker::outcomes::watch::Fate;
 use crate::broker::produce::flows;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::clock;
@@ -12,19 +11,18 @@ use crate::pg::values::row::Tid;
 use crate::tables::flow::{self, Found};
 use crate::tables::flow_member::{self, Kind, Listed};
 use crate::tables::flow_turn::Counting;
+use crate::tables::message_fate;
 use crate::tables::watched_job::{self, Watched};
-use crate::tables::{kept_outcome, message_fate};
 use queen_core::id;
+use queen_core::jobs::lifecycle::{Report, Stage, Subject};
 use queen_core::jobs::outcome::Outcome;
+use std::collections::HashMap;
 
 /// Number of replays that a flow notices in one turn.
 const MAX_REPLAYS: usize = 2000;
 
 /// Number of failed members that a stopped flow looks at in one turn.
 const MAX_FAILED: usize = 20;
-
-/// For a member that is known to have died.
-const SINCE_DEATH: Question = Question { groups: Groups::AlsoFormer, ..Question::OF_FLOW };
 
 /// Finds a flow by its id, or by that of a replay of its last job.
 pub fn find_flow(tenant: u128, asked: u128) -> Result<Found> {
@@ -50,64 +48,42 @@ pub fn each(flow: &Found, is_redacted: bool, mut visit: impl FnMut(&Listed, &Rep
         return Err(flows::unknown(flow.flow_id));
     }
     members.sort_by_key(|(_, member)| member.added_at);
+    let mut replays = HashMap::<u128, Vec<Subject>>::new();
+    for (_, replay) in
+        flow_member::of_flow(&Tables::default(), flow.flow_id, Kind::NewReplay..=Kind::Replay, usize::MAX)
+    {
+        let Listed { member_id, queue, message_id, .. } = replay;
+        replays.entry(member_id).or_default().push(Subject { queue, message_id, group: None });
+    }
     let memory = TemporaryContext::new();
     for (_, member) in &members {
-        visit(member, &memory.run(|| report(&Tables::default(), flow, member, is_redacted))?);
+        let replays = replays.get(&member.member_id).map_or(&[][..], Vec::as_slice);
+        let job = Job::new(member.tenant, &member.queue, member.message_id, flow.group.as_deref());
+        let report = memory.run(|| {
+            let tables = Tables::default();
+            job_outcome::of_member(&tables, &job, replays, counted(&tables, member), is_redacted)
+        });
+        visit(member, &report?);
         pgrx::check_for_interrupts!();
     }
     Ok(())
 }
 
-fn report(tables: &Tables, flow: &Found, member: &Listed, is_redacted: bool) -> Result<Report> {
-    let Listed { flow_id, message_id, .. } = *member;
-    let counted = match watched_job::of_watcher(tables, flow_id, message_id..=message_id, 1).pop() {
-        Some((_, job)) => job.outcome.map(|own| or_kept_death(tables, &job, own)),
-        // The flow may have counted it since the list was read.
-        None => Some(
-            flow_member::failed_member(tables, member)
-                .and_then(|(_, failed)| failed.outcome)
-                .unwrap_or(Outcome::Completed),
-        ),
-    };
-    // A group that has come since then takes no result away.
-    let groups = if counted == Some(Outcome::Completed) { Groups::Completed } else { Groups::AlsoFormer };
-    let job = Job::new(member.tenant, &member.queue, message_id, flow.group.as_deref());
-    let report = job_outcome::of(tables, &job, Question { groups, is_redacted, ..Question::OF_FLOW })?;
-    let is_forgotten = match report.stage {
-        Stage::Unknown => true,
-        // A dead member may wait as a replay in another queue.
-        Stage::Waiting if counted.is_some_and(|outcome| !outcome.is_death()) => {
-            report.is_unread || (job.group.is_none() && job.groups(tables)?.is_empty())
-        }
-        _ => false,
-    };
-    Ok(match counted {
-        Some(outcome) if is_forgotten => Report::of_dropped(outcome.into()),
-        Some(Outcome::Completed) if !report.shows_handling() => Report::of_dropped(Outcome::Completed.into()),
-        _ => report,
-    })
-}
-
-/// A group in which the member has died may have been dropped before the others have settled it.
-fn or_kept_death(tables: &Tables, job: &Watched, own: Outcome) -> Outcome {
-    let kept = kept_outcome::find(tables, job.tenant, &job.queue, job.message_id).into_iter();
-    let of_groups = kept.filter(|kept| job.group.as_ref().is_none_or(|name| *name == kept.group));
-    of_groups.map(|kept| kept.ending.outcome).filter(|outcome| outcome.is_death()).fold(own, Outcome::max)
-}
-
-/// Returns how far a kept member is whose own message has this outcome.
-pub(super) fn after_replays(tables: &Tables, job: &Watched, own: Outcome) -> Fate {
-    let own = or_kept_death(tables, job, own);
-    if !own.is_death() {
-        return Fate::Ended(own);
+/// Returns how the flow has counted a member, or will count one whose evidence is deleted.
+fn counted(tables: &Tables, member: &Listed) -> Option<Outcome> {
+    if let Some((_, job)) =
+        watched_job::of_watcher(tables, member.flow_id, member.message_id..=member.message_id, 1).pop()
+    {
+        return after_replays(tables, &job, job.outcome?).outcome();
     }
+    // The flow may have counted it since the list was read.
+    flow_member::failed_member(tables, member).and_then(|(_, failed)| failed.outcome).or(Some(Outcome::Completed))
+}
+
+/// Returns how far a kept member is whose own message has this outcome. A damaged replay waits.
+pub(super) fn after_replays(tables: &Tables, job: &Watched, own: Outcome) -> Stage {
     let job = Job::new(job.tenant, &job.queue, job.message_id, job.group.as_deref());
-    match job_outcome::of(tables, &job, SINCE_DEATH).map(|report| report.stage) {
-        Ok(Stage::Unknown) => Fate::Ended(own),
-        Ok(Stage::Ended(ending)) => Fate::Ended(ending.outcome),
-        Ok(Stage::Running) => Fate::Running,
-        _ => Fate::Waiting,
-    }
+    job_outcome::to_count(tables, &job, own).unwrap_or(Stage::Waiting)
 }
 
 pub(super) fn note_failure(tables: &Tables, job: &Watched, outcome: Outcome) {
@@ -164,7 +140,7 @@ pub(super) fn judge_end(tables: &Tables, flow: &mut Counting) -> Verdict {
     failed.rotate_left(first);
     for (tid, member) in failed.into_iter().take(MAX_FAILED) {
         let job = Job::new(member.tenant, &member.queue, member.message_id, flow.group.as_deref());
-        let Ok(report) = job_outcome::of(tables, &job, SINCE_DEATH) else { continue };
+        let Ok(report) = job_outcome::for_flow(tables, &job) else { continue };
         if !matches!(report.stage, Stage::Unknown) && !report.outcome().is_some_and(Outcome::is_death) {
             // A seek has given it another chance.
             uncount(tables, flow, (tid, member));

@@ -2,7 +2,7 @@
 //! when its first member can go on. So a wake-up that is lost only costs time.
 
 use super::members::Verdict;
-use crate::broker::outcomes::watch::{Lookout, Lookouts};
+use crate::broker::outcomes::lookout::{Lookout, Lookouts};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::State;
 use crate::pg::process::clock;

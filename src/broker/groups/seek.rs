@@ -1,7 +1,7 @@
 //! Moves consumer groups to another position in a queue.
 
 use crate::broker::groups::subscribe;
-use crate::broker::outcomes::watch;
+use crate::broker::outcomes::{kept, watch};
 use crate::broker::position::parallel::exclude_pops;
 use crate::broker::position::progress::StoredRange;
 use crate::broker::position::{Consumer, Position};
@@ -108,6 +108,7 @@ fn note_outcomes(
     (ending, actor): (Outcome, &str),
 ) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    kept::before_rewind(consumer, upto);
     outcome::forget_after(tables, gid, pid, upto);
     let progress = consumer.progress(clock::now());
     let unreceived = if matches!(consumer.position(), Position::Unread) { first } else { progress.upto + 1 };

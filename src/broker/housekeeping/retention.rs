@@ -2,7 +2,8 @@
 //! share a table row (a segment) are only deleted together.
 
 use super::losses::Losses;
-use crate::broker::outcomes::watch::{self, Lookout};
+use crate::broker::outcomes::lookout::Lookout;
+use crate::broker::outcomes::watch;
 use crate::broker::position::progress::Readers;
 use crate::broker::storage::late_ids;
 use crate::pg::process::clock;

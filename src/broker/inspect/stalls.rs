@@ -2,7 +2,7 @@
 
 use crate::broker::inspect::depth;
 use crate::broker::inspect::received::{self, Span};
-use crate::broker::outcomes::watch::Lookouts;
+use crate::broker::outcomes::lookout::Lookouts;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::error::Result;

@@ -1,7 +1,7 @@
 //! Leads from an id that a push has returned to the message that does the job now: through duplicates, replaced timers,
-//! replays and repairs. Every call that takes the id of a job uses [`resolve`].
+//! replays and repairs. Every call that takes the id of a job follows [`Job::successor`].
 
-use super::watch::{Fate, Lookout};
+use super::lookout::Lookout;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
 use crate::tables::message_fate::{self, Event};
@@ -43,7 +43,7 @@ impl Job {
     }
 
     /// Returns the message that has taken over from this one, which is missing or settled. `asked` is the caller's group.
-    fn successor(&self, tables: &Tables, asked: Option<&str>, replacements: Replacements) -> Result<Option<Job>> {
+    pub fn successor(&self, tables: &Tables, asked: Option<&str>, replacements: Replacements) -> Result<Option<Job>> {
         let (tenant, group) = (self.tenant, self.group.as_deref());
         if let Some(alias) = job_alias::find(tables, tenant, self.message_id).filter(|alias| alias.queue == self.queue)
         {
@@ -57,7 +57,8 @@ impl Job {
         };
         // After a seek, the message itself may have ended in another way. A flow keeps its death if a new group only begins behind it.
         if let Some(queue) = queue::find(tables, tenant, &self.queue)?
-            && let Some(Fate::Ended(outcome)) = Lookout::new(tables, queue).fate(self.message_id, group)?
+            && let Some(outcome) =
+                Lookout::new(tables, queue).stage(self.message_id, group)?.and_then(|stage| stage.outcome())
             && !outcome.is_death()
             && (replacements == Replacements::Follow || outcome.shows_handling())
         {

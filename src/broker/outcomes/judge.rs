@@ -1,10 +1,12 @@
-//! Tells how a settled message has ended. A completion leaves no row, so it is what remains when nothing else applies.
+//! Tells how far a group is with a stored message. A completion leaves no row, so it is what remains when nothing else applies.
 
+use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
 use crate::error::Result;
+use crate::pg::process::clock;
 use crate::tables::message_fate::{self, Event};
-use crate::tables::outcome::{self, Ending};
-use crate::tables::{job_value, segment};
+use crate::tables::{job_value, outcome, segment};
+use queen_core::jobs::lifecycle::{Ending, Stage};
 use queen_core::jobs::outcome::Outcome;
 use std::collections::HashMap;
 
@@ -29,6 +31,19 @@ struct Certainty {
 pub struct Judge(HashMap<i64, Certainty>);
 
 impl Judge {
+    pub fn stage(&mut self, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
+        self.stage_in(&consumer.delivery_state_of(place.offset), consumer, place)
+    }
+
+    /// Like [`Self::stage`], for a caller that has read the state.
+    pub fn stage_in(&mut self, state: &State, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
+        Ok(match state {
+            State::Settled => Stage::Ended(self.ending(consumer, place)?),
+            State::Unsettled(delivery) if delivery.is_leased(clock::now()) => Stage::Running,
+            State::Unsettled(_) | State::Unreceived => Stage::Waiting,
+        })
+    }
+
     /// The caller has seen that the message is settled. If retention deletes it meanwhile, the answer may be wrong, so
     /// the caller must notice that afterwards.
     pub fn ending(&mut self, consumer: &Consumer<'_>, Place { offset, stored_at }: Place) -> Result<Ending> {

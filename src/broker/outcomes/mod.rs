@@ -2,6 +2,9 @@
 
 pub mod job_id;
 pub mod judge;
+pub mod kept;
+pub mod lookout;
+pub mod offset_state;
 pub mod results;
 pub mod schedule_runs;
 pub mod watch;

@@ -1,11 +1,12 @@
 //! Remembers the recent runs of each schedule, and tells how they have ended.
 
-use super::watch::{Fate, Lookout};
+use super::lookout::Lookout;
 use crate::pg::rows::table::Tables;
 use crate::tables::cron::Key;
 use crate::tables::message_fate::{self, Event};
 use crate::tables::watched_job::{self, SCHEDULES, Watched};
 use crate::tables::{queue, schedule_run, subscription};
+use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
 
 /// Number of runs that a schedule keeps, besides the last completed one.
@@ -23,8 +24,9 @@ pub fn record(tables: &Tables, key: Key<'_>, message_id: u128) {
 pub fn forget_old(tables: &Tables, key: Key<'_>) {
     let runs = schedule_run::of_schedule(key);
     if runs.len() > KEPT_RUNS {
-        let is_completed =
-            |id: &&u128| fate(tables, key.tenant, key.queue, **id) == Some(Fate::Ended(Outcome::Completed));
+        let is_completed = |id: &&u128| {
+            stage(tables, key.tenant, key.queue, **id).and_then(|stage| stage.outcome()) == Some(Outcome::Completed)
+        };
         let completed = runs.iter().find(is_completed);
         runs[KEPT_RUNS..].iter().filter(|&id| Some(id) != completed).for_each(|&id| schedule_run::delete(key, id));
     }
@@ -33,29 +35,33 @@ pub fn forget_old(tables: &Tables, key: Key<'_>) {
 /// Returns whether the newest run waits or runs. `last_due` is the last one that was not an extra run.
 pub fn is_last_unfinished(tables: &Tables, key: Key<'_>, last_due: Option<u128>) -> bool {
     let mut runs = schedule_run::of_schedule(key).into_iter().take(1).chain(last_due);
-    runs.any(|id| matches!(fate(tables, key.tenant, key.queue, id), Some(Fate::Waiting | Fate::Running)))
+    runs.any(|id| matches!(stage(tables, key.tenant, key.queue, id), Some(Stage::Waiting | Stage::Running)))
 }
 
 /// Returns how far a run is for all groups that read it, or how far its replay is. Returns `None` if nothing tells.
-pub fn fate(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Option<Fate> {
+pub fn stage(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Option<Stage> {
     let stored = |queue: &str, message_id| {
-        Lookout::new(tables, queue::find(tables, tenant, queue).ok()??).fate(message_id, None).ok()?
+        Lookout::new(tables, queue::find(tables, tenant, queue).ok()??).stage(message_id, None).ok()?
     };
     let seen = stored(queue, message_id);
     // Retention may have deleted the message during that look.
     let watched = watched_job::of_queue(tables, tenant, queue, message_id..=message_id, 1);
     let kept = watched.iter().filter(|(_, job)| job.watcher == SCHEDULES).find_map(|(_, job)| job.outcome);
-    let (mut fate, mut queue, mut message_id) = (kept.map(Fate::Ended).or(seen)?, queue.to_owned(), message_id);
-    while matches!(fate, Fate::Ended(Outcome::Dead | Outcome::Expired))
+    let (mut stage, mut queue, mut message_id) = (kept.map(Stage::from).or(seen)?, queue.to_owned(), message_id);
+    while is_death(&stage)
         && let Some(Event::Replayed { to_queue, as_message }) =
             message_fate::last_event(tenant, &queue, None, message_id)
         && (to_queue == queue || !has_unanswered_failure(tables, tenant, &queue, message_id))
     {
         (queue, message_id) = (to_queue, as_message);
-        fate = stored(&queue, message_id).unwrap_or(Fate::Ended(Outcome::Settled));
+        stage = stored(&queue, message_id).unwrap_or(Outcome::Settled.into());
         pgrx::check_for_interrupts!();
     }
-    Some(fate)
+    Some(stage)
+}
+
+fn is_death(stage: &Stage) -> bool {
+    stage.outcome().is_some_and(Outcome::is_death)
 }
 
 /// Returns whether the message may have failed for a group that has no replay of it.
@@ -65,7 +71,7 @@ fn has_unanswered_failure(tables: &Tables, tenant: u128, queue: &str, message_id
     let mut lookout = Lookout::new(tables, found);
     groups.iter().map(|group| Some(group.name.as_str())).any(|group| {
         // After retention, nothing tells for which group it has failed.
-        matches!(lookout.fate(message_id, group), Ok(None | Some(Fate::Ended(Outcome::Dead | Outcome::Expired))))
+        lookout.stage(message_id, group).is_ok_and(|stage| stage.as_ref().is_none_or(is_death))
             && message_fate::last_event(tenant, queue, group, message_id).is_none()
     })
 }

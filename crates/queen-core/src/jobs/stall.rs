@@ -18,6 +18,8 @@ pub enum Cause {
     Deferred,
     /// The group for which it waits does not read it.
     Unread,
+    /// An open dead letter blocks its key.
+    Blocked,
 }
 
 impl Cause {
@@ -27,6 +29,7 @@ impl Cause {
             Self::Running => "running",
             Self::Deferred => "deferred",
             Self::Unread => "unread",
+            Self::Blocked => "blocked",
         }
     }
 }

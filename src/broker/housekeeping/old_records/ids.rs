@@ -1,7 +1,7 @@
 //! Deletes the records that last as long as a job does: its other ids, and the members of its flow.
 
 use super::{Deleted, ENDED_DAYS};
-use crate::broker::inspect::job_outcome::{self, Question, Stage};
+use crate::broker::inspect::job_outcome;
 use crate::broker::outcomes::job_id::Job;
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
@@ -10,6 +10,7 @@ use crate::tables::flow_member::{self, Kind};
 use crate::tables::job_alias::{self, CHECK_INTERVAL};
 use crate::tables::kept_outcome;
 use queen_core::id;
+use queen_core::jobs::lifecycle::Stage;
 
 /// Number of jobs that one call looks up.
 const BATCH: usize = 100;
@@ -22,8 +23,7 @@ pub fn aliases() -> Deleted {
     let due = job_alias::take_due(&tables, BATCH);
     let mut deleted = Deleted { rows: due.len() as i64, has_more: due.len() == BATCH };
     for mut alias in due.into_iter().filter(|alias| !alias.is_replaced()) {
-        let report =
-            job_outcome::of(&tables, &Job::new(alias.tenant, &alias.queue, alias.leads_to, None), Question::OF_FLOW);
+        let report = job_outcome::for_flow(&tables, &Job::new(alias.tenant, &alias.queue, alias.leads_to, None));
         if !report.is_ok_and(|report| matches!(report.stage, Stage::Unknown)) {
             // The pause doubles, because a queue may keep its jobs for ever.
             let age = id::unix_micros(alias.message_id).map_or(0, |at| now - clock::from_unix(at));
@@ -46,7 +46,7 @@ pub fn kept_flows() -> Deleted {
     });
     let (tables, mut rows) = (Tables::default(), 0);
     for job in &last_jobs {
-        let (flow_id, report) = ([spi::uuid(job.message_id).into()], job_outcome::of(&tables, job, Question::OF_FLOW));
+        let (flow_id, report) = ([spi::uuid(job.message_id).into()], job_outcome::for_flow(&tables, job));
         if !report.is_ok_and(|report| matches!(report.stage, Stage::Unknown | Stage::Ended(_)) && !report.is_replayable)
         {
             spi::execute(
