@@ -164,6 +164,23 @@ CREATE INDEX group_replay_idx ON queen.group_replay (qid, pid, at_offset);
 ALTER TABLE queen.group_replay SET (vacuum_truncate = off);
 ALTER TABLE queen.group_replay REPLICA IDENTITY FULL;
 
+-- What a group gets in the place of a message whose dead letter has blocked its key. See docs/internals/blocked-keys.md.
+-- Bounded by: ends after its message and its replay
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.substitute (
+    qid            bigint NOT NULL,
+    pid            bigint NOT NULL,
+    place          bigint NOT NULL,        -- offset of the original message
+    replay_at      bigint,                 -- NULL: nothing if taken, and otherwise the dead letter is yet to block the key
+    dlq_id         uuid,                   -- NULL if the message was dropped without a dead letter
+    taken          boolean NOT NULL,       -- whether it stands in the place; an untaken replay comes at its own offset
+    consumer_group text COLLATE "C" NOT NULL
+) USING heap;
+CREATE INDEX substitute_place_idx ON queen.substitute (qid, consumer_group, pid, place);
+CREATE INDEX substitute_replay_idx ON queen.substitute (qid, consumer_group, pid, replay_at);
+ALTER TABLE queen.substitute SET (vacuum_truncate = off);
+ALTER TABLE queen.substitute REPLICA IDENTITY FULL;
+
 -- A consumer group of a queue.
 -- Bounded by: groupIdleSeconds, or drop_consumer_group
 -- Dumped: yes
@@ -313,6 +330,8 @@ CREATE TABLE queen.cursor (
     not_before timestamptz,                -- end of the pause after a failure; only without a lease
     hint_at    timestamptz,                -- due_at of the delivery hint that led the last pop here; the hint may be gone
     indexed_lease_id uuid,                 -- the last lease_id that does not name this cursor, as its pop claimed several
+    blocked_by uuid,                       -- the dead letter for which the messages behind committed wait
+    replay_at  bigint,                     -- the replay that comes before them; lease, pause and counts are then its own
     CONSTRAINT cursor_pkey PRIMARY KEY (gid, pid, seq)
 ) USING heap;
 CREATE INDEX cursor_indexed_lease_id_idx ON queen.cursor (indexed_lease_id) WHERE indexed_lease_id IS NOT NULL;
@@ -434,6 +453,7 @@ ALTER TABLE queen.subscriber_claim REPLICA IDENTITY FULL;
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
 -- messages only through hints. An extra hint costs one lookup. A negative pid stands for all partitions above -pid - 1,
 -- which have not been checked yet. A hint at infinity marks a partition that is at partitionConcurrency.
+-- One at 9999-12-31 00:00 UTC marks a cursor with blocked_by, also for a group that is not registered.
 -- Bounded by: a few rows for each group and partition; housekeeping deletes the others
 -- Dumped: yes
 CREATE TABLE queen.ready (

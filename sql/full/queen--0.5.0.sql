@@ -773,6 +773,23 @@ CREATE INDEX group_replay_idx ON queen.group_replay (qid, pid, at_offset);
 ALTER TABLE queen.group_replay SET (vacuum_truncate = off);
 ALTER TABLE queen.group_replay REPLICA IDENTITY FULL;
 
+-- What a group gets in the place of a message whose dead letter has blocked its key. See docs/internals/blocked-keys.md.
+-- Bounded by: ends after its message and its replay
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.substitute (
+    qid            bigint NOT NULL,
+    pid            bigint NOT NULL,
+    place          bigint NOT NULL,        -- offset of the original message
+    replay_at      bigint,                 -- NULL: nothing if taken, and otherwise the dead letter is yet to block the key
+    dlq_id         uuid,                   -- NULL if the message was dropped without a dead letter
+    taken          boolean NOT NULL,       -- whether it stands in the place; an untaken replay comes at its own offset
+    consumer_group text COLLATE "C" NOT NULL
+) USING heap;
+CREATE INDEX substitute_place_idx ON queen.substitute (qid, consumer_group, pid, place);
+CREATE INDEX substitute_replay_idx ON queen.substitute (qid, consumer_group, pid, replay_at);
+ALTER TABLE queen.substitute SET (vacuum_truncate = off);
+ALTER TABLE queen.substitute REPLICA IDENTITY FULL;
+
 -- A consumer group of a queue.
 -- Bounded by: groupIdleSeconds, or drop_consumer_group
 -- Dumped: yes
@@ -922,6 +939,8 @@ CREATE TABLE queen.cursor (
     not_before timestamptz,                -- end of the pause after a failure; only without a lease
     hint_at    timestamptz,                -- due_at of the delivery hint that led the last pop here; the hint may be gone
     indexed_lease_id uuid,                 -- the last lease_id that does not name this cursor, as its pop claimed several
+    blocked_by uuid,                       -- the dead letter for which the messages behind committed wait
+    replay_at  bigint,                     -- the replay that comes before them; lease, pause and counts are then its own
     CONSTRAINT cursor_pkey PRIMARY KEY (gid, pid, seq)
 ) USING heap;
 CREATE INDEX cursor_indexed_lease_id_idx ON queen.cursor (indexed_lease_id) WHERE indexed_lease_id IS NOT NULL;
@@ -1043,6 +1062,7 @@ ALTER TABLE queen.subscriber_claim REPLICA IDENTITY FULL;
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
 -- messages only through hints. An extra hint costs one lookup. A negative pid stands for all partitions above -pid - 1,
 -- which have not been checked yet. A hint at infinity marks a partition that is at partitionConcurrency.
+-- One at 9999-12-31 00:00 UTC marks a cursor with blocked_by, also for a group that is not registered.
 -- Bounded by: a few rows for each group and partition; housekeeping deletes the others
 -- Dumped: yes
 CREATE TABLE queen.ready (
@@ -1527,7 +1547,7 @@ CREATE TABLE queen.kept_outcome (
     message_id     uuid NOT NULL,
     at             timestamptz,
     is_encrypted   boolean NOT NULL,
-    is_former      boolean NOT NULL,       -- written by a seek or a drop, without a partition or a result
+    is_former      boolean NOT NULL,       -- written by a seek or a drop
     queue          text COLLATE "C" NOT NULL,
     partition      text COLLATE "C" NOT NULL,
     consumer_group text COLLATE "C" NOT NULL,
@@ -1825,6 +1845,7 @@ BEGIN
     'trimmed',
     'transaction_id',
     'group_replay',
+    'substitute',
     'subscription',
     'subscription_gid_seq',
     'event_type',
@@ -3217,7 +3238,8 @@ REVOKE ALL ON FUNCTION queen.configure_flow(uuid, boolean, boolean) FROM PUBLIC;
 
 -- Returns what became of each member of a flow with the option keep_members, in the order in which they were added.
 --
--- It shows the present, so a later replay or seek changes it, although the counts of a finished flow stay.
+-- A member that the flow has counted as completed stays so, also after a seek or the drop of its group, and only a later result replaces
+-- its result. Other members show the present, so a later replay or seek changes them, although the counts of a finished flow stay.
 -- The list lasts for seven days after the flow's end, and for as long as its last job is unfinished or an open dead letter.
 --
 -- Arguments:
@@ -4881,13 +4903,16 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 --   options            A JSON object with any of the queue options parallel, concurrency, partitionConcurrency, rateLimit,
 --                      ratePeriodSeconds, maxDeliveries and deadlines. null takes your earlier value back. A rateLimit
 --                      is for one second unless you give the group another period.
+--                      With blockOnDeadLetter true, a dead letter holds back the later messages of its key until it is replayed,
+--                      repaired or discarded. false frees the blocked keys.
 --   subscription_mode  Where a new group starts: all or new.
--- Result: The values of these options that apply to the group.
--- Errors: QN001 (invalid name); QN006 (invalid value, or the group has unsettled messages in a parallel partition that
---         would be ordered); QN007 (a group cannot have the option).
+-- Result: The values of these options that apply to the group. It has blockOnDeadLetter once that has been set.
+-- Errors: QN001 (invalid name); QN006 (invalid value, blockOnDeadLetter with conflation, or the group has unsettled messages
+--         in a parallel partition that would be ordered); QN007 (a group cannot have the option).
 -- Example: SELECT queen.configure_group('orders', 'mailer', '{"parallel": "none", "rateLimit": 14}');
--- Tables: queen.queue, queen.subscription, queen.ready, queen.dlq_event (written).
--- Locks: The names of the queue and of the group, until the transaction ends. Pushes and pops do not wait for them.
+-- Tables: queen.queue, queen.subscription, queen.cursor, queen.ready, queen.dlq_event (written).
+-- Locks: The names of the queue and of the group, and the cursors of the keys that it frees, until the transaction ends.
+--        Pushes and pops do not wait for them.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.configure_group(
@@ -5409,6 +5434,7 @@ DECLARE
     request queen.discard_request;
     reasons jsonb;
     done    bigint;
+    closed  uuid[];
 BEGIN
     DELETE FROM queen.discard_request r WHERE r.request_id = $1 AND r.tenant = me AND r.expires_at > clock_timestamp()
     RETURNING * INTO request;
@@ -5423,12 +5449,14 @@ BEGIN
     PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (request.ids) ORDER BY r.id FOR UPDATE;
     WITH discarded AS (
         UPDATE queen.dead_letter_record r SET status = 'discarded' WHERE r.id = ANY (request.ids) AND r.status = 'pending'
-        RETURNING r.id, r.consumer_group, r.message_id)
-    INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
-    SELECT me, queen.actor(), 'discarded', d.id, request.queue, d.consumer_group,
-           reasons || jsonb_build_object('originalMessageId', d.message_id)
-      FROM discarded d;
-    GET DIAGNOSTICS done = ROW_COUNT;
+        RETURNING r.id, r.consumer_group, r.message_id),
+    logged AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
+        SELECT me, queen.actor(), 'discarded', d.id, request.queue, d.consumer_group,
+               reasons || jsonb_build_object('originalMessageId', d.message_id)
+          FROM discarded d)
+    SELECT count(*), array_agg(d.id) INTO done, closed FROM discarded d;
+    PERFORM queen.unblock_keys(closed, request.cause);
     INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
     VALUES (me, queen.actor(), 'discard_approved', request.queue, reasons || jsonb_build_object('records', done));
     RETURN done;
@@ -5542,6 +5570,8 @@ REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
 -- - satisfied: your data shows that it has had its effect.
 -- - unlawful: it must not be processed, for legal reasons.
 --
+-- A key that one of them has blocked goes on. A rebuild of its group skips the message, unless the cause is satisfied.
+--
 -- Arguments:
 --   ids      The dead letters to discard. The call ignores ids of dead letters that do not exist, or are already
 --            replayed or discarded.
@@ -5641,12 +5671,14 @@ BEGIN
                CASE WHEN min(d.consumer_group) = max(d.consumer_group) THEN min(d.consumer_group) END,
                audit_note || jsonb_build_object('records', count(*))
           FROM discarded d
-         WHERE filter IS NOT NULL HAVING count(*) > 0)
-    INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
-    SELECT me, queen.actor(), 'discarded', d.id, d.queue, d.consumer_group,
-           audit_note || jsonb_build_object('originalMessageId', d.message_id)
-      FROM discarded d;
-    GET DIAGNOSTICS done = ROW_COUNT;
+         WHERE filter IS NOT NULL HAVING count(*) > 0),
+    logged AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
+        SELECT me, queen.actor(), 'discarded', d.id, d.queue, d.consumer_group,
+               audit_note || jsonb_build_object('originalMessageId', d.message_id)
+          FROM discarded d)
+    SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
+    PERFORM queen.unblock_keys(ids, cause);
     RETURN done;
 END
 $$;
@@ -8123,6 +8155,10 @@ REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
 --                   - keyConcurrency: without order, the group's partitionConcurrency.
 --                   - rate: [events, seconds].
 --                   - attempts (5): the highest number of attempts among the handlers.
+--                   - blockOnDeadLetter: whether a dead letter holds back the later events of its key. Without it, the group
+--                     keeps its value. false stops new blocks, and frees no key.
+--                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
+--                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 -- Errors: QN001 (invalid name); QN006 (invalid settings).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
@@ -8198,6 +8234,7 @@ REVOKE ALL ON FUNCTION queen.declare_jobs(text, text, jsonb) FROM PUBLIC;
 -- Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
 --
 -- Nobody knows which messages of such a batch were handled, so none of them may be delivered again by itself.
+-- With blockOnDeadLetter, a key waits for each of its dead letters in turn, and its other messages behind the first come again.
 --
 -- Arguments:
 --   lease_id     The lease of the batch.
@@ -10954,6 +10991,36 @@ COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
 Example: SELECT queen.offset_before(1, -1, 100, now());';
 REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
 
+-- functions/internal/offset_state.sql
+
+-- Part of other functions: returns what one consumer group has done with one offset.
+--
+-- A comparison with the group's position does not tell that, because messages can be settled out of order.
+-- The function always sees the latest committed state. Its caller checks the tenant.
+--
+-- Arguments:
+--   gid        Internal id of the consumer group.
+--   pid        Internal id of the partition.
+--   at_offset  Offset of the message.
+-- Result: All columns are NULL if there is no such group or partition. state is one of:
+--         - processed: it is settled. While it is stored, outcome, ended_by and ended_at say how, as in queen.job_result.
+--         - in_progress: it is leased up to the time in until.
+--         - resting: it waits for the end of a pause, at the time in until.
+--         - waiting: it waits for a consumer.
+--         - removed: retention removed it before the group had settled it.
+-- Example: SELECT state FROM queen.offset_state(1, 1, 0);
+-- Tables: Those of job_result.
+-- Locks: None.
+CREATE FUNCTION queen.offset_state(gid bigint, pid bigint, at_offset bigint, OUT state text, OUT until timestamptz,
+                                   OUT outcome text, OUT ended_by text, OUT ended_at timestamptz)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_offset_state';
+
+COMMENT ON FUNCTION queen.offset_state(bigint, bigint, bigint) IS
+'Part of other functions: returns what one consumer group has done with one offset.
+Example: SELECT state FROM queen.offset_state(1, 1, 0);';
+REVOKE ALL ON FUNCTION queen.offset_state(bigint, bigint, bigint) FROM PUBLIC;
+
 -- functions/internal/oldest_live_lease.sql
 
 -- Part of blocking_transactions: returns when the oldest lease of any tenant began that has not ended, or NULL.
@@ -11720,6 +11787,27 @@ COMMENT ON FUNCTION queen.time_key(timestamptz) IS
 'Part of the lists of jobs: writes a time as 19 digits of microseconds since 1970, which sort as a text.
 Example: SELECT queen.time_key(now());';
 REVOKE ALL ON FUNCTION queen.time_key(timestamptz) FROM PUBLIC;
+
+-- functions/internal/unblock_keys.sql
+
+-- Part of dlq_discard and dlq_approve_discard: lets the keys go on that have waited for these dead letters.
+--
+-- Arguments:
+--   ids    The dead letters that the caller has just discarded.
+--   cause  The cause of the discard. A rebuild skips the messages, unless it is satisfied.
+-- Result: The number of dead letters for which a key has waited.
+-- Example: SELECT queen.unblock_keys('{}', 'test');
+-- Tables: queen.dead_letter_record, queen.subscription, queen.cursor (read); queen.substitute, queen.ready (written).
+-- Locks: None.
+CREATE FUNCTION queen.unblock_keys(ids uuid[], cause text)
+    RETURNS bigint
+    LANGUAGE c VOLATILE STRICT PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_unblock_keys';
+
+COMMENT ON FUNCTION queen.unblock_keys(uuid[], text) IS
+'Part of dlq_discard and dlq_approve_discard: lets the keys go on that have waited for these dead letters.
+Example: SELECT queen.unblock_keys(''{}'', ''test'');';
+REVOKE ALL ON FUNCTION queen.unblock_keys(uuid[], text) FROM PUBLIC;
 
 -- functions/internal/verify_summaries.sql
 

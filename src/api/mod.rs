@@ -46,6 +46,7 @@ pub mod timer;
 pub mod times;
 pub mod trace;
 pub mod transaction;
+pub mod unblock;
 pub mod verify;
 pub mod wait;
 pub mod wait_changes;

@@ -8,10 +8,12 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::tables::dead_letter_filter::{Filter, STATUSES};
 use crate::tables::dead_letter_record::{COLUMNS, Record, insert, kind, read};
-use crate::tables::dlq_tally;
+use crate::tables::dead_letter_state::Address;
+use crate::tables::{dlq_tally, subscription};
 use pgrx::datum::Uuid;
 use queen_core::failure::classify::Class;
 use queen_core::segment::transaction_hash;
+use std::collections::HashMap;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
 /// deleting this dead letter, waits until that transaction ends. Does not wait for a transaction that only updates the
@@ -361,7 +363,14 @@ pub fn has_open(tenant: u128, queue: &str) -> bool {
     spi::execute("counting dead letters", statement, &[uuid(tenant).into(), queue.into()]) > 0
 }
 
-pub(super) fn delete(condition: &str, args: &[pgrx::datum::DatumWithOid<'_>], deletable: Deletable) -> Result<i64> {
+#[derive(Default)]
+pub struct Deleted {
+    pub count: i64,
+    /// The open ones of the groups that may have blocked keys.
+    pub maybe_blocking: Vec<Address>,
+}
+
+pub(super) fn delete(condition: &str, args: &[pgrx::datum::DatumWithOid<'_>], deletable: Deletable) -> Result<Deleted> {
     if deletable == Deletable::Decided {
         // Look for open ones last, because a new failure can file or reopen one at any time.
         let deleted = delete(&format!("{condition} AND status IN ('replayed', 'discarded')"), args, Deletable::All)?;
@@ -376,17 +385,36 @@ pub(super) fn delete(condition: &str, args: &[pgrx::datum::DatumWithOid<'_>], de
     }
     let statement = format!(
         "WITH held AS MATERIALIZED (SELECT id FROM queen.dead_letter_record WHERE {condition} ORDER BY id FOR UPDATE) \
-         DELETE FROM queen.dead_letter_record r USING held WHERE r.id = held.id"
+         DELETE FROM queen.dead_letter_record r USING held WHERE r.id = held.id \
+         RETURNING r.status IN ('pending', 'approved'), r.id, r.qid, r.partition_id, r.consumer_group, r.at_offset"
     );
-    Ok(spi::execute_in_memory("deleting dead letters", &statement, args))
+    let read_open = |row: &pgrx::spi::SpiHeapTupleData<'_>| {
+        let address = Address {
+            id: spi::read_id(&row[2])?.unwrap_or_default(),
+            qid: row[3].value()?.unwrap_or_default(),
+            partition_id: spi::read_id(&row[4])?.unwrap_or_default(),
+            group: row[5].value()?.unwrap_or_default(),
+            offset: row[6].value()?.unwrap_or_default(),
+        };
+        Ok((row[1].value()? == Some(true)).then_some(address))
+    };
+    let rows = spi::in_memory(|| spi::query("deleting dead letters", &statement, args, read_open));
+    let tables = Tables::default();
+    let mut groups = HashMap::new();
+    let may_block = |letter: &Address| {
+        *groups.entry((letter.qid, letter.group.clone())).or_insert_with(|| {
+            subscription::find(&tables, letter.qid, &letter.group).is_some_and(|group| group.may_have_blocked_keys())
+        })
+    };
+    Ok(Deleted { count: rows.len() as i64, maybe_blocking: rows.into_iter().flatten().filter(may_block).collect() })
 }
 
-pub fn delete_row(tenant: u128, id: u128, deletable: Deletable) -> Result<i64> {
+pub fn delete_row(tenant: u128, id: u128, deletable: Deletable) -> Result<Deleted> {
     delete("tenant = $1 AND id = $2", &[uuid(tenant).into(), uuid(id).into()], deletable)
 }
 
 /// Deletes every consumer group's dead letter for one message.
-pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str, deletable: Deletable) -> Result<i64> {
+pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str, deletable: Deletable) -> Result<Deleted> {
     delete(
         "tenant = $1 AND partition_id = $2 AND transaction_id = $3 AND transaction_hash = $4",
         &[
@@ -399,7 +427,7 @@ pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str, de
     )
 }
 
-pub fn purge(tenant: u128, queue: &str, group: Option<&str>, deletable: Deletable) -> Result<i64> {
+pub fn purge(tenant: u128, queue: &str, group: Option<&str>, deletable: Deletable) -> Result<Deleted> {
     // The trigger that counts dead letters gets a copy of all rows that a statement deletes.
     const BATCH: usize = 20_000;
     let statement = "SELECT id FROM queen.dead_letter_record WHERE tenant = $1 AND queue = $2 AND ($3 IS NULL OR consumer_group = $3)";
@@ -408,7 +436,13 @@ pub fn purge(tenant: u128, queue: &str, group: Option<&str>, deletable: Deletabl
         spi::query("listing dead letters", statement, &args, |row| Ok(spi::read_id(&row[1])?.unwrap_or_default()));
     ids.sort_unstable();
     let batches = ids.chunks(BATCH).map(|ids| ids.iter().copied().map(uuid).collect::<Vec<Uuid>>());
-    batches.map(|ids| delete("id = ANY (ARRAY(SELECT unnest($1)))", &[ids.into()], deletable)).sum()
+    let mut all = Deleted::default();
+    for ids in batches {
+        let deleted = delete("id = ANY (ARRAY(SELECT unnest($1)))", &[ids.into()], deletable)?;
+        all.count += deleted.count;
+        all.maybe_blocking.extend(deleted.maybe_blocking);
+    }
+    Ok(all)
 }
 
 /// Returns whether at least one dead letter comes from this partition.

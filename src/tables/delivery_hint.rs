@@ -1,5 +1,6 @@
 //! Stores delivery hints, the rows of the table `ready`, which tell pops in which partitions a consumer group may find
-//! messages, and from which time on. Only `broker/storage/delivery_hints.rs` writes to the table `ready`.
+//! messages, and from which time on. Only `broker/storage/delivery_hints.rs` writes to the table `ready`,
+//! except that the hint of a blocked key is stored with its cursor.
 
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
@@ -22,6 +23,8 @@ const SHORT_RANGE: i64 = 1_000_000;
 
 /// The time (`infinity`) of a hint that waits for an acknowledgment, because its partition is at its limit.
 pub const PARKED: i64 = i64::MAX;
+/// The time (9999-12-31 00:00 UTC) of the hint of a blocked key. It leads counts there, and no pop.
+pub const BLOCKED: i64 = 252_455_529_600_000_000;
 
 /// The `pid` of a review: a visit to each partition that has a hint. As a sweep, it would begin behind all partitions.
 pub const REVIEW: i64 = i64::MIN + 1;
@@ -316,7 +319,7 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
     let keys = [
         eq(1, Value::Int8(gid)),
         cmp(2, Compare::Greater, Value::Time(after)),
-        cmp(2, Compare::LessOrEqual, Value::Time(upto.min(PARKED - 1))),
+        cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
     ];
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
 }
@@ -334,7 +337,7 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
         let keys = [
             eq(1, Value::Int8(gid)),
             cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from())),
-            cmp(2, Compare::LessOrEqual, Value::Time(upto.min(PARKED - 1))),
+            cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
         ];
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
@@ -431,4 +434,19 @@ pub fn partitions(tables: &Tables, gid: i64) -> BTreeSet<i64> {
     let table = tables.ready().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)).collect()
+}
+
+pub(super) fn mark_blocked(tables: &Tables, gid: i64, pid: i64) {
+    tables.ready().borrow().insert(&[Value::Int8(gid), Value::Time(BLOCKED), Value::Int8(pid)]);
+}
+
+pub(super) fn unmark_blocked(tables: &Tables, gid: i64, pid: i64) {
+    delete_exact(tables, gid, BLOCKED, pid);
+}
+
+/// Returns the sorted ids of the partitions whose cursor has `blocked_by`.
+pub fn blocked_partitions(tables: &Tables, gid: i64) -> Vec<i64> {
+    let table = tables.ready().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).collect()
 }

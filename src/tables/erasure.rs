@@ -65,7 +65,7 @@ impl<'a> Scope<'a> {
         );
         let values: Vec<_> = self.values().into_iter().chain([reason.into()]).collect();
         spi::execute("erasing dead letters", &audit, &values);
-        dead_letter::delete(IN_SCOPE, &self.values(), deletable)
+        Ok(dead_letter::delete(IN_SCOPE, &self.values(), deletable)?.count)
     }
 
     /// Returns the transaction id and the headers of each dead letter.

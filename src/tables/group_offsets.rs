@@ -3,7 +3,7 @@
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
-use crate::pg::values::row::{IfLocked, Lock, Strength};
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::{ignored_event, job_value};
 use std::ops::RangeInclusive;
 
@@ -27,12 +27,16 @@ pub(super) fn delete_matching(table: &Table, keys: &[Key<'_>]) {
 /// wait for a progress: the consumer that replaces one would then wait for the caller, to acknowledge.
 ///
 /// The result of an exactly-once handler stays, because that handler will be skipped.
-fn forget(tables: &Tables, keys: &[Key<'_>]) {
+/// So do the results at the offsets `kept`.
+fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[i64]) {
     let results = [keys, &[eq(4, Value::Bool(true))]].concat();
-    for (table, keys) in [(tables.outcome(), keys), (tables.job_value(), &results), (tables.ignored_event(), keys)] {
+    for (table, keys, kept) in
+        [(tables.outcome(), keys, &[][..]), (tables.job_value(), &results, kept), (tables.ignored_event(), keys, &[])]
+    {
         let table = table.borrow();
+        let stays = |row: &Row<'_>| kept.contains(&row.int8(2)) || job_value::outlasts_seek(&table, row);
         let mut scan = table.scan(0, keys, Visibility::CommittedNow);
-        while let Some((tid, stays)) = scan.forward().map(|row| (row.tid, job_value::outlasts_seek(&table, &row))) {
+        while let Some((tid, stays)) = scan.forward().map(|row| (row.tid, stays(&row))) {
             if !stays
                 && !table.delete_unless_locked(tid)
                 && table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held
@@ -47,14 +51,16 @@ fn forget(tables: &Tables, keys: &[Key<'_>]) {
     delete_matching(&tables.refused_job().borrow(), keys);
 }
 
-pub(super) fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64) {
+pub(super) fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64, kept: &[i64]) {
     let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(offset + 1));
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), from];
-    ignored_event::keep_before(tables, (gid, pid), offset + 1, || forget(tables, &keys));
+    let marks: Vec<_> = kept.iter().map(|&one| (one, ignored_event::contains(tables, (gid, pid), one))).collect();
+    ignored_event::keep_before(tables, (gid, pid), offset + 1, || forget(tables, &keys, kept));
+    ignored_event::set(tables, (gid, pid), marks);
 }
 
 pub fn forget_of_group(tables: &Tables, gid: i64) {
-    forget(tables, &[eq(1, Value::Int8(gid))]);
+    forget(tables, &[eq(1, Value::Int8(gid))], &[]);
 }
 
 pub fn delete_range(tables: &Tables, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {

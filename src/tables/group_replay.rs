@@ -6,6 +6,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::tables::rare_feature::{self, Users};
 use crate::tables::subscription::Subscription;
+use crate::tables::substitute::Substitutes;
 use std::ops::RangeInclusive;
 
 /// Takes queue, partition, offset and group of messages that this transaction has appended.
@@ -35,7 +36,8 @@ pub fn may_be_in(tables: &Tables, qid: i64) -> bool {
     USERS.with(|users| users.may_include(qid, look))
 }
 
-/// The messages of one partition that are foreign to a group.
+/// The messages of one partition that a group passes: the replays for other groups, and those that it gets in the place of
+/// their originals.
 #[derive(Clone, Copy)]
 pub struct Foreign<'a> {
     pub tables: &'a Tables,
@@ -44,10 +46,26 @@ pub struct Foreign<'a> {
 }
 
 impl Foreign<'_> {
-    /// Visits the marked offsets in order, with whether each is foreign, until `visit` returns `false`.
+    /// Visits the replays in order, with whether the group passes each, until `visit` returns `false`. A substitute
+    /// overrules the mark of its offset.
     fn each(self, offsets: RangeInclusive<i64>, mut visit: impl FnMut(i64, bool) -> bool) {
+        let Self { tables, group, pid } = self;
+        let (mut from, upto) = offsets.into_inner();
+        while let Some(substitute) = (Substitutes { tables, group, pid }).first_replay_in(from..=upto)
+            && let Some(offset) = substitute.replay_at
+        {
+            if !self.each_marked(from..=offset - 1, &mut visit) || !visit(offset, substitute.is_taken) {
+                return;
+            }
+            from = offset + 1;
+        }
+        self.each_marked(from..=upto, &mut visit);
+    }
+
+    /// Returns `false` if `visit` has.
+    fn each_marked(self, offsets: RangeInclusive<i64>, visit: &mut impl FnMut(i64, bool) -> bool) -> bool {
         if offsets.is_empty() || !may_be_in(self.tables, self.group.qid) {
-            return;
+            return true;
         }
         let table = self.tables.group_replay().borrow();
         let keys = [
@@ -57,7 +75,8 @@ impl Foreign<'_> {
             cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
         ];
         let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-        while scan.forward().is_some_and(|row| visit(row.int8(2), row.text(3) != self.group.name)) {}
+        std::iter::from_fn(|| scan.forward().map(|row| (row.int8(2), row.text(3) != self.group.name)))
+            .all(|(offset, is_foreign)| visit(offset, is_foreign))
     }
 
     pub fn first_in(self, offsets: RangeInclusive<i64>) -> Option<i64> {

@@ -40,12 +40,15 @@ pub fn find(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Ending> 
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
 }
 
-/// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again.
-pub fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64) {
+/// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again. It does not
+/// get the replays at the offsets `kept`.
+pub fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64, kept: &[i64]) {
     let divided = holding(tables, gid, pid, offset + 1).filter(|&(first, _)| first <= offset);
-    group_offsets::forget_after(tables, gid, pid, offset);
-    if let Some((first, Ending { outcome, by, at })) = divided {
-        insert(tables, [gid, pid, offset, first], at.unwrap_or_default(), outcome, by.as_deref());
+    let of_kept = kept.iter().filter_map(|&one| Some((one, one, find(tables, gid, pid, one)?)));
+    let remaining: Vec<_> = of_kept.chain(divided.map(|(first, ending)| (first, offset, ending))).collect();
+    group_offsets::forget_after(tables, gid, pid, offset, kept);
+    for (first, last, Ending { outcome, by, at }) in remaining {
+        insert(tables, [gid, pid, last, first], at.unwrap_or_default(), outcome, by.as_deref());
     }
 }
 

@@ -94,6 +94,15 @@ impl Subscription {
         self.own.as_ref().is_some_and(|parsed| property(&parsed.own))
     }
 
+    pub fn blocks_on_dead_letter(&self) -> bool {
+        self.has_options_with(|own| own.block_on_dead_letter == Some(true))
+    }
+
+    /// Keys can stay blocked after the option was turned off.
+    pub fn may_have_blocked_keys(&self) -> bool {
+        self.has_options_with(|own| own.block_on_dead_letter.is_some())
+    }
+
     pub fn returns_to_order(&self) -> bool {
         self.has_options_with(|own| own.returns_to_order)
     }

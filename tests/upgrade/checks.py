@@ -9,6 +9,7 @@ from comparison import expect
 from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
 from job_checks import JOB_CHECKS
 from questions import answer, each_question
+from stored_blocks import check_blocks
 from stored_defaults import check_defaults
 from stored_groups import check_ignored, check_starts
 from stored_outcomes import check_kept_flow, check_outcomes
@@ -220,6 +221,8 @@ def steps(db, facts):
 
     for job_check in JOB_CHECKS if "jobs" in facts else []:
         yield job_check.__name__.replace("_", " "), partial(check_jobs, job_check)
+    if "blocks" in facts:
+        yield "blocked keys keep their order", partial(check_blocks, db)
     if "starts" in facts:
         yield "groups keep their start and their losses", partial(check_starts, db)
     if "ignored" in facts:

@@ -9,6 +9,7 @@ from database import ONCE, OTHER_TENANT, THIRD_TENANT, Database
 from gaps import REASONS, report_gaps
 from psycopg.types.json import Jsonb
 from questions import answer, each_question
+from stored_blocks import fill_blocks
 from stored_defaults import fill_defaults
 from stored_groups import fill_starts
 from stored_jobs import fill_jobs
@@ -223,7 +224,9 @@ def freeze(db):
         "delivery": ["due_at"],
     }.items():
         for column in columns:
-            db.rows(f"UPDATE queen.{table} SET {column} = {column} + '18000 days' WHERE {column} > now() + '1 day'")
+            # The hint of a blocked key has a fixed time in the year 9999.
+            is_deadline = f"{column} > now() + '1 day' AND {column} < '9999-01-01'"
+            db.rows(f"UPDATE queen.{table} SET {column} = {column} + '18000 days' WHERE {is_deadline}")
     # A whole number of leap years keeps the times of a schedule among those of its expression.
     db.rows("""
         UPDATE queen.timer SET deliver_at = deliver_at + '48 years', due_at = due_at + '48 years',
@@ -259,6 +262,8 @@ def fill(options):
     if db.has("open_flow"):
         fill_outcomes(db, facts)
         fill_undumped(db, facts)
+    if db.has("unblock_keys"):
+        fill_blocks(db, facts)
     fill_user_objects(db)
     if db.has("use_defaults"):
         # Last, because the other queues have the original defaults.

@@ -9,13 +9,16 @@
 --   options            A JSON object with any of the queue options parallel, concurrency, partitionConcurrency, rateLimit,
 --                      ratePeriodSeconds, maxDeliveries and deadlines. null takes your earlier value back. A rateLimit
 --                      is for one second unless you give the group another period.
+--                      With blockOnDeadLetter true, a dead letter holds back the later messages of its key until it is replayed,
+--                      repaired or discarded. false frees the blocked keys.
 --   subscription_mode  Where a new group starts: all or new.
--- Result: The values of these options that apply to the group.
--- Errors: QN001 (invalid name); QN006 (invalid value, or the group has unsettled messages in a parallel partition that
---         would be ordered); QN007 (a group cannot have the option).
+-- Result: The values of these options that apply to the group. It has blockOnDeadLetter once that has been set.
+-- Errors: QN001 (invalid name); QN006 (invalid value, blockOnDeadLetter with conflation, or the group has unsettled messages
+--         in a parallel partition that would be ordered); QN007 (a group cannot have the option).
 -- Example: SELECT queen.configure_group('orders', 'mailer', '{"parallel": "none", "rateLimit": 14}');
--- Tables: queen.queue, queen.subscription, queen.ready, queen.dlq_event (written).
--- Locks: The names of the queue and of the group, until the transaction ends. Pushes and pops do not wait for them.
+-- Tables: queen.queue, queen.subscription, queen.cursor, queen.ready, queen.dlq_event (written).
+-- Locks: The names of the queue and of the group, and the cursors of the keys that it frees, until the transaction ends.
+--        Pushes and pops do not wait for them.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})
 CREATE FUNCTION queen.configure_group(

@@ -20,6 +20,7 @@ DECLARE
     request queen.discard_request;
     reasons jsonb;
     done    bigint;
+    closed  uuid[];
 BEGIN
     DELETE FROM queen.discard_request r WHERE r.request_id = $1 AND r.tenant = me AND r.expires_at > clock_timestamp()
     RETURNING * INTO request;
@@ -34,12 +35,14 @@ BEGIN
     PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (request.ids) ORDER BY r.id FOR UPDATE;
     WITH discarded AS (
         UPDATE queen.dead_letter_record r SET status = 'discarded' WHERE r.id = ANY (request.ids) AND r.status = 'pending'
-        RETURNING r.id, r.consumer_group, r.message_id)
-    INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
-    SELECT me, queen.actor(), 'discarded', d.id, request.queue, d.consumer_group,
-           reasons || jsonb_build_object('originalMessageId', d.message_id)
-      FROM discarded d;
-    GET DIAGNOSTICS done = ROW_COUNT;
+        RETURNING r.id, r.consumer_group, r.message_id),
+    logged AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
+        SELECT me, queen.actor(), 'discarded', d.id, request.queue, d.consumer_group,
+               reasons || jsonb_build_object('originalMessageId', d.message_id)
+          FROM discarded d)
+    SELECT count(*), array_agg(d.id) INTO done, closed FROM discarded d;
+    PERFORM queen.unblock_keys(closed, request.cause);
     INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
     VALUES (me, queen.actor(), 'discard_approved', request.queue, reasons || jsonb_build_object('records', done));
     RETURN done;

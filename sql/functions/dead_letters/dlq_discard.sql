@@ -9,6 +9,8 @@
 -- - satisfied: your data shows that it has had its effect.
 -- - unlawful: it must not be processed, for legal reasons.
 --
+-- A key that one of them has blocked goes on. A rebuild of its group skips the message, unless the cause is satisfied.
+--
 -- Arguments:
 --   ids      The dead letters to discard. The call ignores ids of dead letters that do not exist, or are already
 --            replayed or discarded.
@@ -108,12 +110,14 @@ BEGIN
                CASE WHEN min(d.consumer_group) = max(d.consumer_group) THEN min(d.consumer_group) END,
                audit_note || jsonb_build_object('records', count(*))
           FROM discarded d
-         WHERE filter IS NOT NULL HAVING count(*) > 0)
-    INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
-    SELECT me, queen.actor(), 'discarded', d.id, d.queue, d.consumer_group,
-           audit_note || jsonb_build_object('originalMessageId', d.message_id)
-      FROM discarded d;
-    GET DIAGNOSTICS done = ROW_COUNT;
+         WHERE filter IS NOT NULL HAVING count(*) > 0),
+    logged AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
+        SELECT me, queen.actor(), 'discarded', d.id, d.queue, d.consumer_group,
+               audit_note || jsonb_build_object('originalMessageId', d.message_id)
+          FROM discarded d)
+    SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
+    PERFORM queen.unblock_keys(ids, cause);
     RETURN done;
 END
 $$;

@@ -24,6 +24,10 @@
 --                   - keyConcurrency: without order, the group's partitionConcurrency.
 --                   - rate: [events, seconds].
 --                   - attempts (5): the highest number of attempts among the handlers.
+--                   - blockOnDeadLetter: whether a dead letter holds back the later events of its key. Without it, the group
+--                     keeps its value. false stops new blocks, and frees no key.
+--                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
+--                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 -- Errors: QN001 (invalid name); QN006 (invalid settings).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');

@@ -1,6 +1,7 @@
 -- Makes dead letters of the messages of an exactly-once handler that has committed early, and completes the rest of its lease.
 --
 -- Nobody knows which messages of such a batch were handled, so none of them may be delivered again by itself.
+-- With blockOnDeadLetter, a key waits for each of its dead letters in turn, and its other messages behind the first come again.
 --
 -- Arguments:
 --   lease_id     The lease of the batch.

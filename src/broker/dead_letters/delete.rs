@@ -1,14 +1,16 @@
 //! Deletes dead letters. Each deletion of dead letters is recorded in the audit log.
 
+use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::error::Result;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::tables::dead_letter::{self, Deletable, Page};
+use crate::tables::dead_letter::{self, Deletable, Deleted, Page};
 use crate::tables::dead_letter_filter::Filter;
 use crate::tables::{dlq_event, queue};
 use queen_core::id;
 use queen_core::options::QueueOptions;
 use serde_json::json;
+use std::collections::HashSet;
 
 pub fn deletable_with(options: &QueueOptions) -> Deletable {
     if options.require_discard_approval { Deletable::Decided } else { Deletable::All }
@@ -16,6 +18,22 @@ pub fn deletable_with(options: &QueueOptions) -> Deletable {
 
 fn deletable_in(tenant: u128, name: &str) -> Result<Deletable> {
     Ok(queue::find(&Tables::default(), tenant, name)?.map_or(Deletable::All, |queue| deletable_with(&queue.options)))
+}
+
+/// Lets the keys go on that have waited for deleted dead letters. Returns the number of all deleted ones.
+fn free_keys(deleted: &Deleted) -> i64 {
+    let tables = Tables::default();
+    let mut keys = HashSet::new();
+    for letter in &deleted.maybe_blocking {
+        pgrx::check_for_interrupts!();
+        if unblock::after_closing(&tables, letter, Closing::Skipped) {
+            keys.insert((letter.partition_id, &letter.group));
+        }
+    }
+    if !keys.is_empty() {
+        pgrx::warning!("{} blocked key(s) go on without the messages of the deleted dead letters", keys.len());
+    }
+    deleted.count
 }
 
 /// Deletes the dead letters that consumer groups have for one message. Returns the number of deleted dead letters.
@@ -29,7 +47,8 @@ pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Res
         Ok(false)
     })?;
     let Some(queue) = queue else { return Ok(0) };
-    let deleted = dead_letter::delete_message(tenant, partition_id, transaction_id, deletable_in(tenant, &queue)?)?;
+    let deleted =
+        free_keys(&dead_letter::delete_message(tenant, partition_id, transaction_id, deletable_in(tenant, &queue)?)?);
     if deleted > 0 {
         let detail = json!({
             "records": deleted, "partitionId": id::format(partition_id), "transactionId": transaction_id,
@@ -42,7 +61,7 @@ pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Res
 /// Deletes one dead letter and returns 1, or returns 0 if the dead letter does not exist.
 pub fn one(tenant: u128, dlq_id: u128) -> Result<i64> {
     let Some(record) = dead_letter::find(tenant, dlq_id) else { return Ok(0) };
-    let deleted = dead_letter::delete_row(tenant, dlq_id, deletable_in(tenant, &record.queue)?)?;
+    let deleted = free_keys(&dead_letter::delete_row(tenant, dlq_id, deletable_in(tenant, &record.queue)?)?);
     if deleted > 0 {
         let detail = json!({
             "records": deleted, "consumerGroup": record.group, "status": record.status,
@@ -56,7 +75,7 @@ pub fn one(tenant: u128, dlq_id: u128) -> Result<i64> {
 /// Deletes the dead letters of a queue, or only those of one consumer group, and returns their number.
 pub fn of_queue(tenant: u128, queue: &str, group: Option<&str>) -> Result<i64> {
     reserve::release_if_full();
-    let deleted = dead_letter::purge(tenant, queue, group, deletable_in(tenant, queue)?)?;
+    let deleted = free_keys(&dead_letter::purge(tenant, queue, group, deletable_in(tenant, queue)?)?);
     dlq_event::note("purged", None, Some(queue), &json!({"records": deleted, "consumerGroup": group}));
     Ok(deleted)
 }

@@ -5,6 +5,7 @@
 //! and a payload is redacted if no key is configured to encrypt it. It does fail while keys that it needs are invalid.
 
 use crate::broker::groups::pause;
+use crate::broker::position::blocked::Followers;
 use crate::broker::produce::message::{Push, new_message_ids};
 use crate::broker::produce::pending;
 use crate::broker::storage::encryption::{Opener, required_keys};
@@ -14,8 +15,9 @@ use crate::pg::commit::transaction;
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::compatible_release;
-use crate::tables::dead_letter;
+use crate::tables::dead_letter::{self, Deletable};
 use crate::tables::dead_letter_record::{ENCRYPTED, NOT_REDACTED, PENDING, REDACTED, Record};
+use crate::tables::dead_letter_state::{self, Status};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
@@ -59,6 +61,7 @@ pub struct Failure<'a> {
     pub attempts: i32,
     pub first_failed_at: i64,
     pub now: i64,
+    pub followers: Followers,
 }
 
 thread_local! {
@@ -112,7 +115,7 @@ fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
 /// Creates the dead letter of a message for a consumer group, or reopens a discarded one. The caller has locked the
 /// group's cursor. Counts the dead letter towards the queue option `autoPauseCount`, which pauses a group after too
 /// many failures. A caller that has already read the message passes it as the argument `found`. Returns the error
-/// `CorruptSegment` if the message was deleted or is damaged.
+/// `CorruptSegment` if the message was deleted or is damaged. Otherwise returns the dead letter's id if it must block the key.
 pub fn file(
     tables: &Tables,
     queue: &Queue,
@@ -120,7 +123,7 @@ pub fn file(
     group: &Subscription,
     failure: &Failure<'_>,
     found: Option<Found>,
-) -> Result<()> {
+) -> Result<Option<u128>> {
     transaction::require_durable();
     let offset = failure.offset;
     let found = match found {
@@ -184,8 +187,13 @@ pub fn file(
         error: Some(error),
         reason,
     };
-    if !dead_letter::file(tables, &record) {
-        let Some(id) = dead_letter::reopen(&record) else { return Ok(()) };
+    let blocks = failure.followers == Followers::Wait;
+    if blocks {
+        if !store_blocking(tables, &mut record)? {
+            return Ok(Some(record.id));
+        }
+    } else if !dead_letter::file(tables, &record) {
+        let Some(id) = dead_letter::reopen(&record) else { return Ok(None) };
         record.id = id;
     }
     // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Recognise the
@@ -194,8 +202,33 @@ pub fn file(
     if !(by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }
+    let blocking = blocks.then_some(record.id);
     pause::add_failure(queue, group, record);
-    Ok(())
+    Ok(blocking)
+}
+
+/// Sees to it that the message has an open dead letter, although it may have died before a seek, and gives `record` its id.
+/// Returns `false` if it had one already. Nobody can close that before the block is committed.
+fn store_blocking(tables: &Tables, record: &mut Record) -> Result<bool> {
+    while !dead_letter::file(tables, record) {
+        pgrx::check_for_interrupts!();
+        let Some(earlier) = dead_letter_state::lock_earlier(tables, record) else { continue };
+        let id = earlier.address.id;
+        match earlier.status {
+            Status::Open => {
+                record.id = id;
+                return Ok(false);
+            }
+            Status::Discarded if dead_letter::reopen(record).is_some() => {
+                record.id = id;
+                break;
+            }
+            // The next replay needs a new id, or it would be a duplicate of the first.
+            Status::Replayed if dead_letter::delete_row(record.tenant, id, Deletable::All)?.count > 0 => {}
+            _ => transaction::fail_to_serialize("another transaction has closed the message's dead letter"),
+        }
+    }
+    Ok(true)
 }
 
 /// Returns whether the broker itself has pushed a message, as a replay or as a copy of a dead letter.

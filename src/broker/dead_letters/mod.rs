@@ -6,4 +6,5 @@ pub mod file;
 pub mod plan;
 pub mod repair;
 pub mod replay;
+pub mod unblock;
 pub mod view;

@@ -13,12 +13,14 @@
 //!   setting `queen.actor` or, if it is not set, by their PostgreSQL login.
 
 use crate::broker::dead_letters::file::{Replayable, replayable_payload};
+use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::broker::produce::message::Push;
 use crate::broker::produce::pending::append_behind;
 use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter_record::Record;
+use crate::tables::dead_letter_state::Address;
 use crate::tables::flow;
 use crate::tables::flow_member::{self, Listed};
 use crate::tables::{
@@ -189,6 +191,7 @@ pub struct Prepared {
     push: Option<Push<'static>>,
     /// The flows that keep the dead message as a member.
     listed: Vec<Listed>,
+    letter: Address,
 }
 
 impl Prepared {
@@ -197,7 +200,7 @@ impl Prepared {
     }
 }
 
-/// Appends the messages of several replays together.
+/// Appends the messages of several replays together. The caller closes the dead letters of all but the duplicates.
 pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> {
     let (pushes, results): (Vec<_>, Vec<_>) =
         replays.iter_mut().filter_map(|one| Some((one.push.take()?, &mut one.replayed))).unzip();
@@ -212,8 +215,16 @@ pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> 
         }
     }
     group_replay::insert(tables, &marks);
-    for Prepared { replayed, listed, .. } in replays.iter().map(|one| &**one).filter(|one| !one.replayed.duplicate) {
+    for Prepared { replayed, listed, letter, .. } in
+        replays.iter().map(|one| &**one).filter(|one| !one.replayed.duplicate)
+    {
         listed.iter().for_each(|dead| flow_member::add_replay(tables, dead, &replayed.queue, replayed.message_id));
+        let keeps_key = replayed.partition_id == letter.partition_id;
+        unblock::after_closing(
+            tables,
+            letter,
+            if keeps_key { Closing::Replayed(replayed.offset) } else { Closing::Skipped },
+        );
     }
     Ok(())
 }
@@ -287,7 +298,7 @@ pub fn prepare(
     {
         replayed.partition_id = partition.id;
         (replayed.message_id, replayed.offset) = (found.message_id, found.offset);
-        return Ok(Some(Prepared { replayed, push: None, listed }));
+        return Ok(Some(Prepared { replayed, push: None, listed, letter: Address::of(record) }));
     }
     let push = Push {
         tenant: record.tenant,
@@ -303,5 +314,5 @@ pub fn prepare(
         interface: Interface::Sql,
         id: None,
     };
-    Ok(Some(Prepared { replayed, push: Some(push), listed }))
+    Ok(Some(Prepared { replayed, push: Some(push), listed, letter: Address::of(record) }))
 }

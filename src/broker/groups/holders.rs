@@ -3,7 +3,7 @@
 //!
 //! | holder | keeps | with `groupIdleSeconds` |
 //! | --- | --- | --- |
-//! | a reader of the partition | what it has not settled | it is dropped |
+//! | a reader of the partition | what it has not settled, and the message that blocks its key | it is dropped |
 //! | a group that pops other partitions by name | all since its start | its hold lapses |
 //! | a group that has popped the queue's namespace or task, but is absent from the queue | all since then | its hold lapses |
 //! | an absent group that has waited for the queue | all since then | it is forgotten |
@@ -69,7 +69,9 @@ impl<'a> Holders<'a> {
     /// Returns all holds on a partition, or `None` if nobody is sure to read it, so that no message counts as settled.
     pub fn in_partition<'h>(&'h self, partition: &'h Partition, readers: &Readers<'h>) -> Option<Vec<Hold<'h>>> {
         let of_group = |&(group, since): &(&'h Subscription, i64)| {
-            let settled = Consumer { tables: self.tables, queue: self.queue, partition, group }.settled_upto();
+            let consumer = Consumer { tables: self.tables, queue: self.queue, partition, group };
+            // A redacted dead letter is replayed from its message, and a rebuild needs the place.
+            let settled = consumer.settled_upto().min(consumer.held_place().map_or(i64::MAX, |place| place - 1));
             Hold { name: &group.name, gid: Some(group.gid), settled, since }
         };
         let is_reader = |gid| readers.all.iter().any(|reader| reader.group.gid == gid);

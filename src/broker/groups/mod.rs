@@ -1,11 +1,13 @@
 //! Creates, moves, pauses and drops consumer groups.
 
 pub mod activity;
+pub mod blocking;
 pub mod drop;
 pub mod holders;
 pub mod idle;
 pub mod options;
 pub mod pause;
+mod rebuild;
 pub mod seek;
 pub mod start;
 pub mod subscribe;

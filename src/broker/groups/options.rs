@@ -1,6 +1,6 @@
 //! Changes the options in which a group differs from its queue.
 
-use crate::broker::groups::subscribe;
+use crate::broker::groups::{blocking, subscribe};
 use crate::broker::position::back_to_order;
 use crate::broker::position::parallel;
 use crate::broker::storage::delivery_hints::sweeps::{self, Reach};
@@ -32,6 +32,7 @@ pub fn try_lock(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Resu
 pub fn configure(tables: &Tables, queue: &Queue, group: &Subscription, changes: &str) -> Result<GroupOptions> {
     let mut own = group.own_options();
     own.choose(changes)?;
+    blocking::apply(tables, queue, group, &own)?;
     let is_reduced = own.over(&queue.options).parallel < group.options(queue).parallel;
     if is_reduced {
         parallel::exclude_first_pops(queue.qid);

@@ -2,9 +2,10 @@
 
 use crate::broker::groups::subscribe;
 use crate::broker::outcomes::{kept, watch};
+use crate::broker::position::blocked::ReplayState;
 use crate::broker::position::parallel::exclude_pops;
 use crate::broker::position::progress::StoredRange;
-use crate::broker::position::{Consumer, Position};
+use crate::broker::position::{Consumer, Position, blocked};
 use crate::broker::storage::delivery_hints;
 use crate::broker::storage::delivery_hints::sweeps::{self, Reach};
 use crate::broker::storage::survey::Survey;
@@ -18,6 +19,7 @@ use crate::tables::delivery::Delivery;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, NewSubscription, Start, Subscription};
+use crate::tables::substitute::Substitutes;
 use crate::tables::{dlq_event, outcome, overlap};
 use queen_core::jobs::outcome::Outcome;
 
@@ -94,6 +96,12 @@ pub fn move_to(
             && let Some(partition) = &partition::by_pid(tables, pid)
         {
             note_outcomes(&Consumer { tables, queue, partition, group }, removed, stored.first, upto, ending);
+            let key = Substitutes { tables, group, pid };
+            match key.may_exist().then(|| Consumer { tables, queue, partition, group }.position()) {
+                Some(Position::Ordered(cursor)) => blocked::before_restart(key, &cursor, upto),
+                Some(Position::Parallel(_)) => blocked::untake_after(key, upto),
+                Some(Position::Unread) | None => {}
+            }
         }
         upto
     });
@@ -109,15 +117,46 @@ fn note_outcomes(
 ) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     kept::before_rewind(consumer, upto);
-    outcome::forget_after(tables, gid, pid, upto);
     let progress = consumer.progress(clock::now());
     let unreceived = if matches!(consumer.position(), Position::Unread) { first } else { progress.upto + 1 };
-    let received = progress.unsettled.iter().chain(removed).map(|delivery| (delivery.first, delivery.last));
-    for (from, to) in received.chain([(unreceived, upto)]).map(|(from, to)| (from.max(first), to.min(upto))) {
+    let ranges: Vec<_> = match &progress.ordered {
+        Some(cursor) if cursor.is_held_up() => vec![(cursor.committed + 1, upto)],
+        _ => {
+            let received = progress.unsettled.iter().chain(removed).map(|delivery| (delivery.first, delivery.last));
+            received.chain([(unreceived, upto)]).collect()
+        }
+    };
+    // A taken replay shares the fate of its place, wherever its own offset lies.
+    let key = consumer.substitutes();
+    let from = ranges.iter().map(|&(from, _)| from).fold(upto + 1, i64::min);
+    let (mut settled, mut skipped) = (Vec::new(), Vec::new());
+    for offset in key.of_replays(from..=i64::MAX).iter().filter(|one| one.place <= upto).filter_map(|one| one.replay_at)
+    {
+        match consumer.replay_state(offset) {
+            Some(ReplayState::Settled | ReplayState::Superseded) => settled.push(offset),
+            Some(ReplayState::Ahead) if offset > upto => skipped.push(offset),
+            _ => {}
+        }
+    }
+    // The message of a reserved place is dead already.
+    settled.extend(key.of_places(from..=upto).iter().filter(|one| one.reserved_for().is_some()).map(|one| one.place));
+    settled.sort_unstable();
+    let (passed, ahead) = settled.split_at(settled.partition_point(|&offset| offset <= upto));
+    outcome::forget_after(tables, gid, pid, upto, ahead);
+    let record = |from: i64, to: i64| {
         if from <= to {
             outcome::record(tables, gid, pid, from, to, ending, Some(actor));
         }
+    };
+    for (from, to) in ranges.into_iter().map(|(from, to)| (from.max(first), to.min(upto))) {
+        let mut next = from;
+        for &offset in passed.iter().filter(|&offset| (from..=to).contains(offset)) {
+            record(next, offset - 1);
+            next = offset + 1;
+        }
+        record(next, to);
     }
+    skipped.into_iter().for_each(|offset| record(offset, offset));
 }
 
 /// A cancel can move a group past an open append. A seek to the end must not move it back, so it waits for that append.
@@ -192,10 +231,16 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
                 let consumer = Consumer { tables, queue, partition, group };
                 let (progress, foreign) = (consumer.progress(clock::now()), consumer.foreign_replays());
                 ahead -= foreign.count(upto + 1..=stored.last);
+                // An unfinished replay comes in its place if that lies ahead, and otherwise at its own offset.
+                let replay = progress.ordered.as_ref().and_then(|cursor| {
+                    cursor.replay_at.map(|offset| if cursor.committed > upto { cursor.committed } else { offset })
+                });
+                ahead += i64::from(replay.is_some_and(|offset| offset > upto && foreign.contains(offset)));
                 let received = progress.unsettled.iter().map(|delivery| (delivery.first, delivery.last));
                 received
                     .chain([(progress.upto + 1, stored.last)])
                     .flat_map(|(first, last)| foreign.cut_out(first, last))
+                    .chain(replay.map(|offset| (offset, offset)))
                     .collect()
             }
             None => vec![(stored.first, stored.last)],

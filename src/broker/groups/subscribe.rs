@@ -52,8 +52,9 @@ pub fn for_pop(
     Some(match find() {
         Some(group) if fits(&group) => group,
         Some(mut group) => {
-            // A group that has popped messages in parallel cannot begin to skip older ones.
-            let conflation = new.conflation && !position::parallel::has_begun(tables, group.gid);
+            // A group that has popped messages in parallel, or may have blocked keys, cannot begin to skip older ones.
+            let conflation =
+                new.conflation && !group.may_have_blocked_keys() && !position::parallel::has_begun(tables, group.gid);
             subscription::register(tables, &mut group, conflation);
             for pid in position::parallel::partitions(tables, group.gid) {
                 if let Some(partition) = &partition::by_pid(tables, pid) {

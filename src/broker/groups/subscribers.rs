@@ -1,12 +1,13 @@
 //! Gives a group what its living subscribers claim. [`queen_core::events`] has the rules.
 
-use crate::broker::groups::options;
+use crate::broker::groups::{options, rebuild};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::{clock, guc};
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Start, Subscription};
-use crate::tables::{dlq_event, event_type, subscriber_claim, worker_report};
+use crate::tables::{compatible_release, dlq_event, event_type, subscriber_claim, worker_report};
+use queen_core::defaults::Rule;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::Subscriber;
 use queen_core::events::roster::{Report, Roster};
@@ -151,6 +152,10 @@ impl<'a> Caller<'a> {
     }
 
     fn declare(&self, subscriber: &Subscriber, session: Option<i32>) -> Result<Answer> {
+        if subscriber.rebuild_of.as_deref() == Some(self.group) {
+            let message = "the subscriber's settings are invalid: rebuildOf must name another group";
+            return Err(error(ErrorKind::InvalidOption, message).with_hint("Give the rebuild a new name."));
+        }
         queue::lock_name(self.tables, self.tenant, self.queue);
         let is_new = self.find()?.is_none();
         let (queue, row) = options::lock(self.tables, self.tenant, self.queue, self.group, Start::All)?;
@@ -166,7 +171,17 @@ impl<'a> Caller<'a> {
         let (mut own, mut types) = (group.row.own_options(), group.types.clone());
         let agreement = roster.agreement(&own);
         agreement.apply(&mut own, &mut types);
+        let blocks_by_default =
+            is_new && subscriber.is_ordered() && Rule::SubscribersBlockKeys.holds_with(compatible_release::defaults());
+        if blocks_by_default {
+            own.declare_blocking(blocks_by_default);
+        }
+        let rebuild_note = subscriber.rebuild_of.as_deref().and_then(|source| match is_new {
+            true => rebuild::begin(self.tables, &group.row, &mut own, source),
+            false => rebuild::check_existing(&own, source),
+        });
         let mut answer = subscriber.declare(&mut own, &group.queue.options, &group.queue.setup, &agreement);
+        answer.notes.extend(rebuild_note);
         if is_new {
             self.store(&mut group, &own, types);
         } else {

@@ -9,6 +9,7 @@
 use super::retention::EmptyPartition;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
+use crate::tables::delivery_hint::BLOCKED;
 use crate::tables::group_rows::{GroupRows, Place};
 use crate::tables::maintenance_bookmarks::{Pass, Shortcut, Stage};
 use crate::tables::subscription::Subscription;
@@ -138,7 +139,8 @@ impl<'a> Candidates<'a> {
     fn next_pause(&mut self, gid: i64) -> Option<Candidate<'a>> {
         let group = self.groups.iter().filter(|group| group.gid >= gid).min_by_key(|group| group.gid)?;
         let rows = if group.registered { GroupRows::Hints } else { GroupRows::Cursors };
-        let Some(place) = rows.next(self.tables, group.gid, self.pass.after) else {
+        let Some(place) = rows.next(self.tables, group.gid, self.pass.after).filter(|place| place.time < BLOCKED)
+        else {
             self.begin(Stage::Pausing(group.gid + 1), self.hints_from);
             return Some(Candidate::Nothing);
         };

@@ -21,7 +21,7 @@ use crate::tables::erasure::Scope;
 use crate::tables::missed_count::{self, Cause};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{dlq_event, segment, subscription};
+use crate::tables::{dlq_event, segment, subscription, substitute};
 use queen_core::headers::{Headers, ORIGINAL_QUEUE};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names;
@@ -144,6 +144,7 @@ impl<'a> Erasure<'a> {
         transaction::wake_consumers(queue.qid);
         let messages = partitions.iter().map(|partition| retention::delete_all(tables, queue, partition)).sum();
         self.dead_letters += scope.delete_dead_letters(deletable_with(&queue.options), self.reason)?;
+        substitute::remove_unused(Some(queue.qid));
         Ok(messages)
     }
 

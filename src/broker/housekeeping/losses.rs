@@ -2,6 +2,7 @@
 
 use crate::broker::groups::holders;
 use crate::broker::position::Consumer;
+use crate::broker::position::blocked::ReplayState;
 use crate::broker::position::progress::{Progress, Readers, State};
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
@@ -11,6 +12,7 @@ use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
 use crate::tables::{early_loss, outcome, replay_item, segment};
+use queen_core::jobs::outcome::Outcome;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashSet};
 
@@ -34,6 +36,7 @@ impl Losses {
         };
         for reader in readers.all.iter().filter(|reader| !is_replaced(reader)) {
             *self.unread.entry(reader.group.gid).or_default() += unread(reader, segments);
+            expire_replays_of(reader, segments[0].base, segments[segments.len() - 1].end);
         }
     }
 
@@ -75,6 +78,16 @@ impl Losses {
     }
 }
 
+/// A group that loses the places `first..=last` does not get the later replays that stand in them.
+fn expire_replays_of(reader: &Consumer<'_>, first: i64, last: i64) {
+    let (gid, pid) = reader.ids();
+    for offset in reader.substitutes().of_places(first..=last).iter().filter_map(|one| one.replay_at) {
+        if offset > last && reader.replay_state(offset) == Some(ReplayState::Ahead) {
+            outcome::record(reader.tables, gid, pid, offset, offset, Outcome::Expired, None);
+        }
+    }
+}
+
 /// Returns how many messages of these consecutive segments a group has not settled.
 pub fn unread(reader: &Consumer<'_>, segments: &[Head]) -> i64 {
     let Some((oldest, newest)) = segments.first().zip(segments.last()) else { return 0 };
@@ -84,6 +97,11 @@ pub fn unread(reader: &Consumer<'_>, segments: &[Head]) -> i64 {
         let stored: i64 = parts.map(|head| head.end.min(last) - head.base.max(first) + 1).sum();
         stored - reader.foreign_replays().count(first.max(oldest.base)..=last.min(newest.end))
     };
-    let Progress { upto, unsettled, .. } = reader.progress(clock::now());
+    let Progress { upto, unsettled, ordered, .. } = reader.progress(clock::now());
+    if let Some(cursor) = ordered
+        && let Some(offset) = cursor.replay_at
+    {
+        return between((cursor.committed + 1, i64::MAX)) + i64::from((oldest.base..=newest.end).contains(&offset));
+    }
     unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]).map(between).sum()
 }

@@ -1,14 +1,15 @@
 //! Finds, moves and deletes positions of both kinds across the partitions of a lease or a group.
 
-use super::back_to_order;
+use super::{back_to_order, blocked};
 use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::group_rows::{GroupRows, Place};
-use crate::tables::parallel_cursor;
 use crate::tables::subscription::Subscription;
+use crate::tables::substitute::Substitutes;
+use crate::tables::{parallel_cursor, segment};
 
 /// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
@@ -123,6 +124,11 @@ pub fn remove_all(tables: &Tables, groups: &[Subscription]) -> i64 {
     while let cursors @ [_, ..] = &sorted(cursor::of_group)[..] {
         for &(_, pid, gid) in cursors {
             if let LockedCursor::Held(cursor) = cursor::lock_unless(tables, gid, pid, IfLocked::Wait, |_| false) {
+                // A later group of this name follows the substitutes.
+                let key = groups.iter().find(|group| group.gid == gid).map(|group| Substitutes { tables, group, pid });
+                if let Some(key) = key.filter(|key| key.may_exist()) {
+                    blocked::before_restart(key, &cursor, segment::trimmed(tables, pid));
+                }
                 cursor::remove(tables, &cursor);
                 removed += 1;
             }

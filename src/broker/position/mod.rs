@@ -6,6 +6,7 @@
 
 mod across;
 pub mod back_to_order;
+pub mod blocked;
 mod busy;
 pub mod ordered;
 pub mod parallel;
@@ -112,7 +113,7 @@ impl<'a> Consumer<'a> {
         (self.group.gid, self.partition.pid)
     }
 
-    /// Returns the partition's replays for other groups.
+    /// Returns the partition's replays that the group does not get at their own offsets.
     pub fn foreign_replays(&self) -> Foreign<'a> {
         Foreign { tables: self.tables, group: self.group, pid: self.partition.pid }
     }
@@ -253,6 +254,7 @@ impl<'a> Consumer<'a> {
         }
         let progress = self.progress_with(clock::now(), Vec::new);
         progress.unsettled.is_empty()
+            && !progress.ordered.as_ref().is_some_and(Cursor::is_held_up)
             && progress.upto >= segment::tail(self.tables, pid, Visibility::IncludingUncommitted).offset
             && (progress.ordered.is_some() || !delivery::exists(self.tables, gid, pid))
     }
@@ -275,17 +277,17 @@ impl<'a> Consumer<'a> {
         if cursor::changed_by(self.tables, gid, pid).is_some() {
             return Outlook::in_use_until(now + RECHECK);
         }
-        let (after, busy_until) = match cursor::newest(self.tables, gid, pid) {
+        let (next, busy_until) = match cursor::newest(self.tables, gid, pid) {
             // After a switch to parallel pops, a lease still blocks the partition, but a pause before a retry does not.
-            Some(cursor) if self.may_share() && cursor.lease.is_none() => (cursor.committed, None),
-            Some(cursor) => (cursor.committed, cursor.busy_until(now)),
+            Some(cursor) if self.may_share() && cursor.lease.is_none() => (Some(cursor.committed + 1), None),
+            Some(cursor) => (self.next_in_order(&cursor), cursor.busy_until(now)),
             None if let Some(outlook) = parallel() => return outlook,
-            None => (self.start(), None),
+            None => (Some(self.start() + 1), None),
         };
         if self.may_share() && parallel::allow_first_pop(self).is_none() {
             return Outlook::in_use_until(now + RECHECK);
         }
-        let next = busy_until.is_none().then_some(after + 1);
+        let next = next.filter(|_| busy_until.is_none());
         Outlook { next, rolled_back: None, again_at: busy_until, is_in_use: false }
     }
 

@@ -61,11 +61,13 @@ impl Consumer<'_> {
     }
 }
 
-/// Returns the messages that were delivered but not settled, as a parallel partition would store them.
+/// Returns the messages that were delivered but not settled, as a parallel partition would store them. A replay counts
+/// as soon as the cursor points to it.
 pub(super) fn unsettled(cursor: &Cursor, now: i64) -> Vec<Delivery> {
-    let Cursor { gid, pid, committed, .. } = *cursor;
+    let Cursor { gid, pid, .. } = *cursor;
+    let committed = cursor.leased_after();
     let mut ends: Vec<i64> = cursor.deliveries.ends().chain(cursor.lease.iter().map(|lease| lease.batch_end)).collect();
-    if !ends.is_empty() || cursor.not_before.is_some_and(|end| end > now) {
+    if !ends.is_empty() || cursor.replay_at.is_some() || cursor.not_before.is_some_and(|end| end > now) {
         // Only the first message can have failed, or have been released with a delay, so it gets a range of its own.
         ends.push(committed + 1);
     }

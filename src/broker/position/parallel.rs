@@ -2,7 +2,7 @@
 //! has not settled. Pops build on each other's uncommitted rows, and lock the position only while they choose messages.
 
 use super::ordered::{self, HeldCursor};
-use super::{Consumer, Outlook, RECHECK, Redeliveries};
+use super::{Consumer, Outlook, RECHECK, Redeliveries, blocked};
 use crate::pg::commit::advisory_lock::{Guard, Resource, lock, share};
 use crate::pg::commit::turn;
 use crate::pg::process::clock;
@@ -87,7 +87,8 @@ impl<'a> HeldReceived<'a> {
         let (allowed, now) = (allow_first_pop(&self.consumer)?, clock::now());
         // A lease stays where it began, or its consumer could not acknowledge until this transaction commits.
         let is_leased = |cursor: &Cursor| cursor.live_lease(now).is_some();
-        let held = HeldCursor::lock(&self.consumer, IfLocked::Skip, is_leased)?;
+        let mut held = HeldCursor::lock(&self.consumer, IfLocked::Skip, is_leased)?;
+        blocked::before_conversion(self.consumer.substitutes(), &mut held.cursor);
         self.received = Received::starting_after(held.cursor.committed);
         self.received.row = 1;
         for delivery in ordered::unsettled(&held.cursor, now) {

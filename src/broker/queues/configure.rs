@@ -1,5 +1,6 @@
 //! Creates queues with options, and changes the options of existing queues.
 
+use crate::broker::groups::blocking;
 use crate::broker::groups::{activity, options as group_options};
 use crate::broker::position;
 use queen_core::defaults::Rule;
@@ -131,6 +132,7 @@ pub(super) fn change(tables: &Tables, queue: &Queue, options: &QueueOptions, set
     audit(&queue.name, &queue.options, options);
     let groups = subscription::of_queue(tables, queue.qid);
     for group in &groups {
+        blocking::check_queue_options(group, &queue.options, options);
         group_options::announce(tables, group, &group.options(queue), &group.own_options().over(options));
     }
     if (&options.namespace, &options.task) != (&queue.options.namespace, &queue.options.task) || groups.is_empty() {

@@ -15,7 +15,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
     cron, dead_letter, discard_request, dlq_event, first_wait, flow, group_offsets, kept_outcome, partition,
-    queue_summary, rate_window, schedule_run, subscription, timer,
+    queue_summary, rate_window, schedule_run, subscription, substitute, timer,
 };
 use queen_core::options::QueueOptions;
 
@@ -56,7 +56,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
     discard_request::remove_of_queue(queue.tenant, &queue.name);
     // To avoid deadlocks with replays, which lock a dead letter before its partition, delete the dead letters first.
     // Dead letters that are created while the queue is being dropped are deleted at the end of this function.
-    let mut records = dead_letter::purge(queue.tenant, &queue.name, None, deletable)?;
+    let mut records = dead_letter::purge(queue.tenant, &queue.name, None, deletable)?.count;
     subscription::lock_all_groups(queue.qid);
     activity::forget_queue(tables, queue.qid);
     rate_window::remove_of_queue(tables, queue.qid);
@@ -92,9 +92,10 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
             "DELETE FROM queen.queue WHERE qid = $1",
         ],
     );
+    substitute::remove_unused(Some(queue.qid));
     queue_summary::forget(tables, queue.qid);
     kept_outcome::erase_results(queue.tenant, &queue.name, None);
-    records += dead_letter::purge(queue.tenant, &queue.name, None, deletable)?;
+    records += dead_letter::purge(queue.tenant, &queue.name, None, deletable)?.count;
     // Record sensitive options, such as those for replay approval and retention, in the audit log, because dropping and
     // recreating a queue resets them.
     let governance = queue.options.governance_changes(&QueueOptions::configured_default());

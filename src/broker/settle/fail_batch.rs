@@ -4,13 +4,15 @@
 use super::failure::{self, Ack};
 use super::span::{Span, span_segments};
 use super::{ack_batch, lease};
+use crate::broker::position::blocked::Followers;
 use crate::broker::position::progress::State;
 use crate::broker::position::{self, Consumer, ConsumerRows};
-use crate::broker::storage::original;
+use crate::broker::storage::{delivery_hints, original};
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::delivery::Delivery;
+use crate::tables::substitute::Substitute;
 use queen_core::delivery::ack::Status;
 use queen_core::request::AckItem;
 use std::collections::HashSet;
@@ -27,7 +29,7 @@ pub fn file_all(tables: &Tables, tenant: u128, lease: u128, original_ids: &[u128
     for range in lease::renew(tables, tenant, &[lease], EXTENSION_SECONDS)?.into_iter().flatten() {
         let Some(gid) = position::holder_of(tables, range.pid, lease) else { continue };
         if let Some(rows) = ConsumerRows::find(tables, tenant, gid, range.pid)? {
-            file_range(&rows.consumer(tables), &range, &mut unfiled, &ack)?;
+            file_range(&rows.consumer(tables), lease, &range, &mut unfiled, &ack)?;
         }
     }
     lease::complete(tables, tenant, lease)?;
@@ -36,20 +38,34 @@ pub fn file_all(tables: &Tables, tenant: u128, lease: u128, original_ids: &[u128
 
 fn file_range(
     consumer: &Consumer<'_>,
+    lease: u128,
     range: &lease::Renewed,
     unfiled: &mut HashSet<u128>,
     ack: &Ack<'_>,
 ) -> Result<()> {
     let stored = span_segments(consumer.tables, range.pid, range.first - 1, range.last)?;
     let span = Span::new(&stored, range.first - 1, range.last)?;
+    let cursor = consumer.lock_ordered_lease(lease);
+    let followers = cursor.as_ref().map_or(Followers::GoOn, |_| consumer.followers_of_dead_letter());
+    let mut blocking = Vec::new();
     for offset in range.first..=range.last {
         pgrx::check_for_interrupts!();
         if let Some(found) = span.message(offset)?
             && let State::Unsettled(delivery) = consumer.delivery_state_of(offset)
             && unfiled.remove(&original::of(consumer.queue.tenant, &found.frame.as_frame(), found.stored_at).message_id)
         {
-            failure::file(consumer, &Delivery { first: offset, last: offset, ..delivery }, ack, &span, clock::now())?;
+            let failed = Delivery { first: offset, last: offset, ..delivery };
+            blocking
+                .extend(failure::file(consumer, &failed, ack, &span, followers, clock::now())?.map(|id| (offset, id)));
         }
+    }
+    // The key waits for each dead letter in turn.
+    if let Some((before, (&(offset, id), later))) = cursor.zip(blocking.split_first()) {
+        let mut after = before.clone();
+        after.skip_to(offset);
+        consumer.block(&mut after, id);
+        delivery_hints::replace_cursor(consumer, &before, &after);
+        later.iter().for_each(|&(place, id)| consumer.substitutes().insert(Substitute::reservation(place, id)));
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 use super::span::Span;
 use crate::broker::dead_letters::file::{self, Failure};
 use crate::broker::position::Consumer;
+use crate::broker::position::blocked::Followers;
 use crate::error::Result;
 use crate::pg::shared::retry_counts;
 use crate::tables::delivery::Delivery;
@@ -110,8 +111,16 @@ pub fn note_death(consumer: &Consumer<'_>, offset: i64) {
     outcome::record(consumer.tables, gid, pid, offset, offset, Outcome::Dead, None);
 }
 
-/// Files the first message of `failed` as a dead letter. `ack` has the result of [`status`].
-pub fn file(consumer: &Consumer<'_>, failed: &Delivery, ack: &Ack<'_>, span: &Span<'_>, now: i64) -> Result<()> {
+/// Files the first message of `failed` as a dead letter. `ack` has the result of [`status`]. Returns the dead letter's
+/// id if the followers wait.
+pub fn file(
+    consumer: &Consumer<'_>,
+    failed: &Delivery,
+    ack: &Ack<'_>,
+    span: &Span<'_>,
+    followers: Followers,
+    now: i64,
+) -> Result<Option<u128>> {
     let said = read_report(ack.reason, ack.error);
     let usual_reason = if ack.status == Status::Failed { "retries_exhausted" } else { "fatal" };
     let failure = Failure {
@@ -126,6 +135,7 @@ pub fn file(consumer: &Consumer<'_>, failed: &Delivery, ack: &Ack<'_>, span: &Sp
         attempts: failed.attempts,
         first_failed_at: failed.failing_since.unwrap_or(now),
         now,
+        followers,
     };
     note_death(consumer, failed.first);
     let Consumer { tables, queue, partition, group } = *consumer;

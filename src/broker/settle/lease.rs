@@ -201,7 +201,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
             let lease = cursor.lease.as_mut()?;
             lease.expires_at = lease.expires_at.max(clock::now() + i64::from(seconds) * 1_000_000);
             let extended =
-                Renewed { pid, first: before.committed + 1, last: lease.batch_end, expires_at: lease.expires_at };
+                Renewed { pid, first: before.leased_after() + 1, last: lease.batch_end, expires_at: lease.expires_at };
             if cursor.lease != before.lease {
                 delivery_hints::replace_cursor(consumer, before, &cursor);
             }

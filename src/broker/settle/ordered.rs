@@ -5,6 +5,7 @@ use super::failure::{self, Ack};
 use super::span::{Span, span_segments};
 use crate::broker::outcomes::results;
 use crate::broker::position::Consumer;
+use crate::broker::position::blocked::{Followers, ReplayState};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::Result;
 use crate::pg::commit::transaction;
@@ -12,7 +13,10 @@ use crate::pg::process::clock;
 use crate::tables::cursor::Cursor;
 use crate::tables::delivery::Delivery;
 use crate::tables::ignored_event;
-use queen_core::delivery::ack::{AckResult, AckedOffset, Acknowledgment, INVALID_LEASE, Settlement, Status, settle};
+use crate::tables::substitute::Substitute;
+use queen_core::delivery::ack::{
+    AckResult, AckedOffset, Acknowledgment, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, UNRESOLVABLE, settle,
+};
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none.
 pub(super) fn acks(
@@ -50,7 +54,7 @@ pub(super) fn acks(
     // A failure without a lease id is refused, and so is its delay.
     let delay = delay.filter(|_| lease.is_some());
     let policy = failure::policy(consumer, cursor.failing_since, delay, now);
-    let settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
+    let mut settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
     if settlement.failure_counted {
         let counted =
             failures.clone().filter(|(offset, ack)| *offset > cursor.committed && ack.status == Status::Failed);
@@ -60,6 +64,7 @@ pub(super) fn acks(
             failure::keep_error(consumer, offset, settlement.cursor.retries, &ack, now);
         }
     }
+    let mut blocked_by = None;
     if let Some((offset, ack)) = failures.into_iter().find(|&(offset, _)| Some(offset) == settlement.dead_letter) {
         // Without an error text of its own, a dead letter gets the first one of the request.
         let ack = Ack { error: ack.error.or_else(|| acks.iter().find_map(|other| other.error)), ..ack };
@@ -69,10 +74,14 @@ pub(super) fn acks(
             failing_since: cursor.failing_since,
             ..Delivery::new(cursor.gid, cursor.pid, now, offset, offset)
         };
-        failure::file(consumer, &failed, &ack, &span, now)?;
+        blocked_by = failure::file(consumer, &failed, &ack, &span, consumer.followers_of_dead_letter(), now)?;
     }
     if settlement.results.iter().any(|answer| answer.dropped) {
         failure::note_death(consumer, settlement.cursor.committed);
+        if consumer.followers_of_dead_letter() == Followers::Wait {
+            let place = cursor.replay_at.map_or(settlement.cursor.committed, |_| cursor.committed);
+            consumer.substitutes().insert(Substitute::empty(place, None));
+        }
     }
     for ((item, ack), answer) in items.iter().zip(acks).zip(&settlement.results) {
         // A completion behind a failure settles nothing, and its message comes again.
@@ -84,7 +93,12 @@ pub(super) fn acks(
             results::keep(consumer, offset, result, cursor.deliveries.attempts_of(offset), lease);
         }
     }
-    store(consumer, cursor, &settlement, delay, now);
+    store(consumer, cursor, &settlement, delay, blocked_by, now);
+    if cursor.is_held_up() && lease.is_none() {
+        for answer in settlement.results.iter_mut().filter(|answer| answer.error == Some(UNRESOLVABLE)) {
+            answer.error = Some(KEY_BLOCKED);
+        }
+    }
     Ok(settlement.results)
 }
 
@@ -104,23 +118,42 @@ pub(super) fn complete_lease(consumer: &Consumer<'_>, cursor: &Cursor) -> i64 {
     let now = clock::now();
     // The lease was live when the caller locked the cursor.
     let (live_at, policy) = (lease.expires_at - 1, failure::policy(consumer, None, None, now));
-    store(consumer, cursor, &settle(&cursor.as_ack_state(), Some(lease.id), live_at, &[item], &policy), None, now);
-    lease.batch_end - cursor.committed
+    store(
+        consumer,
+        cursor,
+        &settle(&cursor.as_ack_state(), Some(lease.id), live_at, &[item], &policy),
+        None,
+        None,
+        now,
+    );
+    lease.batch_end - cursor.leased_after()
 }
 
-fn store(consumer: &Consumer<'_>, before: &Cursor, settlement: &Settlement, delay: Option<i64>, now: i64) {
+fn store(
+    consumer: &Consumer<'_>,
+    before: &Cursor,
+    settlement: &Settlement,
+    delay: Option<i64>,
+    blocked_by: Option<u128>,
+    now: i64,
+) {
     if !settlement.cursor_changed {
         return;
     }
     let (next, mut cursor) = (&settlement.cursor, before.clone());
+    if next.committed > before.leased_after() {
+        cursor.skip_to(next.committed);
+    }
     cursor.failing_since = (next.retries > 0).then_some(before.failing_since.unwrap_or(now));
-    (cursor.committed, cursor.retries, cursor.lease) = (next.committed, next.retries, next.lease.clone());
+    (cursor.retries, cursor.lease) = (next.retries, next.lease.clone());
     let failures = settlement.failure_counted.then_some(next.retries);
     cursor.not_before = failure::pause_end(consumer, delay.filter(|_| next.lease.is_none()), failures, now);
-    cursor.deliveries.advance(cursor.committed);
     if let Some(end) = settlement.released_upto {
         cursor.deliveries.take_back(end);
         ignored_event::clear(consumer.tables, consumer.ids(), next.committed + 1..=end);
+    }
+    if let Some(id) = blocked_by {
+        consumer.block(&mut cursor, id);
     }
     delivery_hints::replace_cursor(consumer, before, &cursor);
     transaction::require_durable();
@@ -134,8 +167,18 @@ fn store(consumer: &Consumer<'_>, before: &Cursor, settlement: &Settlement, dela
 /// before the delivered messages.
 fn find_outside(consumer: &Consumer<'_>, cursor: &Cursor, after: i64, transaction_id: &str) -> Result<AckedOffset> {
     let found = find_message::find(consumer.tables, cursor.pid, transaction_id)?;
+    // At its own offset, a taken replay would move the cursor past all the messages that have waited for it.
+    match found.iter().find_map(|one| consumer.replay_state(one.offset)) {
+        Some(ReplayState::Settled | ReplayState::Superseded) => return Ok(AckedOffset::At(cursor.committed)),
+        Some(ReplayState::Ahead | ReplayState::Current) => return Ok(AckedOffset::NotFound),
+        None => {}
+    }
     // Without a lease, the group may acknowledge any later message. With one, only those that conflation has skipped.
-    let free = if cursor.lease.is_none() { i64::MAX } else { after };
+    let free = match &cursor.lease {
+        _ if cursor.is_held_up() => cursor.committed,
+        Some(_) => after,
+        None => i64::MAX,
+    };
     let above = found.iter().map(|f| f.offset).find(|&offset| offset > cursor.committed && offset <= free);
     let former = find_message::former_owner(consumer.tables, cursor.pid, transaction_id);
     let is_settled = |offset: &i64| *offset <= cursor.committed;
@@ -180,6 +223,7 @@ pub(super) fn find_leased(
 /// Returns the offset before the first message that the lease has delivered, and that of the last one. A conflating
 /// group has got only the last.
 fn delivered(consumer: &Consumer<'_>, cursor: &Cursor) -> (i64, i64) {
-    let end = cursor.lease.as_ref().map_or(cursor.committed, |lease| lease.batch_end);
-    (if consumer.group.conflation { cursor.committed.max(end - 1) } else { cursor.committed }, end)
+    let after = cursor.leased_after();
+    let end = cursor.lease.as_ref().map_or(after, |lease| lease.batch_end);
+    (if consumer.group.conflation { after.max(end - 1) } else { after }, end)
 }

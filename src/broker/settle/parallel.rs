@@ -5,6 +5,7 @@ use super::failure::{self, Ack, refused};
 use super::span::{Span, span_segments};
 use crate::broker::groups::activity;
 use crate::broker::outcomes::results;
+use crate::broker::position::blocked::Followers;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows};
 use crate::broker::storage::segment_cache::ClaimedSegment;
@@ -163,7 +164,7 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
             give_back(consumer, &Delivery { due_at: pause_end(Some(failures)), failures, failing_since, ..*message });
             failure::keep_error(consumer, message.first, failures, &ack, now);
         }
-        Verdict::DeadLetter => failure::file(consumer, message, &ack, span, now)?,
+        Verdict::DeadLetter => _ = failure::file(consumer, message, &ack, span, Followers::GoOn, now)?,
     }
     Ok(verdict)
 }

@@ -228,6 +228,10 @@ fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
 /// rolled-back messages for unread ones, which is harmless because visiting a partition in vain costs a pop only one
 /// lookup.
 fn has_rest(tables: &Tables, cursor: &Cursor) -> bool {
+    // Whoever closes the dead letter writes the hint.
+    if cursor.blocked_by.is_some() {
+        return false;
+    }
     segment::has_seen_after(cursor.pid, cursor.committed)
         || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed
 }

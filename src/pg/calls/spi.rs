@@ -94,9 +94,14 @@ pub fn execute(task: &str, statement: &str, args: &[DatumWithOid<'_>]) -> i64 {
 
 /// Like [`execute`], with enough memory for tens of thousands of rows, because a full disk has no room for temporary files.
 pub fn execute_in_memory(task: &str, statement: &str, args: &[DatumWithOid<'_>]) -> i64 {
+    in_memory(|| execute(task, statement, args))
+}
+
+/// Gives the statements of `work` the memory of [`execute_in_memory`].
+pub fn in_memory<T>(work: impl FnOnce() -> T) -> T {
     as_owner(|_| {
         set_for_call(c"work_mem", c"64MB");
-        execute(task, statement, args)
+        work()
     })
 }
 

@@ -33,6 +33,8 @@ pub enum Rule {
     UnusedHoldsLapse,
     /// The problem `disk_low` is a warning, or critical. The defaults of the database decide this.
     LowDiskIsFault,
+    /// A group that an ordered subscriber creates has `blockOnDeadLetter`. The defaults of the database decide this.
+    SubscribersBlockKeys,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -129,6 +131,9 @@ pub(super) const V0_5: &[Setting] = &[
     setting(Database, "the problem disk_low is", "a warning, or critical", "info",
         "a check that ignores info notices a disk that is filling up")
         .with(Rule::LowDiskIsFault),
+    setting(Database, "blockOnDeadLetter of a group that an ordered subscriber creates", "true", "false",
+        "a dead letter holds back the later events of its key until you replay, repair or discard it, so watch for blocked keys")
+        .with(Rule::SubscribersBlockKeys),
     setting(Worker, "undoneCompletionFails", "true", "false",
         "a handler that calls `complete` but does not commit uses an attempt, so it ends as a dead letter"),
     setting(Worker, "lostLeasesFailProbe", "true", "false",

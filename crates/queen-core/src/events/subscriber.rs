@@ -3,7 +3,7 @@
 use super::terms::{ALL_TYPES, Agreement, Terms};
 use crate::error::{Error, ErrorKind};
 use crate::jobs::job_queue::{Answer, Mode, Setup};
-use crate::names::{MAX_SHOWN_CHARS, cut};
+use crate::names::{MAX_SHOWN_CHARS, check_group, cut};
 use crate::options::{GroupOptions, Parallel, QueueOptions};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -29,6 +29,10 @@ pub struct Subscriber {
     attempts: Option<i32>,
     rate: Option<(i32, i32)>,
     key_concurrency: Option<i32>,
+    /// `None` keeps the group's value, so that a process with an older library changes nothing.
+    pub block_on_dead_letter: Option<bool>,
+    /// The group whose repairs and discards a new group gets.
+    pub rebuild_of: Option<String>,
 }
 
 /// What becomes of an event.
@@ -87,8 +91,18 @@ impl Subscriber {
                 self.key_concurrency.is_some() && self.ordered != Some(false),
                 "a concurrency for each key needs ordered to be false",
             ),
+            (self.rebuild_of.is_some() && !self.is_ordered(), "rebuildOf needs ordered to be true"),
+            (
+                self.rebuild_of.as_deref().is_some_and(|name| check_group(name).is_err()),
+                "rebuildOf must be the name of a group",
+            ),
         ];
         problems.into_iter().find(|(is_there, _)| *is_there).map(|(_, problem)| problem.to_owned())
+    }
+
+    /// Returns whether it wants the events of a key one after the other.
+    pub fn is_ordered(&self) -> bool {
+        self.ordered != Some(false)
     }
 
     /// Returns the types of its handlers.
@@ -104,7 +118,7 @@ impl Subscriber {
     /// Returns what it claims for its group.
     pub fn terms(&self) -> Terms {
         Terms {
-            ordered: self.ordered != Some(false),
+            ordered: self.is_ordered(),
             rate: self.rate.unwrap_or((0, 1)),
             key_concurrency: self.key_concurrency,
             types: self.types().cloned().collect(),
@@ -159,8 +173,12 @@ impl Subscriber {
     ) -> Answer {
         group.type_at.clone_from(&self.type_at);
         setup.protect(group, queue, self.attempts.unwrap_or(5));
+        if let Some(blocks) = self.block_on_dead_letter {
+            group.declare_blocking(blocks);
+        }
         let (terms, options) = (self.terms(), group.over(queue));
         let mut notes: Vec<String> = group.overruled().chain(agreement.notes_for(&terms)).collect();
+        notes.extend(group.gap_in_blocking(queue).map(str::to_owned));
         // A library keeps its mode for life, so it gets the one that holds when the other versions are gone.
         let is_parallel = if group.is_chosen("parallel") { options.parallel == Parallel::All } else { !terms.ordered };
         if queue.rate_limit > 0 && options.rate_limit == 0 && self.rate.is_none() {

@@ -1,6 +1,7 @@
 //! What can be wrong with queue options.
 
 use super::OPTION_NAMES;
+use super::group::BLOCKING;
 use crate::error::{ErrorKind, into_error};
 use crate::names::nearest;
 
@@ -48,6 +49,9 @@ pub enum OptionsError {
 fn suggestion(unknown: &str) -> String {
     match nearest(unknown, OPTION_NAMES) {
         Some(option) => format!("did you mean {option}?"),
+        None if nearest(unknown, [BLOCKING]).is_some() => {
+            format!("{BLOCKING} is an option of a group, which queen.configure_group sets")
+        }
         None => format!("the options are {}", OPTION_NAMES.join(", ")),
     }
 }

@@ -1,7 +1,7 @@
 //! The options in which a group differs from its queue.
 
 use super::table::DECLARATIONS;
-use super::{Mode, QueueOptions};
+use super::{Mode, Parallel, QueueOptions};
 use crate::error::{Error, ErrorKind};
 use crate::names::{MAX_SHOWN_CHARS, cut};
 use serde::{Deserialize, Serialize};
@@ -29,12 +29,23 @@ pub struct GroupOptions {
     /// The path to an event's type, as its last subscriber has declared it.
     #[serde(rename = "typeAt", skip_serializing_if = "Vec::is_empty")]
     pub type_at: Vec<String>,
+    /// The value that applies. Once set, it is never `None` again, because keys may stay blocked.
+    #[serde(rename = "blockOnDeadLetter", skip_serializing_if = "Option::is_none")]
+    pub block_on_dead_letter: Option<bool>,
+    /// Whether an administrator has turned blocking off. A subscriber that does so only stops new blocks.
+    #[serde(rename = "freesKeys", skip_serializing_if = "std::ops::Not::not")]
+    pub frees_keys: bool,
+    /// The group whose repairs and discards it has got at its creation.
+    #[serde(rename = "rebuildOf", skip_serializing_if = "Option::is_none")]
+    pub rebuild_of: Option<String>,
     /// The types that its living subscribers ignore, unless a newer one handles them.
     #[serde(rename = "ignoredTypes", skip_serializing_if = "BTreeSet::is_empty")]
     pub ignored_types: BTreeSet<String>,
 }
 
 const PERIOD: &str = "ratePeriodSeconds";
+/// The one option that a queue does not have.
+pub(super) const BLOCKING: &str = "blockOnDeadLetter";
 
 fn names() -> impl Iterator<Item = &'static str> {
     DECLARATIONS.iter().filter(|option| option.for_groups).map(|option| option.name)
@@ -54,7 +65,7 @@ impl GroupOptions {
     /// Returns the options that apply to the group.
     pub fn over(&self, queue: &QueueOptions) -> QueueOptions {
         let mut options = queue.clone();
-        for (name, value) in self.declared.iter().chain(&self.chosen) {
+        for (name, value) in self.declared.iter().chain(&self.chosen).filter(|(name, _)| *name != BLOCKING) {
             // The value was checked before it was stored.
             _ = options.set(name, value, queue);
         }
@@ -64,7 +75,8 @@ impl GroupOptions {
     /// Returns the value that applies, for each option that a group can have.
     pub fn describe(&self, queue: &QueueOptions) -> Value {
         let all = json!(self.over(queue));
-        names().map(|name| (name, all[name].clone())).collect()
+        let blocking = self.block_on_dead_letter.map(|blocks| (BLOCKING, blocks.into()));
+        names().map(|name| (name, all[name].clone())).chain(blocking).collect()
     }
 
     /// Returns whether the group has a value of its own.
@@ -83,6 +95,44 @@ impl GroupOptions {
 
     /// Applies an administrator's JSON object, in which null takes an earlier choice back.
     pub fn choose(&mut self, changes: &str) -> Result<(), Error> {
+        let mut others: Map<String, Value> = serde_json::from_str(changes).unwrap_or_default();
+        let Some(blocks) = others.remove(BLOCKING) else { return self.choose_queue_options(changes) };
+        if !blocks.is_boolean() && !blocks.is_null() {
+            return Err(Error::new(ErrorKind::InvalidOption, format!("option {BLOCKING} must be true, false or null")));
+        }
+        put(&mut self.chosen, BLOCKING, blocks);
+        self.update_blocking();
+        self.frees_keys = self.block_on_dead_letter == Some(false);
+        self.choose_queue_options(&Value::Object(others).to_string())
+    }
+
+    /// Sets a subscriber's value of `blockOnDeadLetter`.
+    pub fn declare_blocking(&mut self, blocks: bool) {
+        self.declare(BLOCKING, blocks);
+        self.update_blocking();
+        self.frees_keys &= self.block_on_dead_letter == Some(false);
+    }
+
+    fn update_blocking(&mut self) {
+        let value = self.chosen.get(BLOCKING).or(self.declared.get(BLOCKING)).and_then(Value::as_bool);
+        self.block_on_dead_letter = value.or(self.block_on_dead_letter.and(Some(false)));
+    }
+
+    /// Returns a warning if the group has `blockOnDeadLetter`, but other options let a key go on after a final failure.
+    pub fn gap_in_blocking(&self, queue: &QueueOptions) -> Option<&'static str> {
+        if self.block_on_dead_letter != Some(true) {
+            None
+        } else if self.over(queue).parallel == Parallel::All {
+            Some("blockOnDeadLetter has no effect while the group reads all keys in parallel")
+        } else {
+            (!queue.dead_letter_enabled()).then_some(
+                "the queue keeps no dead letters, so a message that runs out of retries is dropped, and its key goes on despite \
+                 blockOnDeadLetter",
+            )
+        }
+    }
+
+    fn choose_queue_options(&mut self, changes: &str) -> Result<(), Error> {
         let checked = json!(QueueOptions::configured_default().merge(changes, Mode::Merge)?);
         let mut changes: Map<String, Value> = serde_json::from_str(changes).unwrap_or_default();
         // A limit brings its period along, or the worker of another group could change what it means.
@@ -95,7 +145,8 @@ impl GroupOptions {
         }
         for (name, value) in changes {
             if !names().any(|known| known == name) {
-                let (name, known) = (cut(&name, MAX_SHOWN_CHARS), names().collect::<Vec<_>>().join(", "));
+                let (name, known) =
+                    (cut(&name, MAX_SHOWN_CHARS), names().chain([BLOCKING]).collect::<Vec<_>>().join(", "));
                 let message = format!("option {name} belongs to the whole queue; a group can have {known}");
                 return Err(Error::new(ErrorKind::UnknownOption, message));
             }

@@ -1,7 +1,8 @@
 //! Claims the next messages of an ordered partition. Their lease blocks the whole partition.
 
-use super::{Batch, Claim, ClaimRequest, FoundBy, Revisit};
-use crate::broker::consume::read::{Deliverable, Messages, Range, Reader};
+use super::{Batch, Claim, ClaimRequest, FoundBy, Revisit, blocked};
+use crate::broker::consume::read::substitutes::{Detour, Reading};
+use crate::broker::consume::read::{Budget, Deliverable, Messages, Range, Reader};
 use crate::broker::position::Consumer;
 use crate::broker::settle::last_lease::{self, LeasedFrom};
 use crate::broker::storage::delivery_hints;
@@ -33,27 +34,30 @@ pub(super) fn claim(
     if let Some(expired) = &cursor.lease {
         cursor.deliveries.record_expiry(expired.batch_end);
     }
-    let mut range = Range {
-        failures: cursor.retries,
-        failing_since: cursor.failing_since,
-        ..Range::new(cursor.committed, i64::MAX, &cursor.deliveries)
-    };
-    let mut reader = Reader::new(consumer, now);
-    let read = if group.conflation {
-        reader.newest(&mut range, &mut request.budget)
-    } else {
-        reader.in_order(&mut range, &mut request.budget)
-    };
-    let Range { after, failures, failing_since, .. } = range;
-    let has_filed = after > cursor.committed;
-    if has_filed {
-        cursor.skip_to(after);
-    }
     (cursor.lease, cursor.not_before) = (None, None);
+    let stand = |cursor: &Cursor| (cursor.committed, cursor.blocked_by, cursor.replay_at);
+    let before = stand(cursor);
+    let mut reader = Reader::new(consumer, now);
+    let read = loop {
+        if let Err(revisit) = blocked::try_resume(consumer, cursor, request.budget.caller) {
+            if stand(cursor) != before {
+                cursor::replace(tables, cursor);
+                delivery_hints::move_to_cursor(tables, group, former_end, cursor);
+                // That may have deleted the hint to which this pop would come back.
+                if revisit == Revisit::Soon {
+                    delivery_hints::add(tables, group, cursor.pid, now);
+                }
+            }
+            return Ok(Claim::nothing(revisit));
+        }
+        if let Some(read) = read_next(consumer, &mut reader, cursor, &mut request.budget) {
+            break read;
+        }
+    };
+    let has_moved = stand(cursor) != before;
     let delayed_until = match read {
         Ok(Deliverable::Messages(found)) => {
-            (cursor.retries, cursor.failing_since) = (failures, failing_since);
-            let has_more = found.has_more();
+            let has_more = has_more(cursor, &found);
             let batch = lease(consumer, cursor, found, request, now, |cursor, written_at| match found_by {
                 FoundBy::Hint(due, _) => delivery_hints::replace_claimed_cursor(tables, cursor, due, has_more),
                 _ => delivery_hints::replace_found_cursor(consumer, former_end, cursor, written_at),
@@ -67,22 +71,22 @@ pub(super) fn claim(
     // deleted before the caller deletes the hint.
     let is_drained =
         matches!((&read, found_by), (Ok(Deliverable::Nothing | Deliverable::Uncommitted(_)), FoundBy::Hint(..)));
-    let trimmed = if is_drained { segment::trimmed(tables, cursor.pid) } else { -1 };
+    let trimmed = if is_drained && !cursor.is_held_up() { segment::trimmed(tables, cursor.pid) } else { -1 };
     let is_behind =
         trimmed >= 0 && (cursor.committed < trimmed || (!cursor.is_stored() && cursor.committed == trimmed));
     if is_behind {
         cursor.committed = trimmed;
         cursor.deliveries.advance(trimmed);
     }
-    if has_filed || is_behind {
+    if has_moved || is_behind {
         cursor::replace(tables, cursor);
     }
-    if has_filed {
+    if has_moved {
         delivery_hints::move_to_cursor(tables, group, former_end, cursor);
     }
     // An open push may rely on the existing hint instead of writing its own.
     let is_growing = || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed;
-    let allowed = cursor.deliveries.history_of(cursor.committed + 1).allowed(consumer.options().max_deliveries);
+    let allowed = cursor.deliveries.history_of(cursor.leased_after() + 1).allowed(consumer.options().max_deliveries);
     read.map(|_| match delayed_until {
         // A message that must come alone keeps its place in line, so that it comes first in one of the next pops.
         Some(time) if time <= now && allowed == Allowed::Alone => Claim::nothing(Revisit::Soon),
@@ -90,6 +94,46 @@ pub(super) fn claim(
         None if !matches!(found_by, FoundBy::Name) && is_growing() => Claim::nothing(Revisit::Soon),
         None => Claim::nothing(Revisit::Never),
     })
+}
+
+/// Reads the cursor's replay or its next messages, and moves it past those that are not delivered. Returns `None` if a block
+/// or a replay has begun or ended instead.
+fn read_next(
+    consumer: &Consumer<'_>,
+    reader: &mut Reader<'_>,
+    cursor: &mut Cursor,
+    budget: &mut Budget,
+) -> Option<Result<Deliverable>> {
+    let mut range = Range {
+        failures: cursor.retries,
+        failing_since: cursor.failing_since,
+        reading: cursor.replay_at.map_or(Reading::InOrder, |_| Reading::Replay { place: cursor.committed }),
+        ..Range::new(cursor.leased_after(), cursor.replay_at.unwrap_or(i64::MAX), &cursor.deliveries)
+    };
+    let read =
+        if consumer.group.conflation { reader.newest(&mut range, budget) } else { reader.in_order(&mut range, budget) };
+    let Range { after, failures, failing_since, detour, .. } = range;
+    // The replay was passed, has become a dead letter, or is deleted.
+    let ended_replay = cursor.replay_at.filter(|_| matches!(read, Ok(Deliverable::Nothing)));
+    let after = ended_replay.unwrap_or(after);
+    if after > cursor.leased_after() {
+        cursor.skip_to(after);
+    }
+    if matches!(read, Ok(Deliverable::Messages(_))) {
+        (cursor.retries, cursor.failing_since) = (failures, failing_since);
+    }
+    match detour {
+        Some(Detour::Block(id)) => consumer.block(cursor, id),
+        Some(Detour::Replay(offset)) => cursor.begin_replay(offset),
+        None if ended_replay.is_none() => return Some(read),
+        None => {}
+    }
+    None
+}
+
+/// Like [`Messages::has_more`], with the messages between a replay and its place.
+fn has_more(cursor: &Cursor, found: &Messages) -> Option<bool> {
+    found.has_more().map(|has_more| has_more || cursor.leased_after() > cursor.committed)
 }
 
 /// Records the delivery of `found` in the cursor, and calls `store` with it and the time of the oldest message.
@@ -102,17 +146,19 @@ fn lease(
     store: impl FnOnce(&mut Cursor, i64),
 ) -> Batch {
     let (attempt, failures) = (cursor.deliveries.record(found.first, found.last), cursor.retries);
+    let holds_up_more = has_more(cursor, &found) == Some(true);
     cursor.lease = request.lease(consumer, &found, now);
     match &cursor.lease {
         Some(lease) => {
             // This moves the cursor past messages that retention has deleted.
-            cursor.committed = found.leased_after;
+            if cursor.replay_at.is_none() {
+                cursor.committed = found.leased_after;
+            }
             last_lease::record(lease.id, LeasedFrom::OneOrdered { gid: cursor.gid, pid: cursor.pid });
         }
         None => cursor.skip_to(found.last),
     }
     store(cursor, found.written_at);
-    let holds_up_more = found.has_more() == Some(true);
     Batch {
         holds_up_more,
         ..Batch::new(consumer, found, cursor.lease.as_ref().map(|lease| lease.id), attempt, failures)

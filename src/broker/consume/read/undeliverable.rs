@@ -1,14 +1,17 @@
 //! Makes a pop turn **undeliverable** messages into dead letters: those past their deadline (if the queue option
 //! `deadlines` is on), and those delivered too often without an acknowledgment (if `maxDeliveries` is set).
 
+use super::substitutes::{Detour, Reading};
 use super::{Messages, Range, Reader};
 use crate::broker::dead_letters::file::{self, Failure};
 use crate::broker::position::Consumer;
+use crate::broker::position::blocked::Followers;
 use crate::broker::storage::segment_cache;
 use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::values::timestamp::iso;
+use crate::tables::substitute::Substitute;
 use crate::tables::{compatible_release, outcome};
 use queen_core::deadline;
 use queen_core::defaults::Rule;
@@ -26,7 +29,7 @@ pub(super) enum Next {
     Deliver,
     /// All messages that were read are undeliverable, so read the next messages.
     ReadOn,
-    /// The pop has created the maximum number of dead letters, so it leaves the remaining messages to the next pop.
+    /// The pop has created the maximum number of dead letters, or one that blocks the key, so it leaves the remaining messages.
     Stop,
 }
 
@@ -68,6 +71,9 @@ impl Reader<'_> {
         for (offset, cause) in front {
             self.file(range, offset, cause)?;
             self.filed += 1;
+            if range.detour.is_some() {
+                return Ok(Next::Stop);
+            }
         }
         match deliver {
             _ if too_many => Ok(Next::Stop),
@@ -105,6 +111,11 @@ impl Reader<'_> {
 
     fn file(&self, range: &mut Range<'_>, offset: i64, cause: Cause) -> Result<()> {
         let (Consumer { tables, queue, partition, group }, now) = (*self.consumer, self.now);
+        // Even the repair of an expired message would expire again.
+        let followers = match (cause, range.reading) {
+            (Cause::Expired(_), _) | (_, Reading::Parallel) => Followers::GoOn,
+            _ => self.consumer.followers_of_dead_letter(),
+        };
         if queue.options.dead_letter_enabled() {
             let (text, reason, class) = match cause {
                 Cause::Expired(deadline) => {
@@ -126,8 +137,12 @@ impl Reader<'_> {
                 retries: range.failures,
                 first_failed_at: range.failing_since.unwrap_or(now),
                 now,
+                followers,
             };
-            file::file(tables, queue, partition, group, &failure, None)?;
+            range.detour = file::file(tables, queue, partition, group, &failure, None)?.map(Detour::Block);
+        } else if followers == Followers::Wait {
+            let place = if let Reading::Replay { place } = range.reading { place } else { offset };
+            self.consumer.substitutes().insert(Substitute::empty(place, None));
         }
         let ending = if matches!(cause, Cause::Expired(_)) { Outcome::Expired } else { Outcome::Dead };
         outcome::record(tables, group.gid, partition.pid, offset, offset, ending, None);

@@ -23,6 +23,9 @@ pub const UNRESOLVABLE: &str =
     "unresolvable: transaction not in the ack window (hash purged or never pushed); if leased, the message redelivers";
 /// The error for a failure that is reported without a lease id while no lease is active.
 pub const NO_LEASED_BATCH: &str = "no leased batch";
+/// The error for an acknowledgment without a lease id that would pass a blocking dead letter or its replay.
+pub const KEY_BLOCKED: &str =
+    "blocked key: its messages wait until a dead letter is discarded, or its replay is processed";
 
 /// The result of processing a message, as its consumer reports it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

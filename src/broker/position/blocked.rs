@@ -1,0 +1,182 @@
+//! The position in a key that a dead letter blocks, or whose replay runs ahead of the cursor.
+//! `docs/internals/blocked-keys.md` has the states.
+
+use super::{Consumer, Position};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::row::IfLocked;
+use crate::tables::cursor::{self, Cursor, LockedCursor};
+use crate::tables::subscription::{self, Subscription};
+use crate::tables::substitute::{Substitute, Substitutes};
+use crate::tables::{dead_letter_state, delivery_hint, ignored_event, segment};
+use queen_core::names::DEFAULT_PARTITION;
+use queen_core::priority;
+
+/// What a dead letter means for the later messages of its key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Followers {
+    GoOn,
+    Wait,
+}
+
+/// Where a group stands with a replay that it gets in the place of its original.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ReplayState {
+    /// The group has not reached the place.
+    Ahead,
+    /// It is the key's next message, or is leased.
+    Current,
+    /// A later decision has taken its place.
+    Superseded,
+    Settled,
+}
+
+impl<'a> Consumer<'a> {
+    pub fn substitutes(&self) -> Substitutes<'a> {
+        Substitutes { tables: self.tables, group: self.group, pid: self.partition.pid }
+    }
+
+    /// Returns what a final failure means now. The caller has locked an ordered cursor.
+    pub fn followers_of_dead_letter(&self) -> Followers {
+        let has_key = self.partition.name != DEFAULT_PARTITION && !priority::is_reserved(&self.partition.name);
+        let blocks = |group: &Subscription| group.blocks_on_dead_letter() && !Consumer { group, ..*self }.may_share();
+        if has_key && self.is_still(blocks) { Followers::Wait } else { Followers::GoOn }
+    }
+
+    /// Makes the messages behind a locked cursor wait for a dead letter. They will come as if they were new.
+    pub fn block(&self, cursor: &mut Cursor, dlq_id: u128) {
+        if let Some(last) = cursor.deliveries.ends().last() {
+            ignored_event::clear(self.tables, self.ids(), cursor.committed + 1..=last);
+        }
+        *cursor = cursor.restarted_after(cursor.committed);
+        cursor.blocked_by = Some(dlq_id);
+    }
+
+    /// Asks a second time, because the caller has read the group before the cursor, and may have waited in between.
+    fn is_still(&self, property: impl Fn(&Subscription) -> bool) -> bool {
+        property(self.group) && subscription::by_gid(self.tables, self.group.gid).is_some_and(|now| property(&now))
+    }
+
+    /// Returns the open dead letter that keeps pops from the key.
+    pub fn blocking_dead_letter(&self, cursor: &Cursor) -> Option<u128> {
+        let id = cursor.blocked_by?;
+        let frees_keys =
+            |group: &Subscription| !group.may_have_blocked_keys() || group.has_options_with(|own| own.frees_keys);
+        let is_freed = self.may_share() || self.is_still(frees_keys);
+        (!is_freed && dead_letter_state::is_open(self.tables, id)).then_some(id)
+    }
+
+    /// Returns the offset at which an ordered pop would begin, or `None` if the key is blocked.
+    pub(super) fn next_in_order(&self, cursor: &Cursor) -> Option<i64> {
+        if self.blocking_dead_letter(cursor).is_some() {
+            return None;
+        }
+        let replay = cursor.blocked_by.and_then(|id| self.substitutes().decision(cursor.committed, id)?.replay_at);
+        Some(replay.unwrap_or(cursor.leased_after() + 1))
+    }
+
+    /// Returns `None` unless the message at `offset` is a taken replay.
+    pub fn replay_state(&self, offset: i64) -> Option<ReplayState> {
+        let place = self.substitutes().of_replay(offset).filter(|one| one.is_taken)?.place;
+        let reached = match self.position() {
+            Position::Ordered(cursor) if cursor.replay_at == Some(offset) => return Some(ReplayState::Current),
+            Position::Ordered(cursor) => cursor.committed,
+            Position::Parallel(received) => received.upto,
+            Position::Unread => self.start(),
+        };
+        // A seek or a conversion may have untaken it since the first read.
+        self.substitutes().of_replay(offset).filter(|one| one.is_taken)?;
+        Some(if self.substitutes().in_place(place)?.replay_at != Some(offset) {
+            ReplayState::Superseded
+        } else if reached < place && segment::trimmed(self.tables, self.partition.pid) < place {
+            ReplayState::Ahead
+        } else {
+            ReplayState::Settled
+        })
+    }
+
+    /// Returns the place at which the cursor is held up.
+    pub fn held_place(&self) -> Option<i64> {
+        if !self.group.may_have_blocked_keys() && !self.substitutes().may_exist() {
+            return None;
+        }
+        let (gid, pid) = self.ids();
+        cursor::newest(self.tables, gid, pid).filter(Cursor::is_held_up).map(|cursor| cursor.committed)
+    }
+}
+
+fn has_open_dead_letter(tables: &Tables, cursor: &Cursor) -> bool {
+    cursor.blocked_by.is_some_and(|id| dead_letter_state::is_open(tables, id))
+}
+
+pub fn count_keys(tables: &Tables, gid: i64) -> usize {
+    let pids = delivery_hint::blocked_partitions(tables, gid).into_iter();
+    pids.filter_map(|pid| cursor::newest(tables, gid, pid))
+        .filter(|cursor| has_open_dead_letter(tables, cursor))
+        .count()
+}
+
+pub fn lock_if_blocked(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
+    match cursor::lock_unless(tables, gid, pid, IfLocked::Wait, |cursor| !has_open_dead_letter(tables, cursor)) {
+        LockedCursor::Held(cursor) => Some(*cursor),
+        LockedCursor::Missing(_) | LockedCursor::Busy => None,
+    }
+}
+
+/// Returns the place at which the key waits, or will wait, for the dead letter of the message at `offset`. Takes no lock.
+pub fn place_awaiting(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option<i64> {
+    // In this order, because a pop turns a reservation into a block.
+    if key.reserved_for(offset) == Some(dlq_id) {
+        return Some(offset);
+    }
+    let cursor = cursor::newest(key.tables, key.group.gid, key.pid)?;
+    (cursor.blocked_by == Some(dlq_id)).then_some(cursor.committed)
+}
+
+/// Lets a replay stand in its place from now on.
+pub fn take(key: Substitutes<'_>, replay: Substitute) {
+    key.update(replay.taken());
+    for outdated in key.of_places(replay.place..=replay.place).into_iter().filter(Substitute::is_empty) {
+        key.delete(outdated);
+    }
+}
+
+/// Prepares for a locked cursor to start anew behind the offset `upto`. A replay that it waits for comes in its place if that
+/// lies ahead, and otherwise at its own offset.
+pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: i64) {
+    let mut awaited = Vec::from_iter(cursor.blocked_by.map(|id| (cursor.committed, id)));
+    for one in key.of_places(cursor.committed.min(upto) + 1..=i64::MAX) {
+        if let Some(id) = one.reserved_for() {
+            awaited.push((one.place, id));
+            key.delete(one);
+        }
+    }
+    for (place, id) in awaited {
+        if let Some(replay) = key.decision(place, id).filter(|one| place > upto && !one.is_taken) {
+            take(key, replay);
+        }
+    }
+    if let Some(unfinished) = cursor.replay_at.and_then(|offset| key.of_replay(offset)).filter(|one| one.place <= upto)
+    {
+        key.update(unfinished.untaken());
+    }
+}
+
+/// A parallel position that begins behind `upto` gets each message at its own offset.
+pub fn untake_after(key: Substitutes<'_>, upto: i64) {
+    for replay in key.of_places(upto + 1..=i64::MAX).into_iter().filter(|one| one.is_taken && !one.is_empty()) {
+        key.update(replay.untaken());
+    }
+}
+
+/// Frees a locked cursor that a parallel position is about to replace.
+pub(super) fn before_conversion(key: Substitutes<'_>, cursor: &mut Cursor) {
+    let mut upto = cursor.committed;
+    while key.reserved_for(upto + 1).is_some() {
+        upto += 1;
+    }
+    before_restart(key, cursor, upto);
+    untake_after(key, upto);
+    if cursor.is_held_up() || upto > cursor.committed {
+        *cursor = cursor.restarted_after(upto);
+    }
+}
