@@ -200,6 +200,8 @@ pub const THEMES: [Theme; 19] = [
         ],
         phrases: &[
             "push_to_flow push_to_flow consume pop nack push_to_flow sleep maintain seal_flow fire_timers",
+            "push_to_flow pop ack_with_result fire_timers seek pop ack_with_result",
+            "push_to_flow reject fire_timers replay_one pop ack_with_result fire_timers drop_group",
             "seal_flow 1:begin 1:push_to_flow consume cancel_jobs fire_timers 1:commit consume fire_timers",
         ],
         ..NARROW

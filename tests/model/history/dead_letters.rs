@@ -108,6 +108,7 @@ impl History {
             self.set_status(&key, status);
             self.change(move |state| {
                 state.replayed.insert(id.clone());
+                state.all_replays.entry(id.clone()).or_default().push((push.queue, replay.id.clone()));
                 state.replays.insert((id.clone(), key.2), (push.queue, replay.id.clone()));
             });
         }

@@ -40,6 +40,7 @@ impl History {
         self.observe_members(Outcome::Cancelled);
         self.drop_last_jobs(|flow| is_erased(flow.last.queue, flow.last.partition));
         self.change(move |state| {
+            state.erase_kept_results(queue, only);
             let partitions = state.queue_mut(queue).partitions.iter_mut().filter(|(name, _)| is_erased(queue, name));
             partitions.for_each(|(_, partition)| partition.start = partition.end);
             state.timers.retain(|_, timer| !is_erased(timer.push.queue, timer.push.partition));

@@ -5,9 +5,9 @@ use super::transactions::Mode;
 use super::work::Hold;
 use super::{History, literal};
 use crate::connection::Json;
-use crate::reference::Timer;
 use crate::reference::duplicates::Push;
 use crate::reference::outcomes::{Flow, Member, Outcome};
+use crate::reference::{State, Timer};
 use crate::time::{MILLISECOND, SECOND};
 use serde_json::{Value, json};
 
@@ -125,14 +125,16 @@ impl History {
         let (state, work) = (self.state(), &self.session().work);
         let pushes = work.pending.iter().chain(work.prepared.iter().map(|arrival| &arrival.push));
         let unstored: Vec<i64> = pushes.map(|push| push.number).collect();
-        for flow in state.flows.values().filter(|flow| flow.counts.is_none()) {
+        for flow in state.flows.values().filter(|flow| flow.counts.is_none() || flow.keeps_members) {
             for (&number, before) in flow.members.iter().filter(|(number, _)| !unstored.contains(number)) {
                 let seen = state.observe(flow, before.clone(), if_missing);
                 if seen != *before {
+                    let runs_before = before.runs.clone();
                     self.change_flow(flow, move |flow| {
                         let member = flow.members.get_mut(&number).expect("a member");
                         member.outcomes.extend(&seen.outcomes);
                         member.is_gone |= seen.is_gone;
+                        member.runs.apply(&runs_before, &seen.runs);
                         member.has_surely_ended = seen.has_surely_ended || member.is_gone;
                     });
                 }
@@ -180,7 +182,8 @@ impl History {
                 let counted = Outcome::ALL.into_iter().filter(|&outcome| count(outcome) > 0);
                 self.coverage.flow_outcomes.extend(counted);
                 self.change_flow(flow, move |flow| flow.counts = Some(counts.clone()));
-                self.check_members(flow);
+                check_last_counts(&self.state(), flow, count);
+                self.check_members(&self.state(), &self.state().flows[&number]);
                 if !is_cancelled {
                     self.add_timer(row["timer_key"].as_str().unwrap_or(&flow.id).to_owned(), flow.last.clone(), 0);
                 }
@@ -199,13 +202,13 @@ impl History {
             self.remove_timer(queue, key);
             self.autocommit();
         }
-        let is_overdue = |flow: &&Flow| {
+        let is_overdue = |state: &State, flow: &Flow| {
             flow.counts.is_none()
-                && flow.members.values().all(|one| one.has_surely_ended && !flow.may_await_replay(one))
+                && flow.members.values().all(|one| one.has_surely_ended && !state.awaits_replay(flow, one))
         };
         // On a slow machine, a call counts only one flow.
         let mut calls_left = 3 * self.committed.flows.len();
-        while let Some(flow) = self.committed.flows.values().find(is_overdue) {
+        while let Some(flow) = self.committed.flows.values().find(|flow| is_overdue(&self.committed, flow)) {
             ensure!(
                 calls_left > 0,
                 "hidden: flow {} does not end, although its members have: {:?}",
@@ -217,4 +220,15 @@ impl History {
             self.autocommit();
         }
     }
+}
+
+/// A flow that keeps its members ends with the outcomes of their replays.
+fn check_last_counts(state: &State, flow: &Flow, count: impl Fn(Outcome) -> usize) {
+    let mut exact = flow.clone();
+    for member in exact.members.values_mut() {
+        if let Some(outcomes) = state.exact_outcomes(flow, member) {
+            member.outcomes = outcomes;
+        }
+    }
+    ensure!(exact.allows(count), "flow: {} has ended with other outcomes than {:?}", flow.id, exact.members);
 }

@@ -52,7 +52,10 @@ impl History {
         if state.groups() != before.groups() || self.held_during_call().any(|hold| matches!(hold, Hold::Group(..))) {
             self.change(|state| {
                 let members = state.flows.values_mut().flat_map(|flow| flow.members.values_mut());
-                members.for_each(|member| member.has_surely_ended = member.is_gone);
+                for member in members {
+                    member.has_surely_ended = member.is_gone;
+                    member.runs.doubt_endings();
+                }
             });
         }
         for (&queue, name, partition) in

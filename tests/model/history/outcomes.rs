@@ -43,6 +43,8 @@ impl History {
         let (open, after) = (before.position(place).unsettled(before.partition(place)), self.state().position(place));
         for ack in acks.iter().filter(|ack| ack.status == Status::Completed) {
             if let Some(message) = open.iter().rfind(|one| one.key == ack.key && after.is_settled(one.offset)) {
+                let (id, home) = (message.id.clone(), (place.queue, place.partition));
+                self.change(move |state| _ = state.homes_of_results.insert(id.clone(), home));
                 let (result, now) = (Some(result(&ack.key)), self.now);
                 self.change_ending(place, message.offset, move |ending| {
                     ending.result.clone_from(&result);

@@ -37,6 +37,7 @@ impl History {
         let schedules: Vec<_> = self.state().schedules.into_keys().filter(|key| key.0 == queue).collect();
         self.hold(Hold::Queue(queue));
         self.change(move |state| {
+            state.erase_kept_results(queue, None);
             let (partitions, groups) = (BTreeMap::new(), BTreeMap::new());
             state.queues.insert(
                 queue,

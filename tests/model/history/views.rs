@@ -92,6 +92,7 @@ impl History {
         let problems = self.observer.read_rows("SELECT problem FROM queen.verify()");
         ensure!(problems.is_empty(), "verify finds {problems:?}");
         super::outcomes::check_outcomes(&self.observer, &self.committed);
+        self.committed.flows.values().for_each(|flow| self.check_members(&self.committed, flow));
     }
 
     pub(super) fn note_automatic_pauses(&mut self) {

@@ -2,23 +2,27 @@
 
 use super::History;
 use crate::connection::Json;
-use crate::reference::outcomes::{Flow, Outcome};
+use crate::reference::State;
+use crate::reference::outcomes::{Flow, Member, Outcome};
 use crate::reference::position::Progress;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 impl History {
-    pub(super) fn check_members(&self, flow: &Flow) {
-        if flow.keeps_members {
-            let rows = self.observer.read_rows(&format!("SELECT * FROM queen.flow_members('{}')", flow.id));
-            let listed: Vec<_> =
-                rows.iter().filter(|row| row["state"] != "unknown").map(|row| row["message_id"].text()).collect();
-            let mut members = flow.members.values();
-            ensure!(
-                rows.len() == members.len() && members.all(|one| listed.contains(&&*one.id)),
-                "flow: {} lists {rows:?}",
-                flow.id
-            );
+    pub(super) fn check_members(&self, state: &State, flow: &Flow) {
+        if !flow.keeps_members {
+            return;
+        }
+        let rows = self.observer.read_rows(&format!("SELECT * FROM queen.flow_members('{}')", flow.id));
+        ensure_same!(rows.len(), flow.members.len(), "flow: the number of members of {}", flow.id);
+        let counted = self.observer.read(&format!("SELECT completed FROM queen.flows WHERE flow_id = '{}'", flow.id));
+        let listed = rows.iter().filter(|row| row["outcome"] == "completed").count() as i64;
+        ensure!(listed >= counted.number(), "lost: flow {} has {counted} completions, and lists {rows:?}", flow.id);
+        for member in flow.members.values() {
+            let row = rows.iter().find(|row| row["message_id"] == member.id);
+            let is_right =
+                row.is_some_and(|row| has_outcome(state, flow, member, row) && has_result(flow, member, row));
+            ensure!(is_right, "flow: {} for {:?} lists {row:?} for {member:?}", flow.id, flow.group);
         }
     }
 
@@ -83,5 +87,32 @@ impl History {
                 }
             }
         }
+    }
+}
+
+fn has_outcome(state: &State, flow: &Flow, member: &Member, row: &Value) -> bool {
+    let listed = Outcome::ALL.into_iter().find(|outcome| row["outcome"] == outcome.word());
+    match (listed, state.exact_outcomes(flow, member)) {
+        (Some(outcome), Some(exact)) => exact.contains(&outcome),
+        (Some(outcome), None) => member.outcomes.contains(&outcome) || member.runs.all_outcomes().contains(&outcome),
+        (None, Some(exact)) => exact.len() != 1 && row["state"] != "unknown",
+        // Only the count tells what became of a member that was deleted without a trace.
+        (None, None) => row["state"] != "unknown" || flow.counts.is_none(),
+    }
+}
+
+/// A completed member has the last result that one of the flow's groups has stored for it or for a replay.
+fn has_result(flow: &Flow, member: &Member, row: &Value) -> bool {
+    let mut results = member.runs.ended.iter().filter(|(_, run)| !run.is_erased).filter_map(|(key, run)| {
+        Some((key, run.result.as_deref().filter(|text| serde_json::from_str::<Value>(text).is_ok())?))
+    });
+    match row["result_text"].as_str() {
+        Some(listed) => row["outcome"] == "completed" && results.any(|(_, result)| result == listed),
+        None if row["outcome"] != "completed" => true,
+        None => !results.any(|((id, group), _)| {
+            let is_only_completion =
+                || member.runs.ended.values().filter(|run| run.outcomes.contains(&Outcome::Completed)).count() == 1;
+            (*id == member.id && flow.group.is_none_or(|name| name == *group)) || is_only_completion()
+        }),
     }
 }

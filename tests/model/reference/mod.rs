@@ -3,6 +3,7 @@
 
 pub mod duplicates;
 pub mod failures;
+pub mod kept_members;
 pub mod ordered_acks;
 pub mod outcomes;
 pub mod position;
@@ -36,6 +37,10 @@ pub struct State {
     pub copied: BTreeMap<String, (Name, Name)>,
     /// The ids of the messages of which a dead letter was replayed.
     pub replayed: BTreeSet<String>,
+    /// The queues and the ids of all replays, by the id of the dead message.
+    pub all_replays: BTreeMap<String, Vec<(Name, String)>>,
+    /// The queue and the partition of each message that has had a result, by its id.
+    pub homes_of_results: BTreeMap<String, (Name, Name)>,
     /// The queue and the id of the last replay, by the id of the dead message and its group.
     pub replays: BTreeMap<(String, Name), (Name, String)>,
     /// By the ids that pushes have returned, and that no message has got.

@@ -1,6 +1,7 @@
 //! What became of messages, and the flows that count it.
 
 use super::duplicates::Push;
+use super::kept_members::Runs;
 use super::{Message, Name, Place, State};
 use crate::time::Moment;
 use serde_json::Value;
@@ -23,6 +24,11 @@ pub type Outcomes = BTreeSet<Outcome>;
 impl Outcome {
     pub const ALL: [Self; 6] =
         [Self::Skipped, Self::Settled, Self::Completed, Self::Cancelled, Self::Expired, Self::Dead];
+
+    /// The skip of a seek ranks like a cancel.
+    pub fn highest_rank(self) -> Self {
+        if self == Self::Skipped { Self::Cancelled } else { self }
+    }
 
     pub fn word(self) -> String {
         format!("{self:?}").to_lowercase()
@@ -64,15 +70,13 @@ pub struct Member {
     pub has_surely_ended: bool,
     /// Whether its message is deleted.
     pub is_gone: bool,
+    /// Only if its flow keeps it.
+    pub runs: Runs,
 }
 
 impl Flow {
     pub fn takes_members(&self) -> bool {
         self.counts.is_none() && !self.is_closed
-    }
-
-    pub fn may_await_replay(&self, member: &Member) -> bool {
-        (self.stops && member.outcomes.last() >= Some(&Outcome::Expired)) || member.outcomes.len() == Outcome::ALL.len()
     }
 
     pub fn keeps_last_job(&self) -> bool {
@@ -109,8 +113,12 @@ impl State {
     pub fn observe(&self, flow: &Flow, mut member: Member, if_missing: Outcome) -> Member {
         let is_later = self.timers.values().any(|timer| timer.push.message_id.as_ref() == Some(&member.id))
             || self.flows.values().any(|child| child.id == member.id && child.keeps_last_job());
-        if flow.keeps_members && self.replayed.contains(&member.id) {
-            member.outcomes.extend(Outcome::ALL);
+        if flow.keeps_members {
+            member.runs = self.observe_runs(&member, if_missing);
+            // After a death, the count looks at replays, and at the groups that were moved or dropped.
+            let had = member.runs.all_outcomes();
+            let after_death = || if had.last() >= Some(&Outcome::Expired) { had } else { Outcomes::new() };
+            member.outcomes.extend(self.exact_outcomes(flow, &member).unwrap_or_else(after_death));
         }
         if member.is_gone || is_later {
             return member;
@@ -130,10 +138,8 @@ impl State {
         let readers = places.iter().filter(|place| flow.group.is_some() || self.is_reader(place));
         let least: Option<Outcomes> = readers.map(|place| outcomes(place)?.pop_first()).collect();
         if let Some(least) = &least {
-            // The skip of a seek ranks like a cancel.
-            let highest_rank = |one: Outcome| if one == Outcome::Skipped { Outcome::Cancelled } else { one };
             member.outcomes.extend(
-                places.iter().filter_map(outcomes).flatten().filter(|&one| Some(&highest_rank(one)) >= least.last()),
+                places.iter().filter_map(outcomes).flatten().filter(|&one| Some(&one.highest_rank()) >= least.last()),
             );
         }
         member.has_surely_ended =
