@@ -73,11 +73,12 @@ SELECT e.qid, e.pid, e.partition_id, e.created_at, e.last_write_at, e.log_start,
                                  SELECT w.seq FROM queen.parallel_cursor w
                                   WHERE w.gid = c.gid AND w.pid = c.pid AND w.seq >= c.oldest))) END AS unconfirmed,
                      NULL::uuid AS lease_id, NULL::bigint AS batch_end, NULL::timestamptz AS expires_at, 0 AS retries,
-                     NULL::timestamptz AS not_before, NULL::bytea AS deliveries
+                     NULL::timestamptz AS not_before, NULL::bytea AS deliveries, NULL::uuid AS blocked_by, NULL::bigint AS replay_at
                 FROM queen.parallel_cursor c
                WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
                UNION ALL
-             (SELECT false, c.committed, NULL, c.lease_id, c.batch_end, c.expires_at, c.retries, c.not_before, c.deliveries
+             (SELECT false, c.committed, NULL, c.lease_id, c.batch_end, c.expires_at, c.retries, c.not_before, c.deliveries,
+                     c.blocked_by, c.replay_at
                 FROM queen.cursor c
                WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
                LIMIT 1) c ON true
@@ -87,7 +88,7 @@ COMMENT ON VIEW queen.stored_position IS 'Part of the other views: the cursor of
 -- Internal: the rows of stored_position with the counts that follow from them. No role may select from this view.
 --
 -- Offsets up to `settled` are settled or removed by retention. Later offsets up to `held` have an active lease, and
--- later offsets up to `last_offset` are pending.
+-- later offsets up to `last_offset` are pending. Replays are exceptions, so ask queen.offset_state about a single offset.
 CREATE VIEW queen.group_position AS
 WITH clock AS MATERIALIZED (SELECT clock_timestamp() AS now)
 SELECT g.qid,
@@ -98,31 +99,46 @@ SELECT g.qid,
        g.consumer_group,
        least(x.settled, d.first_unsettled - 1) AS settled,
        -- The offset before the first message that is neither settled nor leased.
-       least(CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END,
-             d.first_waiting - 1) AS held,
+       least(l.leased_upto, d.first_waiting - 1) AS held,
        CASE WHEN g.expires_at > clock.now THEN g.lease_id ELSE d.lease_id END AS lease_id,
        CASE WHEN g.expires_at > clock.now THEN g.expires_at ELSE d.expires_at END AS lease_expires_at,
-       g.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
+       g.last_offset - l.leased_upto
            + coalesce(d.waiting, 0)
            - CASE WHEN EXISTS (SELECT FROM queen.group_replay) THEN
                  (SELECT count(*) FROM queen.group_replay r
                    WHERE r.qid = g.qid AND r.pid = g.pid AND r.consumer_group <> g.consumer_group
-                     AND r.at_offset > greatest(x.settled, CASE WHEN g.expires_at > clock.now THEN g.batch_end END))
-             ELSE 0 END AS pending,
-       CASE WHEN g.expires_at > clock.now THEN greatest(g.batch_end - x.settled, 0) ELSE 0 END
+                     AND r.at_offset > l.leased_upto)
+             ELSE 0 END
+           -- A taken replay counts in the place of its original, and an untaken one for itself, whichever group it was meant for.
+           - CASE WHEN EXISTS (SELECT FROM queen.substitute) AND l.leased_upto < g.last_offset
+                       AND NOT (SELECT s.conflation FROM queen.subscription s WHERE s.gid = g.gid) THEN
+                 (SELECT coalesce(sum(u.taken::int - (SELECT count(*)::int FROM queen.group_replay r
+                                                       WHERE (r.qid, r.pid, r.at_offset) = (u.qid, u.pid, u.replay_at)
+                                                         AND r.consumer_group <> u.consumer_group)), 0)
+                    FROM queen.substitute u
+                   WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.consumer_group, g.pid) AND u.replay_at > l.leased_upto)
+                 -- These are dead letters already.
+                 + (SELECT count(*) FROM queen.substitute u
+                     WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.consumer_group, g.pid) AND u.place > l.leased_upto
+                       AND u.replay_at IS NULL AND NOT u.taken)
+             ELSE 0 END
+           + (l.has_replay AND (g.expires_at > clock.now) IS NOT TRUE)::int AS pending,
+       l.leased_upto - x.settled + (l.has_replay AND (g.expires_at > clock.now) IS TRUE)::int
            + coalesce(d.leased, 0)
            -- The lease of a conflating group can cover replays for other groups.
            - CASE WHEN g.expires_at > clock.now AND EXISTS (SELECT FROM queen.group_replay) THEN
                  (SELECT count(*) FROM queen.group_replay r
                    WHERE r.qid = g.qid AND r.pid = g.pid AND r.consumer_group <> g.consumer_group
-                     AND r.at_offset > x.settled AND r.at_offset <= g.batch_end)
+                     AND r.at_offset > x.settled AND r.at_offset <= l.leased_upto)
              ELSE 0 END AS processing,
        coalesce(g.retries, 0) AS retries,
        clock.now,
        g.is_parallel,
        g.passed,
        g.unconfirmed,
-       g.not_before
+       g.not_before,
+       g.blocked_by,
+       g.replay_at
   FROM clock
  CROSS JOIN queen.stored_position g
  CROSS JOIN LATERAL (
@@ -138,6 +154,10 @@ SELECT g.qid,
                                   AND (SELECT s.mode FROM queen.subscription s WHERE s.gid = o.gid) = 'new'))
               END) AS settled
        OFFSET 0) x   -- OFFSET 0 keeps the planner from inlining the subquery, so it is computed only once for each row.
+  -- The lease of a replay that runs ahead of the cursor covers nothing else.
+ CROSS JOIN LATERAL (
+       SELECT greatest(x.settled, CASE WHEN g.expires_at > clock.now AND g.replay_at IS NULL THEN g.batch_end END) AS leased_upto,
+              (g.replay_at >= g.log_start) IS TRUE AS has_replay) l
   -- Received messages of a parallel partition that are not settled.
   LEFT JOIN LATERAL (
        SELECT min(v.first_offset) AS first_unsettled,

@@ -4296,7 +4296,7 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 -- Arguments:
 --   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
 -- Result: what is group, schedule or flow. For the last two, queue, consumer_group and message_id describe the job that holds them up.
---         cause is running, deferred (workers keep putting it off), or unread (no such group reads it).
+--         cause is running, deferred (workers keep putting it off), unread (no such group reads it), or blocked (a dead letter blocks its key).
 -- Errors: None.
 -- Example: SELECT what, queue, cause, since FROM queen.stalls();
 -- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace (read).
@@ -4497,14 +4497,15 @@ BEGIN
                   FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT (SELECT 200))
                 UNION ALL
                -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
-               SELECT c.pid, c.passed + 1, 1,
+               SELECT c.pid, coalesce(c.replay_at, c.passed + 1), 1,
                       (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
                           - c.retries - coalesce(c.expires_at > now, false)::int
                  FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT (SELECT 200))
                         UNION
                        (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
                 CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
-                WHERE length(c.deliveries) >= 12 AND c.passed + 1 >= c.log_start AND coalesce(c.not_before <= now, true)) m
+                WHERE length(c.deliveries) >= 12 AND coalesce(c.replay_at, c.passed + 1) >= c.log_start
+                  AND coalesce(c.not_before <= now, true)) m
          WHERE m.deliveries >= 5),
     item(severity, harm, urgency, since, item) AS (
         SELECT critical, NULL::numeric, 0, NULL::timestamptz, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
@@ -4657,6 +4658,7 @@ BEGIN
                                         ELSE format('Flow %s cannot end. ', coalesce(s.name, s.flow_id::text)) END
                          || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
                                          WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
+                                         WHEN 'blocked' THEN 'A dead letter blocks the key of its job. Replay, repair or discard that dead letter.'
                                          ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
                                               || ' its jobs in queue ' || s.queue || '.' END)
            FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g WHERE g.behind > 1800 AND g.gid IS NOT NULL)) s
@@ -8337,8 +8339,8 @@ REVOKE ALL ON FUNCTION queen.has_handler(text, text, text, text) FROM PUBLIC;
 -- this after an empty pop.
 --
 -- Messages count while they run, wait for a retry or at a limit, or are due in a timer. So does the last job of a flow whose members
--- all run or have ended. Those for later do not count, and
--- a paused group has no work.
+-- all run or have ended. Those for later do not count, nor do those of a key that a dead letter blocks.
+-- A paused group has no work.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -10157,7 +10159,7 @@ BEGIN
       FROM (SELECT array_agg(f.error ORDER BY f.failed_at DESC) AS errors, CASE WHEN min(f.job) = max(f.job) THEN min(f.job) END AS job
               FROM (SELECT d.pid, d.first_offset, d.last_offset, d.failures FROM queen.delivery d WHERE d.gid = of_gid AND d.failures > 0
                      UNION ALL
-                    SELECT c.pid, c.committed + 1, 9223372036854775807, c.retries
+                    SELECT c.pid, coalesce(c.replay_at, c.committed + 1), 9223372036854775807, c.retries
                       FROM (SELECT DISTINCT a.pid FROM queen.failed_attempt a WHERE a.gid = of_gid) failed
                      -- OFFSET 0 keeps the planner from reading the cursors of idle partitions.
                      CROSS JOIN LATERAL (SELECT * FROM queen.cursor w
@@ -11007,6 +11009,7 @@ REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) 
 --         - in_progress: it is leased up to the time in until.
 --         - resting: it waits for the end of a pause, at the time in until.
 --         - waiting: it waits for a consumer.
+--         - blocked: it waits behind the open dead letter of its key.
 --         - removed: retention removed it before the group had settled it.
 -- Example: SELECT state FROM queen.offset_state(1, 1, 0);
 -- Tables: Those of job_result.
@@ -11880,9 +11883,11 @@ CREATE FUNCTION queen.verify_tables(of_tenant uuid, of_queue text)
     SET enable_indexscan = off
     SET enable_indexonlyscan = off
     SET enable_bitmapscan = off
+    SET enable_nestloop = on
     SET jit = off
     AS $$
 DECLARE
+  blocked constant timestamptz := '9999-12-31 00:00+00';   -- the time of a blocked key's hint
   i record;
   in_table bigint;
   in_index bigint;
@@ -11955,7 +11960,34 @@ BEGIN
     JOIN (SELECT pid, max(base + frames - 1) AS last FROM queen.segment GROUP BY pid) s ON s.pid = c.pid
    WHERE q.tenant = of_tenant AND (of_queue IS NULL OR q.name = of_queue)
      AND c.committed < s.last
-     AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND (r.pid = c.pid OR r.pid < 0));
+     AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND r.pid = c.pid)
+     AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND r.pid < 0);
+
+  -- Each key that is held up has an open dead letter, or something that leads a pop there. After an outage, the statistics
+  -- know nothing of these rows, and a nested loop would read a whole table for each.
+  PERFORM set_config('enable_nestloop', 'off', true);
+  RETURN QUERY
+  SELECT p.partition_id, NULL::bigint, format(f.problem, g.name)
+    FROM (SELECT DISTINCT ON (gid, pid) * FROM queen.cursor ORDER BY gid, pid, seq DESC) c
+    JOIN queen.subscription g ON g.gid = c.gid
+    JOIN queen.partition p ON p.pid = c.pid
+    JOIN queen.queue q ON q.qid = p.qid
+    LEFT JOIN (SELECT pid, min(base) AS first, max(base + frames - 1) AS last FROM queen.segment GROUP BY pid) s ON s.pid = c.pid
+    LEFT JOIN queen.dead_letter_record d ON d.id = c.blocked_by AND d.status IN ('pending', 'approved')
+    LEFT JOIN queen.substitute u ON (u.qid, u.consumer_group, u.pid, u.replay_at) = (g.qid, g.name, c.pid, c.replay_at) AND u.taken
+    LEFT JOIN (SELECT gid, pid, bool_or(due_at = blocked) AS is_listed, bool_or(due_at < blocked) AS leads_pops
+                 FROM queen.ready GROUP BY gid, pid) h ON h.gid = c.gid AND h.pid = c.pid
+    LEFT JOIN (SELECT DISTINCT gid FROM queen.ready WHERE pid < 0) sweep ON sweep.gid = c.gid
+   CROSS JOIN LATERAL (SELECT CASE
+         WHEN d.id IS NOT NULL AND h.is_listed IS NOT TRUE THEN
+              'a dead letter blocks this key for group %s, but queen.blocked_keys does not show that: replay or discard the dead letter'
+         WHEN d.id IS NULL AND g.registered AND c.committed < s.last AND NOT h.leads_pops AND sweep.gid IS NULL THEN
+              'this key is stuck for group %s, although no open dead letter blocks it: pop this partition by name once'
+         WHEN c.replay_at >= s.first AND u.pid IS NULL THEN
+              'group %s will get the current replay of this key twice, because its row in queen.substitute is missing'
+         END) f (problem)
+   WHERE q.tenant = of_tenant AND (of_queue IS NULL OR q.name = of_queue)
+     AND (c.blocked_by IS NOT NULL OR c.replay_at IS NOT NULL) AND f.problem IS NOT NULL;
 END
 $$;
 
@@ -12041,11 +12073,12 @@ SELECT e.qid, e.pid, e.partition_id, e.created_at, e.last_write_at, e.log_start,
                                  SELECT w.seq FROM queen.parallel_cursor w
                                   WHERE w.gid = c.gid AND w.pid = c.pid AND w.seq >= c.oldest))) END AS unconfirmed,
                      NULL::uuid AS lease_id, NULL::bigint AS batch_end, NULL::timestamptz AS expires_at, 0 AS retries,
-                     NULL::timestamptz AS not_before, NULL::bytea AS deliveries
+                     NULL::timestamptz AS not_before, NULL::bytea AS deliveries, NULL::uuid AS blocked_by, NULL::bigint AS replay_at
                 FROM queen.parallel_cursor c
                WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
                UNION ALL
-             (SELECT false, c.committed, NULL, c.lease_id, c.batch_end, c.expires_at, c.retries, c.not_before, c.deliveries
+             (SELECT false, c.committed, NULL, c.lease_id, c.batch_end, c.expires_at, c.retries, c.not_before, c.deliveries,
+                     c.blocked_by, c.replay_at
                 FROM queen.cursor c
                WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
                LIMIT 1) c ON true
@@ -12055,7 +12088,7 @@ COMMENT ON VIEW queen.stored_position IS 'Part of the other views: the cursor of
 -- Internal: the rows of stored_position with the counts that follow from them. No role may select from this view.
 --
 -- Offsets up to `settled` are settled or removed by retention. Later offsets up to `held` have an active lease, and
--- later offsets up to `last_offset` are pending.
+-- later offsets up to `last_offset` are pending. Replays are exceptions, so ask queen.offset_state about a single offset.
 CREATE VIEW queen.group_position AS
 WITH clock AS MATERIALIZED (SELECT clock_timestamp() AS now)
 SELECT g.qid,
@@ -12066,31 +12099,46 @@ SELECT g.qid,
        g.consumer_group,
        least(x.settled, d.first_unsettled - 1) AS settled,
        -- The offset before the first message that is neither settled nor leased.
-       least(CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END,
-             d.first_waiting - 1) AS held,
+       least(l.leased_upto, d.first_waiting - 1) AS held,
        CASE WHEN g.expires_at > clock.now THEN g.lease_id ELSE d.lease_id END AS lease_id,
        CASE WHEN g.expires_at > clock.now THEN g.expires_at ELSE d.expires_at END AS lease_expires_at,
-       g.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
+       g.last_offset - l.leased_upto
            + coalesce(d.waiting, 0)
            - CASE WHEN EXISTS (SELECT FROM queen.group_replay) THEN
                  (SELECT count(*) FROM queen.group_replay r
                    WHERE r.qid = g.qid AND r.pid = g.pid AND r.consumer_group <> g.consumer_group
-                     AND r.at_offset > greatest(x.settled, CASE WHEN g.expires_at > clock.now THEN g.batch_end END))
-             ELSE 0 END AS pending,
-       CASE WHEN g.expires_at > clock.now THEN greatest(g.batch_end - x.settled, 0) ELSE 0 END
+                     AND r.at_offset > l.leased_upto)
+             ELSE 0 END
+           -- A taken replay counts in the place of its original, and an untaken one for itself, whichever group it was meant for.
+           - CASE WHEN EXISTS (SELECT FROM queen.substitute) AND l.leased_upto < g.last_offset
+                       AND NOT (SELECT s.conflation FROM queen.subscription s WHERE s.gid = g.gid) THEN
+                 (SELECT coalesce(sum(u.taken::int - (SELECT count(*)::int FROM queen.group_replay r
+                                                       WHERE (r.qid, r.pid, r.at_offset) = (u.qid, u.pid, u.replay_at)
+                                                         AND r.consumer_group <> u.consumer_group)), 0)
+                    FROM queen.substitute u
+                   WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.consumer_group, g.pid) AND u.replay_at > l.leased_upto)
+                 -- These are dead letters already.
+                 + (SELECT count(*) FROM queen.substitute u
+                     WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.consumer_group, g.pid) AND u.place > l.leased_upto
+                       AND u.replay_at IS NULL AND NOT u.taken)
+             ELSE 0 END
+           + (l.has_replay AND (g.expires_at > clock.now) IS NOT TRUE)::int AS pending,
+       l.leased_upto - x.settled + (l.has_replay AND (g.expires_at > clock.now) IS TRUE)::int
            + coalesce(d.leased, 0)
            -- The lease of a conflating group can cover replays for other groups.
            - CASE WHEN g.expires_at > clock.now AND EXISTS (SELECT FROM queen.group_replay) THEN
                  (SELECT count(*) FROM queen.group_replay r
                    WHERE r.qid = g.qid AND r.pid = g.pid AND r.consumer_group <> g.consumer_group
-                     AND r.at_offset > x.settled AND r.at_offset <= g.batch_end)
+                     AND r.at_offset > x.settled AND r.at_offset <= l.leased_upto)
              ELSE 0 END AS processing,
        coalesce(g.retries, 0) AS retries,
        clock.now,
        g.is_parallel,
        g.passed,
        g.unconfirmed,
-       g.not_before
+       g.not_before,
+       g.blocked_by,
+       g.replay_at
   FROM clock
  CROSS JOIN queen.stored_position g
  CROSS JOIN LATERAL (
@@ -12106,6 +12154,10 @@ SELECT g.qid,
                                   AND (SELECT s.mode FROM queen.subscription s WHERE s.gid = o.gid) = 'new'))
               END) AS settled
        OFFSET 0) x   -- OFFSET 0 keeps the planner from inlining the subquery, so it is computed only once for each row.
+  -- The lease of a replay that runs ahead of the cursor covers nothing else.
+ CROSS JOIN LATERAL (
+       SELECT greatest(x.settled, CASE WHEN g.expires_at > clock.now AND g.replay_at IS NULL THEN g.batch_end END) AS leased_upto,
+              (g.replay_at >= g.log_start) IS TRUE AS has_replay) l
   -- Received messages of a parallel partition that are not settled.
   LEFT JOIN LATERAL (
        SELECT min(v.first_offset) AS first_unsettled,

@@ -182,6 +182,7 @@ pub fn offset_state(call: &Call, args: OffsetArguments) -> Result<Datum> {
         OffsetState::LeasedUntil(end) => ("in_progress", Some(*end), None),
         OffsetState::RestingUntil(end) => ("resting", Some(*end), None),
         OffsetState::Waiting => ("waiting", None, None),
+        OffsetState::Blocked => ("blocked", None, None),
         OffsetState::Removed => ("removed", None, None),
     };
     Ok(call.row(&[

@@ -4,7 +4,7 @@
 
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
-use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::hint_times;
 use crate::pg::values::datum::Value;
@@ -449,4 +449,15 @@ pub fn blocked_partitions(tables: &Tables, gid: i64) -> Vec<i64> {
     let table = tables.ready().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).collect()
+}
+
+/// Like [`partitions`], without reading the hints at [`BLOCKED`].
+pub fn unblocked_partitions(tables: &Tables, gid: i64) -> BTreeSet<i64> {
+    let (table, snapshot) = (tables.ready().borrow(), LatestSnapshot::take());
+    let mut pids = BTreeSet::new();
+    for (side, time) in [(Compare::LessOrEqual, BLOCKED - 1), (Compare::Greater, BLOCKED)] {
+        let mut scan = table.scan_in(0, &[eq(1, Value::Int8(gid)), cmp(2, side, Value::Time(time))], &snapshot);
+        pids.extend(std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)));
+    }
+    pids
 }

@@ -32,6 +32,7 @@ mod ack_leases;
 mod alarms;
 mod arguments;
 mod behind;
+mod blocked_views;
 mod bounds;
 mod browse;
 mod cancel;

@@ -27,6 +27,19 @@ async fn with_flow(flow: &str, member: &str) -> (Db, Clock) {
     (db, clock)
 }
 
+#[tokio::test]
+async fn a_flow_behind_a_dead_letter_is_stalled_until_that_is_closed() {
+    let (db, clock) = Db::with_clock().await;
+    db.block_first_of(&["a"]).await;
+    let flow = db.open_flow("").await;
+    db.add_member(&flow, ", partition => 'k'").await;
+    db.seal(&flow).await;
+    assert_eq!(db.rows("SELECT * FROM queen.stalls()").await, "");
+    assert_eq!(after_an_hour(&db, &clock, "").await, "flow|blocked|g");
+    db.replay_open().await;
+    assert_eq!(db.rows("SELECT * FROM queen.stalls()").await, "");
+}
+
 fn nack(how: &str) -> String {
     format!("SELECT queen.nack(lease_id, transaction_id, {how}) FROM queen.pop({POP})")
 }

@@ -9,7 +9,7 @@
 -- Arguments:
 --   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
 -- Result: what is group, schedule or flow. For the last two, queue, consumer_group and message_id describe the job that holds them up.
---         cause is running, deferred (workers keep putting it off), or unread (no such group reads it).
+--         cause is running, deferred (workers keep putting it off), unread (no such group reads it), or blocked (a dead letter blocks its key).
 -- Errors: None.
 -- Example: SELECT what, queue, cause, since FROM queen.stalls();
 -- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace (read).

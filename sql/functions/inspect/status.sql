@@ -177,14 +177,15 @@ BEGIN
                   FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT (SELECT 200))
                 UNION ALL
                -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
-               SELECT c.pid, c.passed + 1, 1,
+               SELECT c.pid, coalesce(c.replay_at, c.passed + 1), 1,
                       (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
                           - c.retries - coalesce(c.expires_at > now, false)::int
                  FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT (SELECT 200))
                         UNION
                        (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
                 CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
-                WHERE length(c.deliveries) >= 12 AND c.passed + 1 >= c.log_start AND coalesce(c.not_before <= now, true)) m
+                WHERE length(c.deliveries) >= 12 AND coalesce(c.replay_at, c.passed + 1) >= c.log_start
+                  AND coalesce(c.not_before <= now, true)) m
          WHERE m.deliveries >= 5),
     item(severity, harm, urgency, since, item) AS (
         SELECT critical, NULL::numeric, 0, NULL::timestamptz, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
@@ -337,6 +338,7 @@ BEGIN
                                         ELSE format('Flow %s cannot end. ', coalesce(s.name, s.flow_id::text)) END
                          || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
                                          WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
+                                         WHEN 'blocked' THEN 'A dead letter blocks the key of its job. Replay, repair or discard that dead letter.'
                                          ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
                                               || ' its jobs in queue ' || s.queue || '.' END)
            FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g WHERE g.behind > 1800 AND g.gid IS NOT NULL)) s

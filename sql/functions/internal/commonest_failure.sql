@@ -17,7 +17,7 @@ BEGIN
       FROM (SELECT array_agg(f.error ORDER BY f.failed_at DESC) AS errors, CASE WHEN min(f.job) = max(f.job) THEN min(f.job) END AS job
               FROM (SELECT d.pid, d.first_offset, d.last_offset, d.failures FROM queen.delivery d WHERE d.gid = of_gid AND d.failures > 0
                      UNION ALL
-                    SELECT c.pid, c.committed + 1, 9223372036854775807, c.retries
+                    SELECT c.pid, coalesce(c.replay_at, c.committed + 1), 9223372036854775807, c.retries
                       FROM (SELECT DISTINCT a.pid FROM queen.failed_attempt a WHERE a.gid = of_gid) failed
                      -- OFFSET 0 keeps the planner from reading the cursors of idle partitions.
                      CROSS JOIN LATERAL (SELECT * FROM queen.cursor w

@@ -12,6 +12,7 @@
 --         - in_progress: it is leased up to the time in until.
 --         - resting: it waits for the end of a pause, at the time in until.
 --         - waiting: it waits for a consumer.
+--         - blocked: it waits behind the open dead letter of its key.
 --         - removed: retention removed it before the group had settled it.
 -- Example: SELECT state FROM queen.offset_state(1, 1, 0);
 -- Tables: Those of job_result.

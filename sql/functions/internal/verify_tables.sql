@@ -19,9 +19,11 @@ CREATE FUNCTION queen.verify_tables(of_tenant uuid, of_queue text)
     SET enable_indexscan = off
     SET enable_indexonlyscan = off
     SET enable_bitmapscan = off
+    SET enable_nestloop = on
     SET jit = off
     AS $$
 DECLARE
+  blocked constant timestamptz := '9999-12-31 00:00+00';   -- the time of a blocked key's hint
   i record;
   in_table bigint;
   in_index bigint;
@@ -94,7 +96,34 @@ BEGIN
     JOIN (SELECT pid, max(base + frames - 1) AS last FROM queen.segment GROUP BY pid) s ON s.pid = c.pid
    WHERE q.tenant = of_tenant AND (of_queue IS NULL OR q.name = of_queue)
      AND c.committed < s.last
-     AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND (r.pid = c.pid OR r.pid < 0));
+     AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND r.pid = c.pid)
+     AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND r.pid < 0);
+
+  -- Each key that is held up has an open dead letter, or something that leads a pop there. After an outage, the statistics
+  -- know nothing of these rows, and a nested loop would read a whole table for each.
+  PERFORM set_config('enable_nestloop', 'off', true);
+  RETURN QUERY
+  SELECT p.partition_id, NULL::bigint, format(f.problem, g.name)
+    FROM (SELECT DISTINCT ON (gid, pid) * FROM queen.cursor ORDER BY gid, pid, seq DESC) c
+    JOIN queen.subscription g ON g.gid = c.gid
+    JOIN queen.partition p ON p.pid = c.pid
+    JOIN queen.queue q ON q.qid = p.qid
+    LEFT JOIN (SELECT pid, min(base) AS first, max(base + frames - 1) AS last FROM queen.segment GROUP BY pid) s ON s.pid = c.pid
+    LEFT JOIN queen.dead_letter_record d ON d.id = c.blocked_by AND d.status IN ('pending', 'approved')
+    LEFT JOIN queen.substitute u ON (u.qid, u.consumer_group, u.pid, u.replay_at) = (g.qid, g.name, c.pid, c.replay_at) AND u.taken
+    LEFT JOIN (SELECT gid, pid, bool_or(due_at = blocked) AS is_listed, bool_or(due_at < blocked) AS leads_pops
+                 FROM queen.ready GROUP BY gid, pid) h ON h.gid = c.gid AND h.pid = c.pid
+    LEFT JOIN (SELECT DISTINCT gid FROM queen.ready WHERE pid < 0) sweep ON sweep.gid = c.gid
+   CROSS JOIN LATERAL (SELECT CASE
+         WHEN d.id IS NOT NULL AND h.is_listed IS NOT TRUE THEN
+              'a dead letter blocks this key for group %s, but queen.blocked_keys does not show that: replay or discard the dead letter'
+         WHEN d.id IS NULL AND g.registered AND c.committed < s.last AND NOT h.leads_pops AND sweep.gid IS NULL THEN
+              'this key is stuck for group %s, although no open dead letter blocks it: pop this partition by name once'
+         WHEN c.replay_at >= s.first AND u.pid IS NULL THEN
+              'group %s will get the current replay of this key twice, because its row in queen.substitute is missing'
+         END) f (problem)
+   WHERE q.tenant = of_tenant AND (of_queue IS NULL OR q.name = of_queue)
+     AND (c.blocked_by IS NOT NULL OR c.replay_at IS NOT NULL) AND f.problem IS NOT NULL;
 END
 $$;
 

@@ -2,8 +2,8 @@
 -- this after an empty pop.
 --
 -- Messages count while they run, wait for a retry or at a limit, or are due in a timer. So does the last job of a flow whose members
--- all run or have ended. Those for later do not count, and
--- a paused group has no work.
+-- all run or have ended. Those for later do not count, nor do those of a key that a dead letter blocks.
+-- A paused group has no work.
 --
 -- Arguments:
 --   queue           Queue name.

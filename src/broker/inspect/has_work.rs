@@ -1,11 +1,11 @@
-//! Tells whether a group has an unsettled message, and stops at the first.
+//! Tells whether a group has an unsettled message, and stops at the first. Those of a blocked key do not count.
 
 use crate::broker::inspect::idle;
 use crate::broker::position::progress::{GroupProgress, StoredRange};
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::delivery_hint::{self, PARKED};
+use crate::tables::delivery_hint::{self, BLOCKED};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::subscription::Subscription;
@@ -16,14 +16,24 @@ const FIRST_HINTS: usize = 16;
 
 pub fn has_unsettled(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<bool> {
     let partitions = |pids: BTreeSet<i64>| pids.into_iter().filter_map(|pid| partition::by_pid(tables, pid));
-    let first_hints = delivery_hint::between(tables, group.gid, (i64::MIN, PARKED), None, FIRST_HINTS);
+    let first_hints = delivery_hint::between(tables, group.gid, (i64::MIN, BLOCKED - 1), None, FIRST_HINTS);
     if is_in_any(tables, queue, group, partitions(first_hints.iter().map(|(hint, _)| hint.pid).collect()))? {
         return Ok(true);
     }
-    let survey = idle::survey_work(tables, queue.qid, std::slice::from_ref(group));
-    // The hints come once more, because a job that has ended since the survey may have pushed another.
-    Ok(is_in_any(tables, queue, group, survey.active())?
-        || is_in_any(tables, queue, group, partitions(delivery_hint::partitions(tables, group.gid)))?)
+    let hinted = || delivery_hint::unblocked_partitions(tables, group.gid);
+    // A survey would visit all blocked keys. The hints are enough, unless a sweep or a review stands for further partitions.
+    let complete_hints = (group.registered && group.may_have_blocked_keys())
+        .then(hinted)
+        .filter(|pids| pids.first().is_none_or(|&pid| pid >= 0));
+    let has_found = match complete_hints {
+        Some(pids) => is_in_any(tables, queue, group, partitions(pids))?,
+        None => {
+            let survey = idle::survey_work(tables, queue.qid, std::slice::from_ref(group));
+            is_in_any(tables, queue, group, survey.active())?
+        }
+    };
+    // The hints come once more, because a job that has ended meanwhile may have pushed another.
+    Ok(has_found || is_in_any(tables, queue, group, partitions(hinted()))?)
 }
 
 fn is_in_any(
@@ -36,7 +46,7 @@ fn is_in_any(
         pgrx::check_for_interrupts!();
         let stored = StoredRange::read(tables, partition.pid);
         let progress = GroupProgress::read(tables, queue, group, &partition, &stored, clock::now())?;
-        if progress.is_some_and(|progress| progress.pending + progress.processing > 0) {
+        if progress.is_some_and(|progress| progress.pending + progress.processing > 0 && !progress.due.is_blocked) {
             return Ok(true);
         }
     }

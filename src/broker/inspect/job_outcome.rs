@@ -217,6 +217,7 @@ fn add_work(report: &mut Report, consumer: &Consumer<'_>, place: Place, message_
         }
         State::Settled => {
             report.attempts = None;
+            report.is_substituted = place.substitute(consumer).is_some();
             if report.death().is_some() {
                 let death = message_fate::death(
                     consumer.queue.tenant,

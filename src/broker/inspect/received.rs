@@ -66,6 +66,7 @@ fn waits_for_queue(consumer: &Consumer<'_>, delivery: &Delivery) -> bool {
 
 /// Returns all offsets that `progress` has not settled, in their order. The last span has no end.
 pub fn spans(consumer: &Consumer<'_>, progress: Progress) -> Vec<Span> {
+    let replay_at = progress.replay_at();
     let (Progress { unsettled, ordered, mut upto, .. }, now) = (progress, clock::now());
     let mut spans: Vec<Span> = unsettled.into_iter().map(|delivery| Span::of(consumer, delivery, now)).collect();
     if let (Some(cursor), Some(&Span { delivery, .. })) = (ordered, spans.first()) {
@@ -83,18 +84,25 @@ pub fn spans(consumer: &Consumer<'_>, progress: Progress) -> Vec<Span> {
             }
         }
     }
-    spans.push(Span::waiting(upto + 1, i64::MAX));
     let first = segment::trimmed(consumer.tables, consumer.partition.pid) + 1;
+    // The running replay is among the offsets that are cut out below.
+    let replay = replay_at.and_then(|_| spans.pop()).filter(|span| span.delivery.first >= first);
+    for dead in consumer.dead_ahead(upto) {
+        spans.push(Span::waiting(upto + 1, dead - 1));
+        upto = dead;
+    }
+    spans.push(Span::waiting(upto + 1, i64::MAX));
     spans.retain_mut(|Span { delivery, .. }| {
         delivery.first = delivery.first.max(first);
         delivery.first <= delivery.last
     });
-    spans.sort_unstable_by_key(|span| span.delivery.first);
     let parts = |span: Span| {
         let ranges = consumer.foreign_replays().cut_out(span.delivery.first, span.delivery.last).into_iter();
         ranges.map(move |(first, last)| Span { delivery: Delivery { first, last, ..span.delivery }, ..span })
     };
-    spans.into_iter().flat_map(parts).collect()
+    let mut spans: Vec<Span> = spans.into_iter().flat_map(parts).chain(replay).collect();
+    spans.sort_unstable_by_key(|span| span.delivery.first);
+    spans
 }
 
 /// Selects running and retrying spans.

@@ -11,7 +11,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::watched_job::{self, Watched};
-use crate::tables::{delivery, group_pace, job_value, partition, segment};
+use crate::tables::{delivery, group_pace, job_value, outcome, partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME};
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
@@ -101,6 +101,13 @@ pub fn record_paces() {
     }
 }
 
+/// Returns since when a dead letter keeps the group from a message that was stored at this time.
+fn blocked_since(reader: &Consumer<'_>, stored_at: i64) -> Option<i64> {
+    let cursor = reader.blocked_cursor()?;
+    let death = outcome::find(reader.tables, cursor.gid, cursor.pid, cursor.committed);
+    death.and_then(|ending| ending.at).max(Some(stored_at))
+}
+
 /// A job that waits in a backlog is not stalled: its group is behind.
 pub fn of_job(queues: &mut Lookouts<'_>, job: &Watched) -> Option<Stall> {
     let stall =
@@ -110,8 +117,11 @@ pub fn of_job(queues: &mut Lookouts<'_>, job: &Watched) -> Option<Stall> {
             return stall(job.group.clone(), (Cause::Unread, place.stored_at));
         }
         readers.iter().filter(|reader| !reader.group.paused).find_map(|reader| {
-            let State::Unsettled(delivery) = reader.delivery_state_of(place.offset) else { return None };
-            let sign = sign(&Span::of(reader, delivery, clock::now()), place.stored_at)?;
+            let sign = match reader.delivery_state_of(place.offset) {
+                State::Unsettled(delivery) => sign(&Span::of(reader, delivery, clock::now()), place.stored_at)?,
+                State::Unreceived => (Cause::Blocked, blocked_since(reader, place.stored_at)?),
+                State::Settled => return None,
+            };
             stall(Some(reader.group.name.clone()), sign).filter(|_| !makes_progress(reader, place.offset))
         })
     })

@@ -1,6 +1,7 @@
 //! Computes the status of stored messages, such as `pending`, from the progress of all consumer groups.
 
 use crate::broker::position::Consumer;
+use crate::broker::position::progress::State;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter;
@@ -8,6 +9,7 @@ use crate::tables::delivery::{self, Delivery};
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
 use crate::tables::subscription::{QUEUE_MODE, Subscription};
+use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum MessageStatus {
@@ -50,6 +52,8 @@ pub struct PartitionProgress<'t> {
     leased: Vec<(i64, i64)>,
     /// The inclusive offset ranges of messages that are still unprocessed, although later ones may be done.
     unsettled: Vec<(i64, i64)>,
+    /// The later offsets that are done, because a blocked key has settled them out of turn.
+    settled_ahead: BTreeSet<i64>,
 }
 
 impl<'t> PartitionProgress<'t> {
@@ -83,11 +87,17 @@ impl<'t> PartitionProgress<'t> {
                 completed = Some(completed.map_or(upto, |least| least.min(upto)));
             }
         }
+        let completed = completed.unwrap_or(-1);
+        let deciding =
+            || groups.iter().filter(|group| decides(group)).map(|group| Consumer { tables, queue, partition, group });
+        let mut settled_ahead: BTreeSet<i64> = deciding().flat_map(|one| one.out_of_turn(completed)).collect();
+        settled_ahead.retain(|&offset| deciding().all(|one| matches!(one.state_of(offset), State::Settled)));
         PartitionProgress {
             tables,
             partition_id: partition.id,
             has_dead_letters: dead_letter::any_of_partition(tables, partition.id),
-            completed: completed.unwrap_or(-1),
+            completed,
+            settled_ahead,
             leased,
             unsettled,
         }
@@ -101,7 +111,8 @@ impl<'t> PartitionProgress<'t> {
 
     /// Returns the status of the message at `offset`. The caller has checked that the message is not a dead letter.
     pub fn status_by_offset(&self, offset: i64) -> MessageStatus {
-        if offset <= self.completed && !self.unsettled.iter().any(|&(first, last)| (first..=last).contains(&offset)) {
+        let is_passed = offset <= self.completed || self.settled_ahead.contains(&offset);
+        if is_passed && !self.unsettled.iter().any(|&(first, last)| (first..=last).contains(&offset)) {
             MessageStatus::Completed
         } else if self.leased.iter().any(|&(before, last)| offset > before && offset <= last) {
             MessageStatus::Processing

@@ -160,10 +160,11 @@ fn check_segment(segment: &Stored, opener: &Opener, report: &mut dyn FnMut(Optio
 /// Checks that a group's position and leases do not point beyond the last message of the partition.
 fn check_position(consumer: &Consumer<'_>, report: &mut dyn FnMut(Option<i64>, String)) {
     let progress = consumer.progress(clock::now());
+    let received = progress.replay_at().unwrap_or(progress.upto);
     // Read the end after the position, which other transactions may move. Read it twice, because one read can miss the
     // newest messages while others append and delete.
     let read_end = || segment::tail(consumer.tables, consumer.partition.pid, Visibility::LatestSnapshot).offset;
-    let end = Some(read_end()).filter(|&end| progress.upto <= end).unwrap_or_else(read_end);
+    let end = Some(read_end()).filter(|&end| received <= end).unwrap_or_else(read_end);
     let mut ranges: Vec<(i64, i64)> = progress.unsettled.iter().map(|one| (one.first, one.last)).collect();
     ranges.sort_unstable();
     if ranges.last().is_some_and(|&(_, last)| last > end) {
@@ -176,7 +177,7 @@ fn check_position(consumer: &Consumer<'_>, report: &mut dyn FnMut(Option<i64>, S
         );
         report(None, text);
     }
-    if ranges.iter().any(|&(_, last)| last > progress.upto) || !ranges.is_sorted_by(|one, next| one.1 < next.0) {
+    if ranges.iter().any(|&(_, last)| last > received) || !ranges.is_sorted_by(|one, next| one.1 < next.0) {
         report(None, "rows in queen.delivery overlap, or name messages that the group has not received".to_owned());
     }
 }

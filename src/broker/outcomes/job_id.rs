@@ -6,7 +6,8 @@ use crate::error::Result;
 use crate::pg::rows::table::Tables;
 use crate::tables::message_fate::{self, Event};
 use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::{job_alias, queue};
+use crate::tables::substitute::Substitutes;
+use crate::tables::{job_alias, queue, segment};
 
 #[derive(Clone)]
 pub struct Job {
@@ -42,6 +43,23 @@ impl Job {
         Ok(<[String; 1]>::try_from(self.groups(tables)?).map_or_else(|_| QUEUE_MODE.to_owned(), |[only]| only))
     }
 
+    /// Returns the id of the replay that the group has got in the message's place. The audit log has it only for the group that has failed.
+    fn substitute(&self, tables: &Tables) -> Result<Option<u128>> {
+        let Some(queue) = queue::find(tables, self.tenant, &self.queue)? else { return Ok(None) };
+        let name = self.one_group(tables)?;
+        if !subscription::find(tables, queue.qid, &name)
+            .is_some_and(|ref group| Substitutes { tables, group, pid: 0 }.may_exist())
+        {
+            return Ok(None);
+        }
+        let found = Lookout::new(tables, queue).visit(self.message_id, Some(&name), |partition, place, readers, _| {
+            let Some(replay) = readers.first().and_then(|reader| place.substitute(reader)) else { return Ok(None) };
+            let Some(stored) = segment::holding(tables, partition.pid, replay.offset) else { return Ok(None) };
+            Ok(Some(stored.frame(replay.offset)?.as_frame().id))
+        });
+        Ok(found?.flatten())
+    }
+
     /// Returns the message that has taken over from this one, which is missing or settled. `asked` is the caller's group.
     pub fn successor(&self, tables: &Tables, asked: Option<&str>, replacements: Replacements) -> Result<Option<Job>> {
         let (tenant, group) = (self.tenant, self.group.as_deref());
@@ -49,6 +67,9 @@ impl Job {
         {
             let is_followed = replacements == Replacements::Follow || !alias.is_replaced();
             return Ok(is_followed.then(|| Job { message_id: alias.leads_to, ..self.clone() }));
+        }
+        if let Some(message_id) = self.substitute(tables)? {
+            return Ok(Some(Job { message_id, ..self.clone() }));
         }
         let Some(Event::Replayed { to_queue, as_message }) =
             message_fate::last_event(tenant, &self.queue, group, self.message_id)

@@ -1,5 +1,6 @@
 //! Tells how far a group is with a stored message. A completion leaves no row, so it is what remains when nothing else applies.
 
+use crate::broker::position::blocked::ReplayState;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
 use crate::error::Result;
@@ -15,6 +16,23 @@ use std::collections::HashMap;
 pub struct Place {
     pub offset: i64,
     pub stored_at: i64,
+}
+
+impl Place {
+    /// Returns `None` unless a message is stored there.
+    pub fn at(consumer: &Consumer<'_>, offset: i64) -> Option<Self> {
+        let head = segment::at_or_before(consumer.tables, consumer.partition.pid, offset)?;
+        (head.end >= offset).then_some(Self { offset, stored_at: head.created_at })
+    }
+
+    /// Returns the replay that a rebuild or a second reading has got instead of this original, or of this earlier replay.
+    pub fn substitute(self, consumer: &Consumer<'_>) -> Option<Self> {
+        let (key, (gid, pid)) = (consumer.substitutes(), consumer.ids());
+        let original = key.of_replay(self.offset).filter(|one| one.is_taken).map_or(self.offset, |one| one.place);
+        let last = key.in_place(original)?.replay_at.filter(|&last| last > self.offset)?;
+        let ending = outcome::find(consumer.tables, gid, pid, original)?;
+        Self::at(consumer, last).filter(|_| ending.outcome == Outcome::Skipped && ending.by.is_none())
+    }
 }
 
 /// From when on a group's messages are completed unless the table `outcome` says otherwise.
@@ -35,6 +53,12 @@ impl Judge {
         self.stage_in(&consumer.delivery_state_of(place.offset), consumer, place)
     }
 
+    /// Like [`Self::stage`], but a [substitute](Place::substitute) answers for its original.
+    pub fn stage_of_work(&mut self, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
+        let own = self.stage(consumer, place)?;
+        place.substitute(consumer).map_or(Ok(own), |substitute| self.stage(consumer, substitute))
+    }
+
     /// Like [`Self::stage`], for a caller that has read the state.
     pub fn stage_in(&mut self, state: &State, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {
         Ok(match state {
@@ -48,7 +72,8 @@ impl Judge {
     /// the caller must notice that afterwards.
     pub fn ending(&mut self, consumer: &Consumer<'_>, Place { offset, stored_at }: Place) -> Result<Ending> {
         let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-        if consumer.foreign_replays().contains(offset) {
+        let replay = consumer.replay_state(offset);
+        if replay.is_none() && consumer.foreign_replays().contains(offset) {
             return Ok(Outcome::Skipped.into());
         }
         if let Some(ending) = outcome::find(tables, gid, pid, offset) {
@@ -57,12 +82,20 @@ impl Judge {
         if let at @ Some(_) = job_value::completed_at(tables, (gid, pid), offset) {
             return Ok(Ending { at, ..Outcome::Completed.into() });
         }
+        if replay
+            .is_some_and(|state| state == ReplayState::Superseded || matches!(consumer.position(), Position::Unread))
+        {
+            return Ok(Outcome::Skipped.into());
+        }
+        // A group that begins behind an original does not get its substitute.
+        let original = replay.and_then(|_| Place::at(consumer, consumer.substitutes().of_replay(offset)?.place));
+        let turn = original.unwrap_or(Place { offset, stored_at });
         let certainty = *self.0.entry(gid).or_insert_with(|| Certainty {
             start: consumer.group.start_at.max(outcome::former_start(tables, gid).unwrap_or(i64::MIN)),
             recorded_since: outcome::recorded_since(gid).unwrap_or(i64::MIN),
         });
         let is_before_start =
-            stored_at < certainty.start && consumer.start_offset().is_none_or(|start| offset <= start);
+            turn.stored_at < certainty.start && consumer.start_offset().is_none_or(|start| turn.offset <= start);
         let outcome = if is_before_start && matches!(consumer.position(), Position::Unread) {
             Outcome::Skipped
         } else if stored_at < certainty.recorded_since {

@@ -39,7 +39,7 @@ impl<'a> Lookout<'a> {
     /// Returns `None` if the queue does not have the message. Without `group`, all groups count that read it.
     pub fn stage(&mut self, message_id: u128, group: Option<&str>) -> Result<Option<Stage>> {
         self.visit(message_id, group, |_, place, readers, judge| {
-            let stages = readers.iter().map(|reader| judge.stage(reader, place)).collect::<Result<Vec<_>>>()?;
+            let stages = readers.iter().map(|reader| judge.stage_of_work(reader, place)).collect::<Result<Vec<_>>>()?;
             Ok(stages.into_iter().max_by_key(Stage::rank).unwrap_or(Stage::Waiting))
         })
     }

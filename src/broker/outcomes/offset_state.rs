@@ -13,6 +13,7 @@ pub enum OffsetState {
     LeasedUntil(i64),
     RestingUntil(i64),
     Waiting,
+    Blocked,
     Removed,
 }
 
@@ -26,6 +27,7 @@ impl OffsetState {
             State::Settled => Self::Processed(ending(consumer, offset)),
             _ if is_removed() => Self::Removed,
             State::Unsettled(delivery) if delivery.is_leased(now) => Self::LeasedUntil(delivery.due_at),
+            State::Unreceived if consumer.blocked_cursor().is_some() => Self::Blocked,
             state => {
                 let pause = match (consumer.position(), state) {
                     (Position::Ordered(cursor), _) => cursor.not_before,
@@ -44,9 +46,7 @@ fn has_skipped_nothing(consumer: &Consumer<'_>) -> bool {
 }
 
 fn ending(consumer: &Consumer<'_>, offset: i64) -> Option<Ending> {
-    let head =
-        || segment::at_or_before(consumer.tables, consumer.partition.pid, offset).filter(|head| head.end >= offset);
-    let ending = Judge::default().ending(consumer, Place { offset, stored_at: head()?.created_at }).ok()?;
+    let ending = Judge::default().ending(consumer, Place::at(consumer, offset)?).ok()?;
     // Retention may have deleted the outcome meanwhile.
-    head().map(|_| ending)
+    Place::at(consumer, offset).map(|_| ending)
 }

@@ -1,4 +1,4 @@
-//! Finds the partitions in which a group runs or retries messages, without visiting the idle ones.
+//! Finds the partitions in which a group runs or retries messages, without visiting the idle or blocked ones.
 
 use crate::pg::rows::table::Tables;
 use crate::tables::subscription::Subscription;
@@ -14,7 +14,7 @@ pub fn busy_partitions(tables: &Tables, group: &Subscription) -> BTreeSet<i64> {
         Some(few) => few.into_iter().collect(),
         None => {
             // A hint or a sweep leads a registered group to each lease and each pause.
-            let mut hinted = delivery_hint::partitions(tables, group.gid);
+            let mut hinted = delivery_hint::unblocked_partitions(tables, group.gid);
             let unhinted_after = match group.registered {
                 true => hinted.range(..0).filter_map(|&pid| delivery_hint::swept_after(pid)).min(),
                 false => Some(0),

@@ -3,6 +3,7 @@
 //!
 //! Everything here describes committed state and this transaction's own work, so callers may delete or decide for good.
 
+mod ahead;
 mod due;
 mod resting;
 
@@ -25,12 +26,19 @@ pub use resting::RestingCursors;
 pub struct Progress {
     /// The last offset that the group has received or skipped.
     pub upto: i64,
-    /// The ranges up to there that it has not settled.
+    /// The ranges up to there that it has not settled, or else the [replay](Self::replay_at).
     pub unsettled: Vec<Delivery>,
     /// False if the group pops only by partition name, and has never named this one.
     pub is_read: bool,
     /// The cursor, if the group reads the partition in order.
     pub ordered: Option<Cursor>,
+}
+
+impl Progress {
+    /// Returns the offset of the unsettled replay that comes before all messages behind `upto`.
+    pub fn replay_at(&self) -> Option<i64> {
+        self.ordered.as_ref()?.replay_at
+    }
 }
 
 /// What a group has done with one message.
@@ -76,9 +84,9 @@ impl Consumer<'_> {
             }
         };
         match unsettled.into_iter().find(|one| one.contains(offset)) {
-            _ if self.foreign_replays().contains(offset) => State::Settled,
+            _ if self.foreign_replays().contains(offset) => self.state_of_passed(offset),
             Some(delivery) => State::Unsettled(delivery),
-            None if offset > upto => State::Unreceived,
+            None if offset > upto && self.substitutes().reserved_for(offset).is_none() => State::Unreceived,
             None => State::Settled,
         }
     }
@@ -118,7 +126,8 @@ impl Consumer<'_> {
                 }
                 Position::Ordered(cursor) => {
                     let unsettled = ordered::unsettled(&cursor, now);
-                    (unsettled.last().map_or(cursor.committed, |last| last.last), unsettled, Some(cursor))
+                    let received = unsettled.last().filter(|_| cursor.replay_at.is_none());
+                    (received.map_or(cursor.committed, |last| last.last), unsettled, Some(cursor))
                 }
                 Position::Parallel(received) => {
                     let (upto, mut open) = parallel::uncommitted(self, received, now);
@@ -240,9 +249,12 @@ impl GroupProgress {
         received.upto = foreign.pass(received.upto.max(stored.first - 1), stored.last);
         let mut progress = GroupProgress::after(received.upto, stored);
         progress.pending -= foreign.count(received.upto + 1..=stored.last);
+        let dead_ahead = if progress.pending > 0 { consumer.dead_ahead(received.upto).len() as i64 } else { 0 };
+        progress.pending -= dead_ahead;
         for delivery in received.unsettled.iter().filter(|delivery| delivery.last >= stored.first) {
             let first = delivery.first.max(stored.first);
-            let messages = delivery.last - first + 1 - foreign.count(first..=delivery.last);
+            let passed = if received.replay_at().is_some() { 0 } else { foreign.count(first..=delivery.last) };
+            let messages = delivery.last - first + 1 - passed;
             progress.settled = progress.settled.min(first - 1);
             match delivery.lease.filter(|_| delivery.is_leased(now)) {
                 Some(_) => progress.processing += messages,
@@ -258,6 +270,7 @@ impl GroupProgress {
         progress.lease = leased.min_by_key(|delivery| delivery.due_at).and_then(lease);
         progress.leases.dedup();
         progress.due = Due::of(&consumer, &received, stored, now);
+        progress.due.messages = (progress.due.messages - dead_ahead).max(0);
         Ok(received.is_read.then_some(progress))
     }
 

@@ -56,7 +56,8 @@ fn first_original(
     for &message in found {
         let offset = message.offset;
         // Several checks need a group's state, and each may stop at the first group.
-        let states: Vec<_> = readers.all.iter().map(|reader| LazyCell::new(move || reader.state_of(offset))).collect();
+        let states: Vec<_> =
+            readers.all.iter().map(|reader| LazyCell::new(move || state_as_original(reader, offset))).collect();
         if readers.is_certain && states.iter().all(|state| matches!(**state, State::Settled)) {
             if caller != Caller::Push {
                 transaction_id::give_up(tables, partition.pid, transaction_hash(wanted), offset);
@@ -86,6 +87,12 @@ fn first_original(
         }
     }
     None
+}
+
+/// A group that reads a discarded message again will skip it, so that cannot do the work of a duplicate.
+fn state_as_original(reader: &Consumer<'_>, offset: i64) -> State {
+    let is_skipped = reader.substitutes().in_place(offset).is_some_and(|one| one.is_empty()) && !reader.is_parallel();
+    if is_skipped { State::Settled } else { reader.state_of(offset) }
 }
 
 /// Returns whether no consumer of the group has started the message, which has this state.

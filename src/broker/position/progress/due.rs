@@ -1,4 +1,4 @@
-//! Which of a group's pending messages are due. One that rests before its retry is no backlog.
+//! Which of a group's pending messages are due. One that rests before its retry, or waits behind a dead letter, is no backlog.
 
 use super::{Progress, StoredRange};
 use crate::broker::position::Consumer;
@@ -21,12 +21,17 @@ pub struct Due {
     pub failing_since: Option<i64>,
     /// Whether a lease or a pause blocks the whole partition.
     pub is_ordered: bool,
+    /// Whether an open dead letter blocks the key.
+    pub is_blocked: bool,
 }
 
 impl Due {
     pub(super) fn of(consumer: &Consumer<'_>, progress: &Progress, stored: &StoredRange, now: i64) -> Self {
         let Consumer { tables, queue, .. } = *consumer;
         let mut due = Self { is_ordered: progress.ordered.is_some(), ..Self::default() };
+        if progress.ordered.as_ref().is_some_and(|cursor| consumer.blocking_dead_letter(cursor).is_some()) {
+            return Self { is_blocked: true, ..due };
+        }
         for failed in progress.unsettled.iter().filter(|one| one.failures > 0 && one.last >= stored.first) {
             due.failing += failed.last - failed.first.max(stored.first) + 1;
             due.failing_since = due.failing_since.into_iter().chain(failed.failing_since).min();
@@ -35,7 +40,7 @@ impl Due {
         for delivery in waiting {
             let first = delivery.first.max(stored.first);
             let since = match &progress.ordered {
-                Some(cursor) => cursor.hinted_at().filter(|_| delivery.first == cursor.committed + 1),
+                Some(cursor) => cursor.hinted_at().filter(|_| delivery.first == cursor.leased_after() + 1),
                 // A cancel lists the unread messages before its own. They have been due since they were stored.
                 None => Some(delivery.due_at).filter(|&time| time > now || !delivery.is_unread()),
             };

@@ -38,7 +38,7 @@ pub trait Evidence {
     fn present(&self, message: &Subject) -> Result<Report>;
     /// Returns the [kept](Kept) endings of the message by group, or only that of its group.
     fn kept(&self, message: &Subject) -> Vec<(String, Report)>;
-    /// Returns the message that has taken over from this missing or dead one.
+    /// Returns the message that has taken over from this missing, dead or substituted one.
     fn successor(&self, message: &Subject, asked_group: Option<&str>) -> Result<Option<Subject>>;
     /// Returns the ids of its replays for any group, and of theirs, within its queue.
     fn replays_in_queue(&self, message: &Subject) -> Vec<u128>;
@@ -63,7 +63,7 @@ pub fn of_job(evidence: &impl Evidence, asked: &Subject, asker: Asker) -> Result
         }
         let report = of_message(evidence, &message, asker)?;
         last_death = report.death().cloned().or(last_death);
-        let may_have_moved = report.stage == Stage::Unknown || report.death().is_some();
+        let may_have_moved = report.stage == Stage::Unknown || report.death().is_some() || report.is_substituted;
         match may_have_moved.then(|| evidence.successor(&message, asked.group.as_deref())).transpose()?.flatten() {
             Some(successor) => message = successor,
             None => break report,

@@ -132,6 +132,8 @@ pub struct Report {
     pub is_unread: bool,
     /// Whether the message is still stored, and came after the group's start.
     pub is_after_start: bool,
+    /// Whether the group has got a replay in its place.
+    pub is_substituted: bool,
     /// What tells all this.
     pub source: Source,
 }
