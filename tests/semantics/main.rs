@@ -13,6 +13,7 @@ mod group_start;
 mod ignored_events;
 mod job_ids;
 mod kept_flows;
+mod key_blocks;
 mod key_rotation;
 mod poison;
 mod push_checks;

@@ -1,7 +1,7 @@
 //! Keeps a pop from the messages that its group does not get at their own offsets.
 
 use super::{Messages, Range, Reader};
-use crate::tables::outcome;
+use crate::tables::{group_replay, outcome};
 use queen_core::jobs::outcome::Outcome;
 
 /// What a range is to its group.
@@ -27,6 +27,11 @@ pub enum Detour {
 impl Reader<'_> {
     /// Ends `found` before the first such message. If it begins with one, moves the range past that, and returns `true`.
     pub(super) fn pass_replaced(&self, range: &mut Range<'_>, found: &mut Messages) -> bool {
+        if !self.consumer.substitutes().may_exist()
+            && !group_replay::may_be_in(self.consumer.tables, self.consumer.queue.qid)
+        {
+            return false;
+        }
         match range.reading {
             Reading::Parallel => self.pass_replays(range, found),
             Reading::InOrder => self.pass_replays(range, found) || self.pass_original(range, found),
