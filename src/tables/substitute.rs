@@ -2,7 +2,6 @@
 //!
 //! Whoever closes a dead letter only inserts. A transaction must lock the group's position before it changes a row.
 
-use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
@@ -196,7 +195,7 @@ impl<'a> Substitutes<'a> {
         self.delete(changed);
     }
 
-    /// A row that is locked is being deleted by housekeeping.
+    /// A row that is locked is being deleted by retention.
     pub fn delete(self, substitute: Substitute) {
         if let Some(tid) = substitute.tid {
             self.tables.substitute().borrow().delete_unless_locked(tid);
@@ -204,11 +203,34 @@ impl<'a> Substitutes<'a> {
     }
 }
 
-/// Deletes the rows whose original and replay are both gone, in one queue or in all.
-pub fn remove_unused(qid: Option<i64>) {
-    let statement = "DELETE FROM queen.substitute WHERE ctid = ANY (ARRAY( \
-        SELECT u.ctid FROM queen.substitute u WHERE ($1 IS NULL OR u.qid = $1) AND (SELECT s.base FROM queen.segment s \
-         WHERE s.pid = u.pid AND s.base <= coalesce(u.replay_at, u.place) ORDER BY s.base DESC LIMIT 1) IS NULL \
-           FOR UPDATE OF u SKIP LOCKED))";
-    spi::execute_in_memory("deleting substitutes", statement, &[qid.into()]);
+/// Deletes the rows whose original and replay are both gone, now that retention deletes these offsets. An untaken row stays
+/// until the next time, because a pop could not take it while this transaction may still roll back.
+pub fn remove_expired(tables: &Tables, qid: i64, pid: i64, deleted: RangeInclusive<i64>) {
+    let (first, last) = deleted.into_inner();
+    remove_if(tables, (qid, pid), last, |one| {
+        one.replay_at.unwrap_or(one.place) <= if one.is_taken { last } else { first - 1 }
+    });
+}
+
+pub fn remove_of_partition(tables: &Tables, qid: i64, pid: i64) {
+    remove_if(tables, (qid, pid), i64::MAX, |_| true);
+}
+
+/// Visits the places up to `last_place` under each name, also those of dropped groups.
+fn remove_if(tables: &Tables, (qid, pid): (i64, i64), last_place: i64, is_unused: impl Fn(&Substitute) -> bool) {
+    let table = tables.substitute().borrow();
+    let name_after = |name: &str| {
+        let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(name))];
+        table.scan(BY_PLACE, &keys, Visibility::CommittedNow).forward().map(|row| row.text(6).to_owned())
+    };
+    for name in std::iter::successors(name_after(""), |name| name_after(name)) {
+        let [queue, group] = group_keys(qid, &name);
+        let keys = [queue, group, eq(3, Value::Int8(pid)), cmp(4, Compare::LessOrEqual, Value::Int8(last_place))];
+        let mut scan = table.scan(BY_PLACE, &keys, Visibility::CommittedNow);
+        while let Some(one) = scan.forward().map(|row| from_row(&row)) {
+            if let Some(tid) = one.tid.filter(|_| is_unused(&one)) {
+                table.delete_unless_locked(tid);
+            }
+        }
+    }
 }

@@ -11,7 +11,7 @@ use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::partition::{self, Partition};
-use crate::tables::{dead_letter, removed_messages, replay_item, segment};
+use crate::tables::{dead_letter, removed_messages, replay_item, segment, substitute};
 use std::cell::OnceCell;
 use std::collections::HashSet;
 
@@ -46,6 +46,7 @@ impl Removals {
         }
         self.messages += tail.offset + 1;
         partition::remove_empty(tables, partition);
+        substitute::remove_of_partition(tables, partition.qid, partition.pid);
         for reader in &readers.all {
             position::remove_with_partition(tables, reader.group.gid, partition.pid);
         }

@@ -144,7 +144,7 @@ impl<'a> Erasure<'a> {
         transaction::wake_consumers(queue.qid);
         let messages = partitions.iter().map(|partition| retention::delete_all(tables, queue, partition)).sum();
         self.dead_letters += scope.delete_dead_letters(deletable_with(&queue.options), self.reason)?;
-        substitute::remove_unused(Some(queue.qid));
+        partitions.iter().for_each(|partition| substitute::remove_of_partition(tables, queue.qid, partition.pid));
         Ok(messages)
     }
 

@@ -12,7 +12,7 @@ use crate::tables::maintenance_progress::Held;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
-use crate::tables::{changed_partition, group_offsets, overlap, segment, subscription, transaction_id};
+use crate::tables::{changed_partition, group_offsets, overlap, segment, subscription, substitute, transaction_id};
 use queen_core::jobs::outcome::Outcome;
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.
@@ -159,6 +159,7 @@ pub(super) fn trim(
     };
     if next > first {
         segment::set_trimmed(tables, partition.pid, next - 1);
+        substitute::remove_expired(tables, queue.qid, partition.pid, first..=next - 1);
     }
     outcome
 }

@@ -29,7 +29,7 @@ use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
     group_replay, missed_count, queue, rate_window, refused_job, restored_table, stored_time, subscriber_claim,
-    substitute, worker_claim, worker_report,
+    worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -320,7 +320,6 @@ const TIDY: [fn() -> i64; 5] = [
         missed_count::merge();
         stored_time::remove_unused();
         group_replay::remove_unused();
-        substitute::remove_unused(None);
         duplicate_commit::remove_seen();
         first_poll::remove_orphans();
         event_type::remove_orphans();

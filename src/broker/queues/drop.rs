@@ -15,7 +15,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
     cron, dead_letter, discard_request, dlq_event, first_wait, flow, group_offsets, kept_outcome, partition,
-    queue_summary, rate_window, schedule_run, subscription, substitute, timer,
+    queue_summary, rate_window, schedule_run, subscription, timer,
 };
 use queen_core::options::QueueOptions;
 
@@ -86,13 +86,13 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
             "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed WHERE pid = -$1",
+            "DELETE FROM queen.substitute WHERE qid = $1",
             "DELETE FROM queen.subscription WHERE qid = $1",
             "DELETE FROM queen.dropped_duplicate WHERE qid = $1",
             "DELETE FROM queen.partition WHERE qid = $1",
             "DELETE FROM queen.queue WHERE qid = $1",
         ],
     );
-    substitute::remove_unused(Some(queue.qid));
     queue_summary::forget(tables, queue.qid);
     kept_outcome::erase_results(queue.tenant, &queue.name, None);
     records += dead_letter::purge(queue.tenant, &queue.name, None, deletable)?.count;
