@@ -108,9 +108,7 @@ check "a dead letter after four failures" "order-6 billing 3" \
 
 heading "After the error is corrected, the message moves back into the queue"
 run <<'SQL'
-SELECT queen.dlq_move_v1(id) ->> 'result' AS result
-  FROM queen.dlq('orders', max_rows => 2147483647, max_payload_bytes => 0)
- ORDER BY enqueued_at, "offset";
+SELECT queen.dlq_move_all('orders') ->> 'moved' AS moved;
 SELECT m.payload, queen.ack_lease(m.lease_id) AS acknowledged FROM queen.pop('orders', 'billing') m;
 SQL
 check "no dead letters and no messages left" 0/0 \

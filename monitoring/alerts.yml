@@ -202,6 +202,19 @@ groups:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}A message of {{ $labels.queue }} ({{ $labels.group }}) has violated a policy"
           description: "List them: queen dlq list --queue {{ $labels.queue }} --class policy. Owner {{ $labels.owner }}, runbook {{ $labels.runbook }}."
 
+      - alert: KeysBlocked
+        expr: |
+          max by (queue, group, database) (queen_blocked_keys)
+            * on (queue, database) group_left (owner, runbook, severity) max by (queue, owner, runbook, severity, database) (queen_dlq_queue_info)
+            > 0
+          or (max by (queue, group, database) (queen_blocked_keys) > 0 unless on (queue, database) queen_dlq_queue_info)
+        for: 1m
+        labels:
+          severity: '{{ if $labels.severity }}{{ $labels.severity }}{{ else }}critical{{ end }}'
+        annotations:
+          summary: "{{ with $labels.database }}{{ . }}: {{ end }}Dead letters block {{ $value }} keys of {{ $labels.queue }} ({{ $labels.group }})"
+          description: "Their events wait until somebody acts. The view queen.blocked_keys lists them. Fix the cause, and then run: queen dlq replay --queue {{ $labels.queue }} --group {{ $labels.group }} --blocking --reason WHY --remediation FIX.{{ if $labels.owner }} Owner {{ $labels.owner }}, runbook {{ $labels.runbook }}.{{ end }}"
+
       - alert: DeadLettersOld
         expr: |
           max by (queue, group, database) (queen_dlq_oldest_pending_age_seconds)

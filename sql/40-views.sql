@@ -512,6 +512,94 @@ COMMENT ON COLUMN queen.dlq_partitions.partition_id IS 'Id of the partition.';
 COMMENT ON COLUMN queen.dlq_partitions.dead_letters IS 'Number of pending and approved dead letters of the partition.';
 GRANT SELECT ON queen.dlq_partitions TO queen_viewer, queen_sidecar;
 
+-- Internal: the groups that may have blocked keys. Each such key has a delivery hint at hint_at. No role may select from this view.
+CREATE VIEW queen.blocking_group AS
+SELECT q.tenant, q.qid, q.name AS queue, s.gid, s.name AS consumer_group, h.due_at AS hint_at
+  FROM queen.queue q
+  JOIN queen.subscription s ON s.qid = q.qid
+ CROSS JOIN LATERAL (SELECT w.due_at FROM queen.ready w WHERE w.gid = s.gid AND w.due_at >= '9999-12-31 00:00:00+00'
+                      ORDER BY w.due_at LIMIT 1) h
+ -- After the option was turned off, or a switch to parallel, the next pops free the keys.
+ WHERE CASE WHEN h.due_at = '9999-12-31 00:00:00+00'
+            THEN s.options::jsonb -> 'freesKeys' IS DISTINCT FROM 'true'
+                 AND (SELECT o.options ->> 'parallel' FROM queen.group_option o WHERE o.gid = s.gid) IS DISTINCT FROM 'all' END;
+COMMENT ON VIEW queen.blocking_group IS 'Part of the other views: consumer groups that may have blocked keys.';
+
+-- Internal: the rows of cursor, with the number of messages behind a block. No role may select from this view.
+CREATE VIEW queen.cursor_block AS
+SELECT c.gid, c.pid, c.seq, c.blocked_by,
+       coalesce((SELECT greatest(s.base + s.frames - 1 - a.upto, 0)
+                        - (SELECT count(*) FROM (
+                               SELECT r.at_offset FROM queen.group_replay r
+                                WHERE r.qid = g.qid AND r.pid = c.pid AND r.at_offset > a.upto AND r.consumer_group <> g.name
+                                UNION
+                               SELECT u.replay_at FROM queen.substitute u
+                                WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.name, c.pid) AND u.replay_at > a.upto AND u.taken) replays)
+                   FROM (SELECT base, frames FROM queen.segment WHERE pid = c.pid ORDER BY base DESC LIMIT 1) s,
+                        (SELECT greatest(c.committed, max(upto)) AS upto FROM queen.trimmed WHERE pid = c.pid) a,
+                        queen.subscription g
+                  WHERE g.gid = c.gid AND s.base + s.frames - 1 > c.committed), 0) AS waiting
+  FROM queen.cursor c;
+COMMENT ON VIEW queen.cursor_block IS 'Part of the other views: what blocks a cursor, and how many messages wait behind it.';
+
+-- Internal: the blocked keys of all tenants, for a search by group. No role may select from this view.
+CREATE VIEW queen.blocked_key AS
+SELECT g.tenant, g.gid, g.queue, g.consumer_group, d.partition, d.partition_id, d.id AS dlq_id, d.failed_at AS blocked_since, c.waiting,
+       d.failure_class, d.error_code
+  FROM queen.blocking_group g
+ CROSS JOIN LATERAL (SELECT w.pid FROM queen.ready w WHERE w.gid = g.gid AND w.due_at = g.hint_at ORDER BY w.pid OFFSET 0) h
+ CROSS JOIN LATERAL (SELECT * FROM queen.cursor_block w WHERE w.gid = g.gid AND w.pid = h.pid ORDER BY w.seq DESC LIMIT 1) c
+ CROSS JOIN LATERAL (SELECT w.id, w.partition, w.partition_id, w.failed_at, w.failure_class, w.error_code, w.status
+                       FROM queen.dead_letter_record w WHERE w.id = c.blocked_by OFFSET 0) d
+ WHERE d.status IN ('pending', 'approved');
+COMMENT ON VIEW queen.blocked_key IS 'Part of the other views: the keys that an open dead letter blocks.';
+
+-- Internal: the dead letters that block a key, for a search by id. Further ones of a failed batch have reserved their
+-- places, and block the key next. No role may select from this view.
+CREATE VIEW queen.blocking_dead_letter AS
+SELECT d.id, c.waiting, c.blocked_by = d.id AS blocks_now
+  FROM queen.dead_letter_record d
+ CROSS JOIN LATERAL (SELECT w.gid FROM queen.subscription w WHERE w.qid = d.qid AND w.name = d.consumer_group OFFSET 0) s
+ CROSS JOIN LATERAL (SELECT w.pid FROM queen.partition w WHERE w.partition_id = d.partition_id OFFSET 0) p
+ CROSS JOIN LATERAL (SELECT * FROM queen.cursor_block w WHERE w.gid = s.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
+ WHERE d.status NOT IN ('replayed', 'discarded')
+   AND (c.blocked_by = d.id AND s.gid = ANY (ARRAY(SELECT g.gid FROM queen.blocking_group g))
+        OR EXISTS (SELECT FROM queen.substitute u
+                    WHERE (u.qid, u.consumer_group, u.pid, u.place) = (d.qid, d.consumer_group, p.pid, d.at_offset)
+                      AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0));
+COMMENT ON VIEW queen.blocking_dead_letter IS 'Part of filters and plans: the open dead letters that block a key.';
+
+-- Inherits: dlq_depth since 0.5.0
+CREATE VIEW queen.blocked_keys WITH (security_barrier) AS
+SELECT b.queue, b.consumer_group, b.partition, b.partition_id, b.dlq_id, b.blocked_since, b.waiting, b.failure_class, b.error_code
+  FROM queen.blocked_key b
+ WHERE b.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.blocked_keys IS 'Keys of the current tenant that wait until a dead letter is replayed, repaired or discarded, because of the group option blockOnDeadLetter.';
+COMMENT ON COLUMN queen.blocked_keys.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.blocked_keys.consumer_group IS 'The consumer group for which the key is blocked.';
+COMMENT ON COLUMN queen.blocked_keys.partition IS 'The key, which is the name of its partition.';
+COMMENT ON COLUMN queen.blocked_keys.partition_id IS 'Id of the partition.';
+COMMENT ON COLUMN queen.blocked_keys.dlq_id IS 'Id of the dead letter that blocks the key.';
+COMMENT ON COLUMN queen.blocked_keys.blocked_since IS 'When the message of that dead letter failed.';
+COMMENT ON COLUMN queen.blocked_keys.waiting IS 'Messages that wait behind it, including events of types that the group will ignore.';
+COMMENT ON COLUMN queen.blocked_keys.failure_class IS 'Class of the failure, such as transient.';
+COMMENT ON COLUMN queen.blocked_keys.error_code IS 'Code of the failure, or an empty text.';
+GRANT SELECT ON queen.blocked_keys TO queen_viewer, queen_sidecar;
+
+-- Inherits: dlq_depth since 0.5.0
+CREATE VIEW queen.blocked_groups WITH (security_barrier) AS
+SELECT b.queue, b.consumer_group, count(*) AS keys, sum(b.waiting)::bigint AS waiting, min(b.blocked_since) AS blocked_since
+  FROM queen.blocked_key b
+ WHERE b.tenant = (SELECT queen.current_tenant())
+ GROUP BY b.queue, b.consumer_group;
+COMMENT ON VIEW queen.blocked_groups IS 'Totals of queen.blocked_keys, for each consumer group that has a blocked key.';
+COMMENT ON COLUMN queen.blocked_groups.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.blocked_groups.consumer_group IS 'Name of the consumer group.';
+COMMENT ON COLUMN queen.blocked_groups.keys IS 'Number of blocked keys.';
+COMMENT ON COLUMN queen.blocked_groups.waiting IS 'Messages that wait in these keys.';
+COMMENT ON COLUMN queen.blocked_groups.blocked_since IS 'When the oldest of their dead letters was created.';
+GRANT SELECT ON queen.blocked_groups TO queen_viewer, queen_sidecar;
+
 CREATE VIEW queen.replay_plans WITH (security_barrier) AS
 SELECT p.plan_id,
        CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END AS state,

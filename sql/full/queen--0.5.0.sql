@@ -4352,6 +4352,8 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
 --   Critical from 100, from one a minute, or for the class policy. planId names a running replay that has the oldest or the
 --   newest of them; if it has both, and at least as many messages left, the severity is info.
+-- - keys_blocked: dead letters block `count` keys of a group (see queen.blocked_keys), and `waiting` messages wait behind
+--   them; text has the remedy. Critical from 100 keys, or after an hour.
 -- - failing: at least 10 messages of a group have failed and will be retried; critical from 100. text is the commonest
 --   error among 200 of them; also job.
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
@@ -4632,6 +4634,15 @@ BEGIN
                 CROSS JOIN LATERAL (SELECT i.plan_id FROM queen.replay_item i WHERE i.dlq_id = e.id AND i.state = 'planned' OFFSET 0) i
                  JOIN queen.replay_plan p ON p.plan_id = i.plan_id AND p.state = 'running'
                 GROUP BY p.plan_id ORDER BY has_all DESC LIMIT 1) replay ON true
+         UNION ALL
+        (SELECT CASE WHEN b.keys >= 100 OR b.blocked_since < now - interval '1 hour' THEN critical ELSE warning END,
+                (b.keys + b.waiting) * (1 + 3600 / greatest(extract(epoch FROM now - b.blocked_since), 600)), 0, b.blocked_since, json_build_object(
+                    'kind', 'keys_blocked', 'queue', b.queue, 'group', b.consumer_group, 'count', b.keys, 'waiting', b.waiting,
+                    'since', b.blocked_since,
+                    'text', format('Dead letters block %s key(s) of group %s, and %s event(s) wait behind them. The view queen.blocked_keys '
+                                   'lists them. Fix the cause, and free them with queen dlq replay --blocking, or repair or '
+                                   'discard each dead letter.', b.keys, b.consumer_group, b.waiting))
+           FROM queen.blocked_groups b ORDER BY 1, 2 DESC, b.queue, b.consumer_group LIMIT 10)
          UNION ALL
         SELECT CASE WHEN g.failing >= 100 THEN critical ELSE warning END,
                g.failing * (1 + 3600 / greatest(extract(epoch FROM now - g.failing_since), 600)), 1, g.failing_since, json_build_object(
@@ -5484,6 +5495,7 @@ REVOKE ALL ON FUNCTION queen.dlq_approve_discard(uuid) FROM PUBLIC;
 --   error_code      Count only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Count only dead letters with this fingerprint.
 --   status          Count only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 -- Errors: 22023 (unknown class or status).
 -- Example: SELECT queen.dlq_count('orders', failure_class => 'transient');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many).
@@ -5796,6 +5808,7 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 --   error_code      Export only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Export only dead letters with this fingerprint.
 --   status          Export only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 --   from            Export only dead letters whose message failed at or after this time.
 --   to              Export only dead letters whose message failed before this time.
 --   job             Export only dead letters of this job type.
@@ -5906,6 +5919,7 @@ REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, time
 --   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Select only dead letters with this fingerprint.
 --   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 --   from            Select only dead letters whose message failed at or after this time.
 --   to              Select only dead letters whose message failed before this time.
 --   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
@@ -5941,17 +5955,18 @@ CREATE FUNCTION queen.dlq_failures(
 DECLARE
     me       constant uuid := queen.current_tenant();
     every    constant text[] := ARRAY['pending', 'approved', 'replayed', 'discarded'];
-    chosen   constant text[] := CASE WHEN dlq_failures.status IS NULL THEN every[1:2]
+    blocking constant boolean := dlq_failures.status IS NOT DISTINCT FROM 'blocking';
+    chosen   constant text[] := CASE WHEN dlq_failures.status IS NULL OR blocking THEN every[1:2]
                                      WHEN dlq_failures.status = 'all' THEN every
                                      ELSE ARRAY[dlq_failures.status] END;
-    in_time  constant boolean := dlq_failures."from" IS NOT NULL OR dlq_failures."to" IS NOT NULL;
+    one_by_one constant boolean := blocking OR dlq_failures."from" IS NOT NULL OR dlq_failures."to" IS NOT NULL;
     earliest constant timestamptz := coalesce(dlq_failures."from", '-infinity');
     latest   constant timestamptz := coalesce(dlq_failures."to", 'infinity');
     this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
     previous text[];
 BEGIN
     -- dlq_count checks the filter, and merges the counts if there are many rows.
-    PERFORM queen.dlq_count($1, $2, $3, $4, $5, $6);
+    PERFORM queen.dlq_count($1, $2, $3, $4, $5, nullif($6, 'blocking'));
     IF coalesce(max_rows, 0) < 0 THEN
         RAISE EXCEPTION 'max_rows must not be below 0' USING ERRCODE = '22023';
     END IF;
@@ -5974,11 +5989,12 @@ BEGIN
          GROUP BY t.kind, t.status
         HAVING sum(t.n) > 0),
     counted AS (
-        SELECT t.*, CASE WHEN in_time THEN r.n ELSE t.n END AS messages
+        SELECT t.*, CASE WHEN one_by_one THEN r.n ELSE t.n END AS messages
           FROM tally t
          CROSS JOIN LATERAL (SELECT count(*) AS n FROM queen.dead_letter_record r
-                              WHERE in_time AND r.kind = t.kind AND r.status = t.status
-                                AND r.failed_at >= earliest AND r.failed_at < latest) r),
+                              WHERE one_by_one AND r.kind = t.kind AND r.status = t.status
+                                AND r.failed_at >= earliest AND r.failed_at < latest
+                                AND (NOT blocking OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))) r),
     failure AS (
         SELECT c.kind, min(c.queue) AS queue, min(c.consumer_group) AS consumer_group, min(c.failure_class) AS failure_class,
                min(c.error_code) AS error_code, min(c.fingerprint) AS fingerprint,
@@ -6018,12 +6034,14 @@ BEGIN
              FROM unnest(chosen) s(status)
             CROSS JOIN LATERAL (SELECT r.failed_at FROM queen.dead_letter_record r
                                  WHERE r.kind = p.kind AND r.status = s.status AND r.failed_at >= earliest
+                                   AND (NOT blocking OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
                                  ORDER BY r.failed_at, r.id LIMIT 1) o) oldest ON true
       LEFT JOIN LATERAL (
            SELECT o.*
              FROM unnest(chosen) s(status)
             CROSS JOIN LATERAL (SELECT r.id, r.failed_at, r.error, r.job FROM queen.dead_letter_record r
                                  WHERE r.kind = p.kind AND r.status = s.status AND r.failed_at < latest
+                                   AND (NOT blocking OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
                                  ORDER BY r.failed_at DESC, r.id DESC LIMIT 1) o
             ORDER BY o.failed_at DESC, o.id DESC LIMIT 1) newest ON true
       LEFT JOIN LATERAL (
@@ -6056,6 +6074,7 @@ REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, ti
 --   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Return only dead letters with this fingerprint.
 --   status          Return only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 --   from            Return only dead letters whose message failed at or after this time.
 --   to              Return only dead letters whose message failed before this time.
 --   after           The page_cursor of the last dead letter on the previous page. NULL returns the first page.
@@ -6091,6 +6110,36 @@ COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamp
 Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
 REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
 
+-- functions/dead_letters/dlq_move_all.sql
+
+-- Replays all pending dead letters of a queue, and keeps their order within each key.
+--
+-- It moves each one as queen.dlq_move_v1 does, in one transaction. A message that has failed again after a replay keeps
+-- the place of its original. For thousands of dead letters, prefer queen.dlq_plan, which has a rate and a canary.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Replay only the dead letters of this consumer group. NULL means all groups.
+--   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}.
+-- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
+--         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
+-- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.
+-- Example: SELECT queen.dlq_move_all('orders');
+-- Tables: Those of queen.dlq_move_v1.
+-- Locks: The dead letters, then their partitions, until the transaction ends.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.dlq_move_all('orders', 'nobody');
+CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_dlq_move_all';
+
+COMMENT ON FUNCTION queen.dlq_move_all(text, text, jsonb) IS
+'Replays all pending dead letters of a queue, and keeps their order within each key.
+Example: SELECT queen.dlq_move_all(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
+
 -- functions/dead_letters/dlq_move_v1.sql
 
 -- Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
@@ -6099,8 +6148,9 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 -- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
 -- who gets it: only the group that has failed, or every group. In another queue, every group gets it.
 --
--- Messages arrive in the order of the calls. queen.dlq lists the newest failure first, so sort its rows as in the example.
--- Keep the call in the select list, because PostgreSQL runs a function in the FROM clause before it sorts.
+-- Messages arrive in the order of the calls, so replay several with queen.dlq_move_all. If the replay comes after newer
+-- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that
+-- blocks its key is delivered before the newer messages.
 --
 -- The name has a version number, because programs depend on the form of the result. Another form would get a new
 -- function.
@@ -6121,7 +6171,7 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
 --         paused or canary_done).
--- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq('orders', max_rows => 2147483647, max_payload_bytes => 0) ORDER BY enqueued_at, "offset";
+-- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no
@@ -6134,7 +6184,7 @@ CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_pa
 
 COMMENT ON FUNCTION queen.dlq_move_v1(uuid, text, text) IS
 'Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
-Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq(''orders'', max_rows => 2147483647, max_payload_bytes => 0) ORDER BY enqueued_at, "offset";';
+Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list(''orders'', max_rows => 1);';
 REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_note.sql
@@ -6255,7 +6305,8 @@ REVOKE ALL ON FUNCTION queen.dlq_reject_discard(uuid) FROM PUBLIC;
 --
 -- The new message has its own id, the transaction id `repair:<uuid>`, and headers with the ids of the original. A
 -- consumer that passes the original's id to queen.process_once skips it if it has processed the original. The dead
--- letter gets the status replayed, and the audit log the hashes of both payloads.
+-- letter gets the status replayed, and the audit log the hashes of both payloads. Like queen.dlq_move_v1, the call warns
+-- if the repair comes after newer messages of its key.
 --
 -- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. After the approval, call
 -- queen.dlq_send_repair, or pass the same payload, byte for byte, and the same destination. The repair completes the plan.
@@ -6561,11 +6612,13 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --   letter stays, with the status replayed. One that cannot be replayed is counted, and the plan goes on.
 -- - In each second, it replays at most 10 % more than rate. It uses this margin to make up for at most ten seconds of
 --   an interruption.
--- - A replayed message comes after the newer ones of its partition. It has the headers `x-causation-id` and
---   `x-original-transaction-id` with the ids of the original, and `x-replay-hops` with the number of replays.
+-- - A replayed message comes after the newer ones of its partition, unless its dead letter blocks the key. It has the
+--   headers `x-causation-id` and `x-original-transaction-id` with the ids of the original, and `x-replay-hops` with the
+--   number of replays.
+-- - The dead letters of an ordered partition keep their order, also one that has failed again after a replay.
 --
--- A dead letter is overtaken if its group has processed or skipped a later message of the same ordered partition, not
--- counting dead letters that were not replayed. Its replay breaks the order.
+-- A dead letter is overtaken if its group has handled a newer message of the same ordered partition. Its replay breaks
+-- the order.
 --
 -- Arguments:
 --   reason        Why the messages failed. Must not be blank.
@@ -6577,6 +6630,7 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
 --                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
+--                 {"blocking": true} selects those that block their key.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
 --   rate          Replay this many messages per second, 0.0001 to 100000.
@@ -6592,7 +6646,8 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
 --                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash", "replayTo", "failedGroups", "otherGroups", "conflatingGroups", "sample"}.
+--         "digest", "expiresAt", "repairHash", "replayTo", "failedGroups", "otherGroups", "conflatingGroups",
+--         "blockedKeys", "waitingEvents", "warnings", "sample"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
@@ -6604,11 +6659,13 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --           the originals; see queen.process_once. The sample has up to 20, as {"queue", "consumerGroup"}.
 --         - conflatingGroups: in the same form, the groups with conflation that get messages of the plan. Each gets the
 --           newest message of the partition first, if it has not yet, and the older, replayed one after it.
+--         - blockedKeys: how many of the dead letters block their key. waitingEvents counts the messages behind them, which
+--           rate does not limit.
+--         - warnings: texts, if groups that rely on order get another group's replay, or a blocked key's replay goes elsewhere.
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
---           later messages in `later`. Only the first 10000 dead letters are checked, which takes at most about a
---           second.
+--           later messages in `later`. Only the first 10000 dead letters are checked.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
 --         contains "[REDACTED]"); QN003 (repair is too large);
 --         QN010 (the filter must read an encrypted payload, and the keys are invalid).
@@ -6708,6 +6765,8 @@ DECLARE
     held    bigint;
     late    jsonb;
     audience jsonb;
+    blocks  jsonb;
+    warning text;
 BEGIN
     IF btrim(coalesce(dlq_plan_for.reason, '')) = '' OR btrim(coalesce(dlq_plan_for.remediation, '')) = '' THEN
         RAISE EXCEPTION 'reason and remediation must not be blank' USING ERRCODE = '22023';
@@ -6767,10 +6826,6 @@ BEGIN
     audience := queen.replay_audience(plan.sources);
     IF replay_to = 'group' AND audience ->> 'replayTo' <> 'group' AND chosen <> '{}' THEN
         RAISE EXCEPTION 'a replay to another queue reaches all groups there, so replay_to cannot be group' USING ERRCODE = '22023';
-    END IF;
-    IF repair IS NOT NULL AND audience ->> 'replayTo' = 'group' THEN
-        RAISE NOTICE 'only the group that has failed gets the repair; a later group, such as one for a rebuild, gets the original'
-              USING HINT = 'To repair it for all, plan with queen.dlq_plan_for(''all'', ...).';
     END IF;
     SELECT coalesce(jsonb_agg(jsonb_build_object(
                'dlqId', r.id, 'queue', r.queue, 'partition', r.partition, 'consumerGroup', r.consumer_group,
@@ -6836,6 +6891,15 @@ BEGIN
     plan.digest := queen.replay_digest(plan, chosen);
     plan.next_n := 0; plan.moved := 0; plan.duplicate := 0; plan.failed := 0; plan.gone := 0; plan.refused := 0;
     plan.recent_at := '{}'; plan.recent_n := '{}';
+    blocks := queen.replay_blocks(plan, chosen);
+    FOR warning IN SELECT jsonb_array_elements_text(blocks -> 'warnings') LOOP
+        RAISE WARNING '%', warning;
+    END LOOP;
+    -- A rebuild follows the repair of a blocked key.
+    IF repair IS NOT NULL AND audience ->> 'replayTo' = 'group' AND blocks -> 'blockedKeys' = '0' THEN
+        RAISE NOTICE 'only the group that has failed gets the repair; a later group, such as one for a rebuild, gets the original'
+              USING HINT = 'To repair it for all, plan with queen.dlq_plan_for(''all'', ...).';
+    END IF;
     IF NOT coalesce(dry_run, false) THEN
         INSERT INTO queen.replay_plan SELECT (plan).*;
         INSERT INTO queen.replay_item (plan_id, n, dlq_id, consumer_group)
@@ -6853,7 +6917,7 @@ BEGIN
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
         'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
-        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || audience || coalesce(late, '{}');
+        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || audience || blocks || coalesce(late, '{}');
 END
 $$;
 
@@ -6888,7 +6952,6 @@ CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NUL
     AS $$
 #variable_conflict use_column
 DECLARE
-    now    constant timestamptz := clock_timestamp();
     canary int;
 BEGIN
     SELECT p.canary INTO canary FROM queen.replay_plan p
@@ -6908,11 +6971,6 @@ BEGIN
          ORDER BY i.n
          LIMIT max_rows),
     destination AS MATERIALIZED (SELECT DISTINCT to_partition_id, consumer_group FROM item WHERE is_there),
-    place AS MATERIALIZED (
-        SELECT s.* FROM destination d
-         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
-         CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w
-                              WHERE w.partition_id = d.to_partition_id AND w.consumer_group = d.consumer_group OFFSET 0) s),
     -- The dead letters of all destination partitions. Read each partition only once, because it can have many.
     again AS MATERIALIZED (
         SELECT r.id, r.partition_id, r.consumer_group, r.at_offset
@@ -6924,15 +6982,11 @@ BEGIN
                 WHERE e.dlq_id = i.dlq_id AND e.plan_id = i.plan_id AND e.detail ? 'originalTransactionId' LIMIT 1)),
            i.state, i.n < canary, i.done_at, i.error, q.name::text, t.name::text, i.to_partition_id, i.at_offset,
            CASE WHEN NOT i.is_there THEN NULL
-                WHEN i.failed_again OR a.id IS NOT NULL THEN 'failed_again'
+                WHEN i.failed_again OR a.id IS NOT NULL OR s.outcome IN ('dead', 'cancelled', 'expired') THEN 'failed_again'
                 WHEN (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
                        WHERE o.gid = g.gid AND o.pid = t.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) THEN 'failed_again'
-                WHEN g.gid IS NULL THEN 'unknown'
-                WHEN d.is_leased IS NOT NULL THEN CASE WHEN d.is_leased THEN 'in_progress' ELSE 'waiting' END
-                WHEN c.unconfirmed @> i.at_offset THEN 'waiting'
-                WHEN c.passed >= i.at_offset THEN 'processed'
-                WHEN EXISTS (SELECT FROM queen.trimmed m WHERE m.pid = t.pid AND m.upto >= i.at_offset) THEN 'unknown'
-                WHEN c.expires_at > now AND c.batch_end >= i.at_offset THEN 'in_progress'
+                WHEN s.state IS NULL OR s.state = 'removed' THEN 'unknown'
+                WHEN s.state IN ('processed', 'in_progress') THEN s.state
                 ELSE 'waiting' END,
            a.id
       FROM item i
@@ -6942,11 +6996,7 @@ BEGIN
       LEFT JOIN queen.subscription g ON g.qid = t.qid AND g.name = i.consumer_group
       LEFT JOIN again a ON i.is_there AND a.partition_id = i.to_partition_id AND a.consumer_group = i.consumer_group
                        AND a.at_offset = i.at_offset
-      LEFT JOIN place c ON c.partition_id = i.to_partition_id AND c.gid = g.gid
-      LEFT JOIN LATERAL (SELECT w.lease_id IS NOT NULL AND w.due_at > now AS is_leased FROM queen.delivery w
-                          WHERE c.is_parallel AND w.gid = g.gid AND w.pid = t.pid
-                            AND i.at_offset BETWEEN w.first_offset AND w.last_offset
-                          LIMIT 1) d ON true
+      LEFT JOIN LATERAL queen.offset_state(g.gid, t.pid, i.at_offset) s ON true
      ORDER BY i.n;
 END
 $$;
@@ -7807,11 +7857,11 @@ BEGIN
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group drop_consumer_group drop_queue erase run_jobs_now run_now'),
-        (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
+        (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
         (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
-        (10, 'For library authors', 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate'),
+        (10, 'For library authors', 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate count_blocked_keys'),
         (11, 'For the console', 'find_jobs find_names group_lag history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
         (12, 'For the sidecar', 'shorten_texts')),
     listed(n, title, place, name) AS (
@@ -8128,6 +8178,33 @@ COMMENT ON FUNCTION queen.begin_once(text, uuid[], text) IS
 'Tells an exactly-once handler which of its messages are new. Call it first in the handler''s transaction.
 Example: SELECT queen.begin_once(''billing'', ARRAY[message_id], ''billing'') FROM queen.pop(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
+
+-- functions/libraries/count_blocked_keys.sql
+
+-- Counts the keys of a consumer group that a dead letter blocks. A worker asks this for its log.
+--
+-- The view queen.blocked_keys lists them. The cost grows only with their number.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
+-- Result: Their number, or 0 if the queue or the group does not exist.
+-- Errors: QN001 (invalid name).
+-- Example: SELECT queen.count_blocked_keys('orders', 'billing');
+-- Tables: queen.ready, queen.cursor, queen.dead_letter_record (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: pop, pop_events, pop_jobs since 0.5.0
+CREATE FUNCTION queen.count_blocked_keys(queue text, consumer_group text DEFAULT NULL)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_count_blocked_keys';
+
+COMMENT ON FUNCTION queen.count_blocked_keys(text, text) IS
+'Counts the keys of a consumer group that a dead letter blocks. A worker asks this for its log.
+Example: SELECT queen.count_blocked_keys(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 
 -- functions/libraries/declare_events.sql
 
@@ -10300,51 +10377,26 @@ REVOKE ALL ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath
 
 -- functions/internal/dlq_overtaken.sql
 
--- Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
+-- Part of other functions: returns dead letters whose group has already handled newer messages of the same partition.
 --
--- The later messages are those between the dead letter and the last message that the group has settled. Messages that are
--- themselves dead letters of the group are not counted, unless they were replayed. Messages that the group has skipped are
--- counted. The function ignores partitions that the group reads in parallel, because they have no order.
+-- docs/reference/dead-letters.md says which messages count. Dead letters of parallel partitions, and those that block
+-- their key, are never overtaken.
 --
 -- Arguments:
 --   ids  Ids of dead letters.
--- Result: The id of each of these dead letters that has later messages, and their number.
+-- Result: The id of each overtaken dead letter, and the number of newer messages. The partitions share a budget of 10,000
+--         handled messages, beyond which that number is an upper bound.
 -- Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;
--- Tables: queen.dead_letter_record, and those of the view stored_position (read). Reads all dead letters of the
---         partitions, once.
+-- Tables: queen.dead_letter_record, queen.cursor, queen.segment, queen.outcome, queen.ignored_event, and those of
+--         first_place (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
     RETURNS TABLE (id uuid, later bigint)
-    LANGUAGE sql STABLE ROWS 1000
-    SET search_path = pg_catalog, pg_temp
-    SET jit = off
-    -- If one partition has nearly all dead letters, the planner expects this of each partition, and would read the whole table.
-    SET enable_seqscan = off
-    AS $$
-    WITH place AS MATERIALIZED (
-        SELECT d.partition_id, d.consumer_group, c.committed
-          FROM (SELECT DISTINCT r.partition_id, r.consumer_group
-                  FROM unnest($1) i(id) JOIN queen.dead_letter_record r ON r.id = i.id) d
-         CROSS JOIN LATERAL (SELECT w.passed AS committed FROM queen.stored_position w
-                              WHERE w.partition_id = d.partition_id AND w.consumer_group = d.consumer_group
-                                AND NOT w.is_parallel OFFSET 0) c),
-    dead AS (
-        -- Do not join with the ids, because the planner could compare each dead letter with each id.
-        SELECT r.id, r.id IN (SELECT unnest($1)) AS is_chosen,
-               p.committed - r.at_offset
-                     - count(*) FILTER (WHERE r.status <> 'replayed')
-                       OVER (PARTITION BY r.partition_id, r.consumer_group ORDER BY r.at_offset DESC
-                             ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS later
-          FROM place p
-         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
-         CROSS JOIN LATERAL (SELECT w.id, w.partition_id, w.consumer_group, w.at_offset, w.status FROM queen.dead_letter_record w
-                              WHERE w.partition_id = p.partition_id AND w.consumer_group = p.consumer_group OFFSET 0) r
-         WHERE r.at_offset <= p.committed)
-    SELECT d.id, d.later FROM dead d WHERE d.later > 0 AND d.is_chosen
-$$;
+    LANGUAGE c STABLE STRICT PARALLEL UNSAFE COST 1000 ROWS 1000
+    AS 'MODULE_PATHNAME', 'queen_dlq_overtaken';
 
 COMMENT ON FUNCTION queen.dlq_overtaken(uuid[]) IS
-'Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
+'Part of other functions: returns dead letters whose group has already handled newer messages of the same partition.
 Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;';
 REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[]) FROM PUBLIC;
 
@@ -10412,9 +10464,11 @@ REVOKE ALL ON FUNCTION queen.dlq_record_reveal(uuid[]) FROM PUBLIC;
 --                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
 --                job, error (a part of its text, in any case),
 --                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
---                no leaves out dead letters that queen.dlq_overtaken returns.
+--                no leaves out dead letters that queen.dlq_overtaken returns. blocking, with the value true, selects those
+--                that block their key.
 --   max_records  Return at most this many records.
--- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
+-- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed. Within a
+--         partition, queen.first_place decides.
 -- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key; payload never
 --         reads the payload),
 --         22007 (from or to is no time, or is ambiguous).
@@ -10443,13 +10497,16 @@ BEGIN
     IF jsonb_typeof(filter) <> 'object' OR filter = '{}' THEN
         RAISE EXCEPTION 'filter must be an object with at least one key' USING ERRCODE = '22023';
     END IF;
-    SELECT k.key INTO bad FROM jsonb_each(filter) k
+    IF filter -> 'blocking' NOT IN ('true', '"true"') THEN
+        RAISE EXCEPTION 'the only value of the key "blocking" is true' USING ERRCODE = '22023';
+    END IF;
+    SELECT k.key INTO bad FROM jsonb_each(filter - 'blocking') k
      WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to', 'payload', 'overtaken')
         OR jsonb_typeof(k.value) <> 'string';
     IF FOUND THEN
         RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
               USING ERRCODE = '22023',
-                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload and overtaken.';
+                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload, overtaken and blocking.';
     END IF;
     IF filter ->> 'overtaken' <> 'no' THEN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
@@ -10478,7 +10535,8 @@ BEGIN
     END IF;
     RETURN QUERY
     WITH matching AS (
-        SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group
+        SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group, r.message_id,
+               r.transaction_id LIKE ANY ('{dlq:%,repair:%}') AS may_be_replay
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
@@ -10492,19 +10550,31 @@ BEGIN
            AND (filter ->> 'error' IS NULL OR strpos(lower(r.error), lower(filter ->> 'error')) > 0)
            AND (since IS NULL OR r.failed_at >= since)
            AND (until IS NULL OR r.failed_at < until)
+           AND (filter ->> 'blocking' IS NULL OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
            -- Check the payload last, because this is slow: it has to be decrypted and parsed.
            AND CASE WHEN path IS NULL THEN true
                     ELSE coalesce(jsonb_path_query_first(
                                       (queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path, silent => true)
                                   NOT IN ('false', 'null'), false) END
          -- Only the filter by overtaken needs all dead letters that match the other keys.
-         LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END)
-    SELECT row_number() OVER (ORDER BY s.enqueued_at, s.partition_id, s.at_offset, s.id), s.id,
-           s.consumer_group::text
-      FROM (SELECT m.* FROM matching m
-             WHERE filter ->> 'overtaken' IS NULL
-                OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
-             LIMIT max_records) s;
+         LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END),
+    placed AS (
+        SELECT s.*, coalesce(f.first_id, s.message_id) AS first_id, coalesce(f.first_offset, s.at_offset) AS first_offset,
+               bool_or(s.may_be_replay AND f.first_offset IS NULL) OVER (PARTITION BY s.partition_id) AS lacks_offsets
+          FROM (SELECT m.* FROM matching m
+                 WHERE filter ->> 'overtaken' IS NULL
+                    OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
+                 LIMIT max_records) s
+          LEFT JOIN LATERAL (SELECT * FROM queen.first_place(s.partition_id, s.consumer_group, s.message_id, s.at_offset)
+                              WHERE s.may_be_replay OFFSET 0) f ON true),
+    -- Where an offset is unknown, the times in the ids give the order. A message that has failed again takes the turn of
+    -- the first one that must follow it. Without one it stays at the end, and so does not fail the next canary, too.
+    timed AS (
+        SELECT p.id, p.consumer_group, p.partition_id, min(p.enqueued_at) OVER newest_first AS turn, row_number() OVER newest_first AS age
+          FROM placed p
+        WINDOW newest_first AS (PARTITION BY p.partition_id
+                                ORDER BY CASE WHEN p.lacks_offsets THEN p.first_id END DESC, p.first_offset DESC, p.id DESC))
+    SELECT row_number() OVER (ORDER BY t.turn, t.partition_id, t.age DESC), t.id, t.consumer_group::text FROM timed t;
 END
 $$;
 
@@ -10561,6 +10631,68 @@ COMMENT ON FUNCTION queen.event_types_at(uuid, bigint[], boolean) IS
 'Part of key_history: returns the types of stored events.
 Example: SELECT t.* FROM queen.partitions p, queen.event_types_at(p.partition_id, ''{0}'', true) t;';
 REVOKE ALL ON FUNCTION queen.event_types_at(uuid, bigint[], boolean) FROM PUBLIC;
+
+-- functions/internal/first_place.sql
+
+-- Part of other functions: returns where a replayed message has first stood in its partition.
+--
+-- It follows the audit log back through the group's own replays within the partition. Another group's replay, or one from
+-- elsewhere, is a new message. So is every replay in a partition that the group reads in parallel.
+--
+-- Arguments:
+--   in_partition  Id of the partition.
+--   of_group      Name of the consumer group.
+--   message_id    Id of the message.
+--   at_offset     Its offset.
+-- Result: Id and offset of the first message. The offset is NULL if a release up to 0.4.0 has replayed that message, and
+--         both it and its dead letter are deleted.
+-- Example: SELECT queen.first_place(partition_id, consumer_group, message_id, at_offset) FROM queen.dead_letter_record;
+-- Tables: queen.dlq_event, queen.dead_letter_record, and those of locate_message and the view stored_position (read).
+-- Locks: None.
+CREATE FUNCTION queen.first_place(in_partition uuid, of_group text, message_id uuid, at_offset bigint)
+    RETURNS TABLE (first_id uuid, first_offset bigint)
+    LANGUAGE plpgsql STABLE ROWS 1
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    SET enable_seqscan = off
+    AS $$
+DECLARE
+    is_ordered constant boolean := NOT EXISTS (
+        SELECT FROM queen.stored_position w WHERE w.partition_id = in_partition AND w.consumer_group = of_group AND w.is_parallel);
+    replay         queen.dlq_event;
+    from_id        uuid;
+    from_partition uuid;
+    from_offset    bigint;
+BEGIN
+    first_id := message_id;
+    first_offset := at_offset;
+    WHILE is_ordered LOOP
+        SELECT e.* INTO replay FROM queen.dlq_event e
+         WHERE e.detail ? 'messageId' AND e.detail ->> 'messageId' = first_id::text
+           AND e.action IN ('replay_moved', 'moved', 'repaired') AND e.consumer_group = of_group
+           AND e.detail ->> 'toQueue' = e.queue AND NOT e.detail ? 'fromPartition';
+        EXIT WHEN NOT FOUND;
+        from_id := replay.detail ->> 'originalMessageId';
+        from_offset := replay.detail ->> 'fromOffset';
+        -- Releases up to 0.4.0 have not recorded fromOffset, and those up to 0.3.0 no fromPartition.
+        IF from_offset IS NULL THEN
+            SELECT r.partition_id, r.at_offset INTO from_partition, from_offset FROM queen.dead_letter_record r WHERE r.id = replay.dlq_id;
+            IF NOT FOUND THEN
+                SELECT m.partition_id, m.at_offset INTO from_partition, from_offset FROM queen.locate_message(replay.queue, from_id) m;
+            END IF;
+            EXIT WHEN from_partition <> in_partition;
+        END IF;
+        first_id := from_id;
+        first_offset := from_offset;
+    END LOOP;
+    RETURN NEXT;
+END
+$$;
+
+COMMENT ON FUNCTION queen.first_place(uuid, text, uuid, bigint) IS
+'Part of other functions: returns where a replayed message has first stood in its partition.
+Example: SELECT queen.first_place(partition_id, consumer_group, message_id, at_offset) FROM queen.dead_letter_record;';
+REVOKE ALL ON FUNCTION queen.first_place(uuid, text, uuid, bigint) FROM PUBLIC;
 
 -- functions/internal/hold_reason.sql
 
@@ -11418,6 +11550,51 @@ COMMENT ON FUNCTION queen.replay_audience(jsonb) IS
 Example: SELECT queen.replay_audience(sources) FROM queen.replay_plan;';
 REVOKE ALL ON FUNCTION queen.replay_audience(jsonb) FROM PUBLIC;
 
+-- functions/internal/replay_blocks.sql
+
+-- Part of dlq_plan: says what a plan means for blocked keys.
+--
+-- Arguments:
+--   plan  The row of the replay plan.
+--   ids   The ids of its dead letters.
+-- Result: The members blockedKeys, waitingEvents and warnings of the result of queen.dlq_plan.
+-- Example: SELECT queen.replay_blocks(p, ARRAY[]::uuid[]) FROM queen.replay_plan p;
+-- Tables: Those of the view blocked_keys.
+-- Locks: None.
+CREATE FUNCTION queen.replay_blocks(plan queen.replay_plan, ids uuid[])
+    RETURNS jsonb
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    WITH blocked AS (
+        SELECT count(*) AS keys, coalesce(sum(b.waiting), 0) AS waiting,
+               count(*) FILTER (WHERE r.queue <> $1.to_queue OR r.partition <> $1.to_partition) AS elsewhere
+          FROM unnest($2) i(id)
+         CROSS JOIN LATERAL (SELECT w.queue, w.partition FROM queen.dead_letter_record w WHERE w.id = i.id OFFSET 0) r
+         CROSS JOIN LATERAL (SELECT w.waiting FROM queen.blocking_dead_letter w WHERE w.id = i.id AND w.blocks_now OFFSET 0) b
+         WHERE EXISTS (SELECT FROM queen.blocking_group g WHERE g.tenant = $1.tenant)),
+    -- Groups that rely on order, and get another group's replay.
+    bystander AS (
+        SELECT FROM jsonb_to_recordset($1.sources) f (queue text, "consumerGroup" text, "replayTo" text)
+          JOIN queen.queue q ON q.tenant = $1.tenant AND q.name = f.queue
+          JOIN queen.subscription s ON s.qid = q.qid AND s.name <> f."consumerGroup"
+         WHERE f."replayTo" IS NULL AND coalesce($1.to_queue, f.queue) = f.queue
+           AND (s.options::jsonb ->> 'blockOnDeadLetter' = 'true' OR (SELECT b.keys > 0 FROM blocked b)))
+    SELECT jsonb_build_object('blockedKeys', b.keys, 'waitingEvents', b.waiting, 'warnings', array_remove(ARRAY[
+               CASE WHEN EXISTS (SELECT FROM bystander)
+                    THEN 'other groups get each replay as the newest event of its key, and it frees none of their blocked keys' END,
+               CASE WHEN b.elsewhere > 0
+                    THEN format('%s blocked key(s) will go on without the failed event, because its replay goes to another queue or key',
+                                b.elsewhere) END], NULL))
+      FROM blocked b
+$$;
+
+COMMENT ON FUNCTION queen.replay_blocks(queen.replay_plan, uuid[]) IS
+'Part of dlq_plan: says what a plan means for blocked keys.
+Example: SELECT queen.replay_blocks(p, ARRAY[]::uuid[]) FROM queen.replay_plan p;';
+REVOKE ALL ON FUNCTION queen.replay_blocks(queen.replay_plan, uuid[]) FROM PUBLIC;
+
 -- functions/internal/replay_canary.sql
 
 -- Part of other functions: returns the outcomes of the first messages of a replay plan.
@@ -11440,35 +11617,25 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
     SET search_path = pg_catalog, pg_temp
     SET jit = off
     AS $$
-    WITH item AS MATERIALIZED (
-        SELECT i.* FROM queen.replay_item i WHERE i.plan_id = $1 AND i.n < $2),
-    place AS MATERIALIZED (
-        SELECT p.partition_id, g.consumer_group, g.settled, g.gid, g.pid, g.is_parallel, g.passed, g.unconfirmed
-          FROM (SELECT DISTINCT to_partition_id FROM item) t
-          JOIN queen.partition p ON p.partition_id = t.to_partition_id
-         -- Add OFFSET 0, because the planner would otherwise compute the positions in all partitions for each row.
-         CROSS JOIN LATERAL (SELECT * FROM queen.group_position w
-                              WHERE w.pid = p.pid AND w.gid IS NOT NULL OFFSET 0) g),
-    seen AS (
+    WITH seen AS MATERIALIZED (
         SELECT i.state,
                i.state IN ('moved', 'duplicate') AS there,
                i.failed_again OR
+               -- offset_state also sees a failure that is newer than this statement's snapshot.
+               (s.outcome IN ('dead', 'cancelled', 'expired')) IS TRUE OR
                (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
-                 WHERE o.gid = p.gid AND o.pid = p.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) IS TRUE OR
+                 WHERE o.gid = g.gid AND o.pid = p.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) IS TRUE OR
                EXISTS (SELECT FROM queen.dead_letter_record r
                         WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
                           AND r.at_offset = i.at_offset) AS again,
-               (p.settled >= i.at_offset
+               (s.state IN ('processed', 'removed')
                 -- Housekeeping removes the partition only when it is empty, and the plan has ended.
-                OR NOT EXISTS (SELECT FROM queen.partition t WHERE t.partition_id = i.to_partition_id)
-                   AND (SELECT l.ended_at IS NOT NULL FROM queen.replay_plan l WHERE l.plan_id = $1)
-                -- A parallel partition settles its messages in any order.
-                OR p.is_parallel AND p.passed >= i.at_offset AND (p.unconfirmed @> i.at_offset) IS NOT TRUE
-                   AND NOT EXISTS (SELECT FROM queen.delivery d
-                                    WHERE d.gid = p.gid AND d.pid = p.pid
-                                      AND i.at_offset BETWEEN d.first_offset AND d.last_offset)) IS TRUE AS settled
-          FROM item i
-          LEFT JOIN place p ON p.partition_id = i.to_partition_id AND p.consumer_group = i.consumer_group)
+                OR p.pid IS NULL AND (SELECT l.ended_at IS NOT NULL FROM queen.replay_plan l WHERE l.plan_id = $1)) IS TRUE AS settled
+          FROM queen.replay_item i
+          LEFT JOIN LATERAL (SELECT w.pid, w.qid FROM queen.partition w WHERE w.partition_id = i.to_partition_id OFFSET 0) p ON true
+          LEFT JOIN queen.subscription g ON g.qid = p.qid AND g.name = i.consumer_group
+          LEFT JOIN LATERAL queen.offset_state(g.gid, p.pid, i.at_offset) s ON true
+         WHERE i.plan_id = $1 AND i.n < $2)
     SELECT jsonb_build_object(
         'size', count(*),
         'replayed', count(*) FILTER (WHERE state = 'moved'),
@@ -12503,6 +12670,92 @@ COMMENT ON COLUMN queen.dlq_partitions.queue IS 'Queue name.';
 COMMENT ON COLUMN queen.dlq_partitions.partition_id IS 'Id of the partition.';
 COMMENT ON COLUMN queen.dlq_partitions.dead_letters IS 'Number of pending and approved dead letters of the partition.';
 
+-- Internal: the groups that may have blocked keys. Each such key has a delivery hint at hint_at. No role may select from this view.
+CREATE VIEW queen.blocking_group AS
+SELECT q.tenant, q.qid, q.name AS queue, s.gid, s.name AS consumer_group, h.due_at AS hint_at
+  FROM queen.queue q
+  JOIN queen.subscription s ON s.qid = q.qid
+ CROSS JOIN LATERAL (SELECT w.due_at FROM queen.ready w WHERE w.gid = s.gid AND w.due_at >= '9999-12-31 00:00:00+00'
+                      ORDER BY w.due_at LIMIT 1) h
+ -- After the option was turned off, or a switch to parallel, the next pops free the keys.
+ WHERE CASE WHEN h.due_at = '9999-12-31 00:00:00+00'
+            THEN s.options::jsonb -> 'freesKeys' IS DISTINCT FROM 'true'
+                 AND (SELECT o.options ->> 'parallel' FROM queen.group_option o WHERE o.gid = s.gid) IS DISTINCT FROM 'all' END;
+COMMENT ON VIEW queen.blocking_group IS 'Part of the other views: consumer groups that may have blocked keys.';
+
+-- Internal: the rows of cursor, with the number of messages behind a block. No role may select from this view.
+CREATE VIEW queen.cursor_block AS
+SELECT c.gid, c.pid, c.seq, c.blocked_by,
+       coalesce((SELECT greatest(s.base + s.frames - 1 - a.upto, 0)
+                        - (SELECT count(*) FROM (
+                               SELECT r.at_offset FROM queen.group_replay r
+                                WHERE r.qid = g.qid AND r.pid = c.pid AND r.at_offset > a.upto AND r.consumer_group <> g.name
+                                UNION
+                               SELECT u.replay_at FROM queen.substitute u
+                                WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.name, c.pid) AND u.replay_at > a.upto AND u.taken) replays)
+                   FROM (SELECT base, frames FROM queen.segment WHERE pid = c.pid ORDER BY base DESC LIMIT 1) s,
+                        (SELECT greatest(c.committed, max(upto)) AS upto FROM queen.trimmed WHERE pid = c.pid) a,
+                        queen.subscription g
+                  WHERE g.gid = c.gid AND s.base + s.frames - 1 > c.committed), 0) AS waiting
+  FROM queen.cursor c;
+COMMENT ON VIEW queen.cursor_block IS 'Part of the other views: what blocks a cursor, and how many messages wait behind it.';
+
+-- Internal: the blocked keys of all tenants, for a search by group. No role may select from this view.
+CREATE VIEW queen.blocked_key AS
+SELECT g.tenant, g.gid, g.queue, g.consumer_group, d.partition, d.partition_id, d.id AS dlq_id, d.failed_at AS blocked_since, c.waiting,
+       d.failure_class, d.error_code
+  FROM queen.blocking_group g
+ CROSS JOIN LATERAL (SELECT w.pid FROM queen.ready w WHERE w.gid = g.gid AND w.due_at = g.hint_at ORDER BY w.pid OFFSET 0) h
+ CROSS JOIN LATERAL (SELECT * FROM queen.cursor_block w WHERE w.gid = g.gid AND w.pid = h.pid ORDER BY w.seq DESC LIMIT 1) c
+ CROSS JOIN LATERAL (SELECT w.id, w.partition, w.partition_id, w.failed_at, w.failure_class, w.error_code, w.status
+                       FROM queen.dead_letter_record w WHERE w.id = c.blocked_by OFFSET 0) d
+ WHERE d.status IN ('pending', 'approved');
+COMMENT ON VIEW queen.blocked_key IS 'Part of the other views: the keys that an open dead letter blocks.';
+
+-- Internal: the dead letters that block a key, for a search by id. Further ones of a failed batch have reserved their
+-- places, and block the key next. No role may select from this view.
+CREATE VIEW queen.blocking_dead_letter AS
+SELECT d.id, c.waiting, c.blocked_by = d.id AS blocks_now
+  FROM queen.dead_letter_record d
+ CROSS JOIN LATERAL (SELECT w.gid FROM queen.subscription w WHERE w.qid = d.qid AND w.name = d.consumer_group OFFSET 0) s
+ CROSS JOIN LATERAL (SELECT w.pid FROM queen.partition w WHERE w.partition_id = d.partition_id OFFSET 0) p
+ CROSS JOIN LATERAL (SELECT * FROM queen.cursor_block w WHERE w.gid = s.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
+ WHERE d.status NOT IN ('replayed', 'discarded')
+   AND (c.blocked_by = d.id AND s.gid = ANY (ARRAY(SELECT g.gid FROM queen.blocking_group g))
+        OR EXISTS (SELECT FROM queen.substitute u
+                    WHERE (u.qid, u.consumer_group, u.pid, u.place) = (d.qid, d.consumer_group, p.pid, d.at_offset)
+                      AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0));
+COMMENT ON VIEW queen.blocking_dead_letter IS 'Part of filters and plans: the open dead letters that block a key.';
+
+-- Inherits: dlq_depth since 0.5.0
+CREATE VIEW queen.blocked_keys WITH (security_barrier) AS
+SELECT b.queue, b.consumer_group, b.partition, b.partition_id, b.dlq_id, b.blocked_since, b.waiting, b.failure_class, b.error_code
+  FROM queen.blocked_key b
+ WHERE b.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.blocked_keys IS 'Keys of the current tenant that wait until a dead letter is replayed, repaired or discarded, because of the group option blockOnDeadLetter.';
+COMMENT ON COLUMN queen.blocked_keys.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.blocked_keys.consumer_group IS 'The consumer group for which the key is blocked.';
+COMMENT ON COLUMN queen.blocked_keys.partition IS 'The key, which is the name of its partition.';
+COMMENT ON COLUMN queen.blocked_keys.partition_id IS 'Id of the partition.';
+COMMENT ON COLUMN queen.blocked_keys.dlq_id IS 'Id of the dead letter that blocks the key.';
+COMMENT ON COLUMN queen.blocked_keys.blocked_since IS 'When the message of that dead letter failed.';
+COMMENT ON COLUMN queen.blocked_keys.waiting IS 'Messages that wait behind it, including events of types that the group will ignore.';
+COMMENT ON COLUMN queen.blocked_keys.failure_class IS 'Class of the failure, such as transient.';
+COMMENT ON COLUMN queen.blocked_keys.error_code IS 'Code of the failure, or an empty text.';
+
+-- Inherits: dlq_depth since 0.5.0
+CREATE VIEW queen.blocked_groups WITH (security_barrier) AS
+SELECT b.queue, b.consumer_group, count(*) AS keys, sum(b.waiting)::bigint AS waiting, min(b.blocked_since) AS blocked_since
+  FROM queen.blocked_key b
+ WHERE b.tenant = (SELECT queen.current_tenant())
+ GROUP BY b.queue, b.consumer_group;
+COMMENT ON VIEW queen.blocked_groups IS 'Totals of queen.blocked_keys, for each consumer group that has a blocked key.';
+COMMENT ON COLUMN queen.blocked_groups.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.blocked_groups.consumer_group IS 'Name of the consumer group.';
+COMMENT ON COLUMN queen.blocked_groups.keys IS 'Number of blocked keys.';
+COMMENT ON COLUMN queen.blocked_groups.waiting IS 'Messages that wait in these keys.';
+COMMENT ON COLUMN queen.blocked_groups.blocked_since IS 'When the oldest of their dead letters was created.';
+
 CREATE VIEW queen.replay_plans WITH (security_barrier) AS
 SELECT p.plan_id,
        CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END AS state,
@@ -12907,6 +13160,7 @@ GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolea
 GRANT EXECUTE ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;
@@ -12947,6 +13201,7 @@ GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.use_defaults(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
 GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.count_blocked_keys(text, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.declare_jobs(text, text, jsonb) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer;
@@ -13005,6 +13260,8 @@ GRANT SELECT ON queen.dlq_classes TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.discard_requests TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.actor_names TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.dlq_partitions TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.blocked_keys TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.blocked_groups TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.replay_plans TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.schedules TO queen_viewer, queen_sidecar;

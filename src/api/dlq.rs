@@ -6,13 +6,15 @@ use crate::broker::dead_letters::view::{PayloadReader, Redaction};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Timestamp, arguments};
 use crate::pg::calls::function_call::Call;
+use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::dead_letter::{self, Listed, Page};
-use crate::tables::dead_letter_filter::{Filter, STATUSES};
-use crate::tables::{dead_letter_record, dlq_tally};
+use crate::tables::dead_letter_filter::{BLOCKING, Filter, STATUSES};
+use crate::tables::{blocked_key, dead_letter_record, dlq_tally, queue, subscription};
 use pgrx::pg_sys::Datum;
 use queen_core::failure::classify::Class;
+use queen_core::names;
 
 fn return_rows(call: &Call, records: &Listed, redaction: Redaction, mut payloads: Payloads) -> Result<Datum> {
     let mut reader = PayloadReader::new(redaction);
@@ -82,9 +84,9 @@ impl<'a> FilterArguments<'a> {
             let allowed = Class::ALL.map(Class::as_str).join(", ");
             return Err(error(ErrorKind::InvalidArgument, format!("failure_class must be one of {allowed}")));
         }
-        if self.status.is_some_and(|status| status != "all" && !STATUSES.contains(&status)) {
+        if self.status.is_some_and(|status| status != "all" && status != BLOCKING && !STATUSES.contains(&status)) {
             let allowed = STATUSES.join(", ");
-            return Err(error(ErrorKind::InvalidArgument, format!("status must be one of {allowed}, all")));
+            return Err(error(ErrorKind::InvalidArgument, format!("status must be one of {allowed}, all, {BLOCKING}")));
         }
         Ok(Filter {
             queue: self.queue,
@@ -135,7 +137,25 @@ pub fn dlq_list(call: &Call, (filter, page): (FilterArguments<'_>, PageArguments
 
 pub fn dlq_count(call: &Call, filter: FilterArguments<'_>) -> Result<Datum> {
     let kinds = dlq_tally::kinds(settings::tenant()?, &filter.check()?);
+    if filter.status == Some(BLOCKING) {
+        return Ok(call.value(Value::Int8(blocked_key::count_dead_letters(&kinds.found))));
+    }
     Ok(call.value(Value::Int8(kinds.found.iter().map(|kind| kind.count).sum())))
+}
+
+arguments! {
+    pub struct BlockedKeysArguments<'a> {
+        queue: &'a str,
+        consumer_group: Option<&'a str>,
+    }
+}
+
+pub fn count_blocked_keys(call: &Call, args: BlockedKeysArguments<'_>) -> Result<Datum> {
+    names::check_queue(args.queue)?;
+    let (tables, tenant, name) = (Tables::default(), settings::tenant()?, arguments::group(args.consumer_group)?);
+    let group =
+        queue::find(&tables, tenant, args.queue)?.and_then(|queue| subscription::find(&tables, queue.qid, name));
+    Ok(call.value(Value::Int8(group.map_or(0, |group| blocked_key::count(&tables, group.gid)))))
 }
 
 arguments! {

@@ -1,17 +1,19 @@
 //! SQL functions that push a dead letter to a queue again, unchanged (move) or with a corrected payload (repair).
 
 use crate::broker::dead_letters::repair::{check_payload, repair};
-use crate::broker::dead_letters::replay::{Destination, replay};
+use crate::broker::dead_letters::replay::Destination;
+use crate::broker::dead_letters::{moves, order};
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{Json, arguments};
+use crate::pg::calls::function_arguments::{Json, Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::{dead_letter, dlq_event, partition, queue};
+use crate::tables::{dead_letter, partition, queue};
 use pgrx::pg_sys::Datum;
-use queen_core::{id, limits};
+use queen_core::{limits, names};
+use serde_json::json;
 
 arguments! {
     pub struct DestinationArguments<'a> {
@@ -62,20 +64,45 @@ arguments! {
 }
 
 pub fn dlq_move_v1(call: &Call, (args, to): (DlqMoveArguments, DestinationArguments<'_>)) -> Result<Datum> {
-    let tenant = settings::tenant()?;
-    let to = to.check(args.dlq_id)?;
-    let unmoved = |result: &str| {
-        let result = serde_json::json!({"result": result, "dlqId": id::format(args.dlq_id)});
-        Ok(call.value(Value::Jsonb(&result.to_string())))
-    };
-    let Some(record) = dead_letter::lock(tenant, args.dlq_id) else { return unmoved("gone") };
-    let Some(replayed) = replay(&record, to, None)? else { return unmoved("redacted") };
-    if !replayed.duplicate {
-        dead_letter::delete_row(tenant, args.dlq_id, dead_letter::Deletable::All)?;
-        dlq_event::note("moved", Some(args.dlq_id), Some(&record.queue), &replayed.lineage(&record));
+    let answer = moves::move_one(settings::tenant()?, args.dlq_id, to.check(args.dlq_id)?)?;
+    Ok(call.value(Value::Jsonb(&answer.to_string())))
+}
+
+arguments! {
+    pub struct DlqMoveAllArguments<'a> {
+        queue: &'a str,
+        consumer_group: Option<&'a str>,
+        filter: Option<Jsonb<'a>>,
     }
-    let result = replayed.json(&record, if replayed.duplicate { "duplicate" } else { "moved" });
-    Ok(call.value(Value::Jsonb(&result.to_string())))
+}
+
+pub fn dlq_move_all(call: &Call, args: DlqMoveAllArguments<'_>) -> Result<Datum> {
+    names::check_queue(args.queue)?;
+    let mut filter = args.filter.map_or_else(|| json!({}), |filter| serde_json::from_str(filter.0).unwrap_or_default());
+    if !filter.is_object() || ["queue", "consumerGroup"].iter().any(|key| filter.get(key).is_some()) {
+        let message = "filter must be an object without the keys queue and consumerGroup, which are arguments";
+        return Err(error(ErrorKind::InvalidArgument, message));
+    }
+    filter["queue"] = args.queue.into();
+    if let Some(group) = args.consumer_group {
+        filter["consumerGroup"] = group.into();
+    }
+    Ok(call.value(Value::Jsonb(&json!(moves::move_all(settings::tenant()?, &filter)?).to_string())))
+}
+
+arguments! {
+    pub struct OvertakenArguments {
+        ids: Vec<u128>,
+    }
+}
+
+pub fn dlq_overtaken(call: &Call, args: OvertakenArguments) -> Result<Datum> {
+    let overtaken = order::overtaken(settings::tenant()?, &args.ids)?;
+    let mut rows = call.rows();
+    for (id, later) in overtaken {
+        rows.put(&[Value::Uuid(id), Value::Int8(later)]);
+    }
+    rows.done()
 }
 
 arguments! {

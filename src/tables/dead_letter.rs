@@ -6,7 +6,8 @@ use crate::pg::calls::spi::{self, uuid};
 use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
-use crate::tables::dead_letter_filter::{Filter, STATUSES};
+use crate::tables::blocked_key::IS_BLOCKING;
+use crate::tables::dead_letter_filter::{BLOCKING, Filter, STATUSES};
 use crate::tables::dead_letter_record::{COLUMNS, Record, insert, kind, read};
 use crate::tables::dead_letter_state::Address;
 use crate::tables::{dlq_tally, subscription};
@@ -238,6 +239,7 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     // Give the query only one lower and one upper bound on `failed_at`, because PostgreSQL 18 otherwise reads more
     // index entries than necessary.
     let time = "r.failed_at >= $3 AND (r.failed_at, r.id) < ($4, $5)";
+    let blocks = if filter.status == Some(BLOCKING) { IS_BLOCKING } else { "true" };
     // A missing bound on the failure time becomes the lowest or highest possible time, which excludes no dead letter.
     let (end, end_id) = [page.to.map(|to| (to, 0)), page.after].into_iter().flatten().min().unwrap_or((i64::MAX, 0));
     let from = page.from.unwrap_or(i64::MIN);
@@ -248,7 +250,7 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
             &format!(
                 "(SELECT p.id FROM unnest($1::uuid[], $2::text[]) k (kind, status) \
                   CROSS JOIN LATERAL (SELECT r.id, r.failed_at FROM queen.dead_letter_record r \
-                                       WHERE r.kind = k.kind AND r.status = k.status COLLATE \"C\" AND {time} \
+                                       WHERE r.kind = k.kind AND r.status = k.status COLLATE \"C\" AND {time} AND {blocks} \
                                        ORDER BY r.failed_at DESC, r.id DESC LIMIT $6 + $7) p \
                   ORDER BY p.failed_at DESC, p.id DESC LIMIT $6 OFFSET $7) page \
                  JOIN queen.dead_letter_record r ON r.id = page.id ORDER BY r.failed_at DESC, r.id DESC"
@@ -266,7 +268,7 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     }
     Listed::select(
         &format!(
-            "queen.dead_letter_record r WHERE r.tenant = $1 AND {time} AND r.status = ANY ($2) \
+            "queen.dead_letter_record r WHERE r.tenant = $1 AND {time} AND {blocks} AND r.status = ANY ($2) \
              AND ($8 IS NULL OR r.queue = $8) AND ($9 IS NULL OR r.consumer_group = $9) \
              AND ($10 IS NULL OR r.failure_class = $10) AND ($11 IS NULL OR r.error_code = $11) \
              AND ($12 IS NULL OR r.fingerprint = $12) \

@@ -19,12 +19,14 @@ pub struct Filter<'a> {
 }
 
 pub const STATUSES: [&str; 4] = ["pending", "approved", "replayed", "discarded"];
+/// In place of a status, selects the open dead letters that block their key.
+pub const BLOCKING: &str = "blocking";
 
 impl Filter<'_> {
     pub fn statuses(&self) -> Vec<String> {
         let one;
         let words: &[&str] = match self.status {
-            None => &OPEN,
+            None | Some(BLOCKING) => &OPEN,
             Some("all") => &STATUSES,
             Some(word) => {
                 one = [word];

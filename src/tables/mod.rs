@@ -1,12 +1,14 @@
 //! Reads, writes and locks the rows of the broker's tables. Each table has its own file in this folder.
 
 pub mod added_columns;
+pub mod blocked_key;
 pub mod changed_partition;
 pub mod compatible_release;
 pub mod cron;
 pub mod cursor;
 pub mod dead_letter;
 pub mod dead_letter_filter;
+pub mod dead_letter_place;
 pub mod dead_letter_record;
 pub mod dead_letter_state;
 pub mod delivery;

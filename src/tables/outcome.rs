@@ -40,6 +40,11 @@ pub fn find(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Ending> 
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
 }
 
+/// Returns the first offset of the range that contains `offset`.
+pub fn start_of_range(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<i64> {
+    holding(tables, gid, pid, offset).map(|(first, _)| first)
+}
+
 /// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again. It does not
 /// get the replays at the offsets `kept`.
 pub fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64, kept: &[i64]) {

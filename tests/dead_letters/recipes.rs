@@ -6,7 +6,7 @@ use std::path::Path;
 
 const FAILURE: &str = r#"{"class": "permanent", "code": "no_handler"}"#;
 
-/// Returns each statement in the file, or below the folder, that passes the rows of `dlq` to `dlq_move_v1`.
+/// Returns each statement in the file, or below the folder, that calls `dlq_move_all` or passes the rows of `dlq` to `dlq_move_v1`.
 fn recipes_in(path: &Path) -> Vec<String> {
     if path.is_dir() {
         return fs::read_dir(path).unwrap().flat_map(|entry| recipes_in(&entry.unwrap().path())).collect();
@@ -14,7 +14,9 @@ fn recipes_in(path: &Path) -> Vec<String> {
     // Pictures are no text.
     let text = fs::read_to_string(path).unwrap_or_default();
     let statements = text.split([';', '`']).filter_map(|part| part.rfind("SELECT ").map(|start| &part[start..]));
-    statements.filter(|sql| sql.contains("dlq_move_v1(") && sql.contains("queen.dlq(")).map(str::to_owned).collect()
+    let is_recipe =
+        |sql: &&str| sql.contains("dlq_move_all(") || (sql.contains("dlq_move_v1(") && sql.contains("queen.dlq("));
+    statements.filter(is_recipe).map(str::to_owned).collect()
 }
 
 #[tokio::test]
@@ -24,7 +26,7 @@ async fn each_recipe_replays_all_messages_of_a_key_in_stored_order() {
     assert!(recipes.len() >= 6, "{recipes:?}");
     let session = new_database().await;
     for recipe in recipes {
-        let queue = recipe.split_once("queen.dlq('").and_then(|(_, rest)| rest.split('\'').next()).unwrap();
+        let queue = recipe.split_once("('").and_then(|(_, rest)| rest.split('\'').next()).unwrap();
         for price in [2000, 3000, 4000] {
             session.run(&format!("SELECT queen.push('{queue}', '{price}', 'prices')")).await;
         }

@@ -136,3 +136,24 @@ tests:
       - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
         eval_time: 65m
         exp_samples: []
+
+  - name: one blocked key raises an alert with the severity of its queue, until it is free
+    interval: 1m
+    input_series:
+      - series: 'queen_blocked_keys{queue="q", group="g"}'
+        values: 1 1 stale
+      - series: 'queen_blocked_keys{queue="mail", group="g"}'
+        values: 1 1 stale
+      - series: 'queen_dlq_queue_info{queue="mail", severity="warning"}'
+        values: 1 1 1
+    promql_expr_test:
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
+        eval_time: 1m
+        exp_samples:
+          - labels: '{alertname="KeysBlocked", queue="q", severity="critical"}'
+            value: 1
+          - labels: '{alertname="KeysBlocked", queue="mail", severity="warning"}'
+            value: 1
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
+        eval_time: 2m
+        exp_samples: []

@@ -20,6 +20,16 @@ pub struct CommandResult {
     pub err: String,
 }
 
+impl From<std::process::Output> for CommandResult {
+    fn from(output: std::process::Output) -> Self {
+        CommandResult {
+            code: output.status.code().unwrap_or(-1),
+            out: String::from_utf8(output.stdout).unwrap(),
+            err: String::from_utf8(output.stderr).unwrap(),
+        }
+    }
+}
+
 impl CommandResult {
     #[track_caller]
     pub fn expect(&self, code: i32) -> &str {
@@ -98,12 +108,7 @@ impl DeadLetterDatabase {
         let mut child = self.start(login, arguments);
         // This fails if the command ends without reading its input.
         _ = child.stdin.take().unwrap().write_all(input);
-        let output = child.wait_with_output().unwrap();
-        CommandResult {
-            code: output.status.code().unwrap_or(-1),
-            out: String::from_utf8(output.stdout).unwrap(),
-            err: String::from_utf8(output.stderr).unwrap(),
-        }
+        child.wait_with_output().unwrap().into()
     }
 }
 

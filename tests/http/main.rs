@@ -10,6 +10,7 @@ mod checkup;
 mod cli;
 mod cli_input;
 mod cli_messages;
+mod cli_replay;
 mod configure;
 mod connection_strings;
 mod connections;

@@ -23,6 +23,7 @@ SERIES = [
     ("queen_retention_behind_seconds", "", "0+0", "700+0"),
     ("queen_retention_held_messages", GROUP, "0+0", "200000+0"),
     ("queen_stalled", 'queue="q",what="flow"', "0+0", "1+0"),
+    ("queen_blocked_keys", GROUP, "_", "1+0"),
     ("queen_blocking_transactions", "", "0+0", "1+0"),
     ("queen_deleted_unread_total", GROUP, "5+0", "0+1"),
     ("queen_timers_overdue", "", "0+0", "3+0"),

@@ -33,6 +33,7 @@ mod ack_leases;
 mod alarms;
 mod arguments;
 mod behind;
+mod blocked_key_reports;
 mod blocked_views;
 mod bounds;
 mod browse;

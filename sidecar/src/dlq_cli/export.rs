@@ -19,7 +19,7 @@ pub struct Export {
     #[command(flatten)]
     selection: Selection,
     /// Export only this status: pending, approved, replayed, discarded or all [default: pending and approved]
-    #[arg(long, value_parser = word)]
+    #[arg(long, value_parser = word, conflicts_with = "blocking")]
     status: Option<String>,
     /// Redact encrypted payloads even if the login may read them
     #[arg(long)]
@@ -29,10 +29,12 @@ pub struct Export {
 impl Export {
     pub async fn run(mut self, db: &Session) -> Outcome {
         self.selection.filter.resolve_times(db).await?;
+        self.status = self.selection.filter.status(self.status.take());
         if let Ok(Value::String(problem)) = db.call(KEY_PROBLEM, &[]).await {
             Failure::failed(format!("{problem}; encrypted payloads are not decrypted, and match nothing")).warn();
         }
-        let Filter { queue, consumer_group, class, code, fingerprint, job, error, from, to } = &self.selection.filter;
+        let Filter { queue, consumer_group, class, code, fingerprint, job, error, from, to, .. } =
+            &self.selection.filter;
         let filter = [
             queue,
             consumer_group,

@@ -40,9 +40,18 @@ pub struct Filter {
     /// Select only dead letters that failed before this time
     #[arg(long, value_name = "TIME")]
     pub to: Option<String>,
+    /// Select only dead letters that block their key
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub blocking: bool,
 }
 
 impl Filter {
+    /// Returns the status that a list must ask for.
+    pub fn status(&self, given: Option<String>) -> Option<String> {
+        if self.blocking { Some("blocking".to_owned()) } else { given }
+    }
+
     /// Replaces the typed times by their instants in UTC. Warns about an unclear one.
     pub async fn resolve_times(&mut self, db: &Session) -> Result<(), Failure> {
         for (name, given) in [("--from", &mut self.from), ("--to", &mut self.to)] {

@@ -23,7 +23,7 @@ pub struct List {
     #[command(flatten)]
     filter: Filter,
     /// Show only this status: pending, approved, replayed, discarded or all [default: pending and approved]
-    #[arg(long, value_parser = word)]
+    #[arg(long, value_parser = word, conflicts_with = "blocking")]
     status: Option<String>,
     /// Maximum number of dead letters to show
     #[arg(long, default_value_t = 50, value_parser = integer(1..=10_000))]
@@ -39,6 +39,7 @@ pub struct List {
 impl List {
     pub async fn run(mut self, db: &Session) -> Outcome {
         self.filter.resolve_times(db).await?;
+        self.status = self.filter.status(self.status.take());
         let mut page = self.page(db, self.after.as_deref(), self.limit).await?;
         if rows(&page, "records").is_empty() {
             check_listed_names(db, &self.filter.queue, &self.filter.consumer_group).await?;
@@ -65,7 +66,7 @@ impl List {
     }
 
     async fn page(&self, db: &Session, after: Option<&str>, limit: i32) -> Result<Value, Failure> {
-        let Filter { queue, consumer_group, class, code, fingerprint, job, error, from, to } = &self.filter;
+        let Filter { queue, consumer_group, class, code, fingerprint, job, error, from, to, .. } = &self.filter;
         let is_redacted = !self.payload;
         let filter: &[Param<'_>] = &[queue, consumer_group, class, code, fingerprint, &self.status, from, to];
         if job.is_none() && error.is_none() {

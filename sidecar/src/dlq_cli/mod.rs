@@ -14,6 +14,7 @@ mod people;
 mod plan;
 mod plan_steps;
 mod repair;
+mod replay;
 mod session;
 mod show;
 mod stats;
@@ -49,6 +50,9 @@ Exit status:
   3  a record, plan, queue or consumer group does not exist, or no record is selected
   4  another person has to approve the plan or the discard
 
+Free all blocked keys after an outage:
+  queen dlq replay --queue billing --group ledger --blocking --reason outage --remediation 'it is back'
+
 A replay from start to end:
   queen dlq stats                                             shows the failures and the owners of the queues
   queen dlq pause-group orders inventory --reason 'no sku'    pauses the group while its messages keep failing
@@ -68,6 +72,8 @@ enum Command {
     Show(show::Show),
     /// Write dead letters with their payloads to the standard output, as JSON Lines
     Export(export::Export),
+    /// Replay dead letters in one step: plan, try a few (the canary), and then replay the rest
+    Replay(Box<replay::Replay>),
     /// Plan a replay of dead letters, or show the planned replays
     Plan(Box<plan::Plan>),
     /// Approve another person's plan
@@ -150,6 +156,7 @@ impl Dlq {
             Command::List(command) => command.run(db).await,
             Command::Show(command) => command.run(db).await,
             Command::Export(command) => command.run(db).await,
+            Command::Replay(command) => command.run(db).await,
             Command::Plan(command) => command.run(db).await,
             Command::Approve(command) => command.run(db, APPROVE).await,
             Command::Run(command) => command.run(db, RUN).await,

@@ -2,13 +2,13 @@ use crate::cli_flags::integer;
 use crate::database::dead_letter_actions::NewPlan;
 use crate::database::dead_letters::{HAS_QUEUE, PLAN, PLAN_REPAIR, PLANS};
 use crate::dlq_cli::arguments::{Ids, all_ids, ids, word};
-use crate::dlq_cli::filter::{Selection, check_names};
+use crate::dlq_cli::filter::{Filter, Selection, check_names};
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::plan_steps::{audience, conflating_groups, paused_groups, summary};
 use crate::dlq_cli::repair::{self, read_payload};
 use crate::dlq_cli::session::Session;
-use crate::dlq_cli::table::{short, table};
+use crate::dlq_cli::table::{short, table, text};
 use crate::dlq_cli::time_options;
 use crate::json::rows;
 use clap::Args;
@@ -84,7 +84,7 @@ pub struct Plan {
     status: Option<Uuid>,
 }
 
-fn rate(text: &str) -> Result<f64, queen_core::Error> {
+pub fn rate(text: &str) -> Result<f64, queen_core::Error> {
     if let Some(warning) = number::decimal_warning("--rate", text) {
         Failure::usage(warning).warn();
     }
@@ -101,21 +101,7 @@ impl Plan {
         }
         self.selection.filter.resolve_times(db).await?;
         self.expires_in = time_options::interval(db, "--expires-in", &self.expires_in).await?;
-        let mut new = self.dry_run()?;
-        // Count the selected dead letters in a dry run first, to avoid planning a replay of none.
-        let mut plan = db.call(new.statement(), &new.params()).await?;
-        if plan["planned"] == 0 {
-            check_names(db, &self.selection.filter.queue, &self.selection.filter.consumer_group).await?;
-            let span = self.selection.filter.repeat_time_span(&mut plan);
-            let none = format!("no pending dead letter is selected: no plan was made\n{span}");
-            return Err(Failure::not_found(none.trim_end()));
-        }
-        if !self.dry_run {
-            new.dry_run = false;
-            let overtaken = plan["overtaken"].take();
-            plan = db.call(new.statement(), &new.params()).await?;
-            plan["overtaken"] = overtaken;
-        }
+        let mut plan = create(db, self.new_plan()?, &self.selection.filter).await?;
         if !self.show_payload {
             remove_payloads(&mut plan["sample"]);
         }
@@ -139,8 +125,8 @@ impl Plan {
         db.print_with_names(&status, || text).await
     }
 
-    /// Returns the plan that the options describe, as a dry run.
-    fn dry_run(&self) -> Result<NewPlan, Failure> {
+    /// Returns the plan that the options describe.
+    fn new_plan(&self) -> Result<NewPlan, Failure> {
         let (ids, mut filter) = (all_ids(&self.ids), self.selection.json());
         if filter.is_some() == ids.is_some() {
             return Err(Failure::usage("give either a filter, such as --queue, or --id"));
@@ -160,7 +146,7 @@ impl Plan {
             auto_widen: self.auto_widen,
             expires_in: Some(self.expires_in.clone()),
             max_records: Some(self.max_records),
-            dry_run: true,
+            dry_run: self.dry_run,
             replay_to: self.replay_to.clone(),
             repair: self.repair_file.as_deref().map(read_payload).transpose()?,
         })
@@ -182,18 +168,7 @@ impl Plan {
         let mut output = id.map_or_else(|| "dry run: nothing was written\n".to_owned(), |id| format!("plan {id}\n"));
         output += &format!("{} records; expires {}\n{span}", plan["planned"], short(&plan["expiresAt"]));
         output += &format!("replays {} messages a second, canary of {}, {destination}\n", self.rate, self.canary);
-        if let Some(count) = plan["heldElsewhere"].as_u64().filter(|count| *count > 0) {
-            output += &format!("{count} of the dead letters are also in another plan: queen dlq plan --list\n");
-        }
-        if let Some(count) = plan["overtaken"]["count"].as_u64().filter(|count| *count > 0) {
-            output += &format!(
-                "{count} have later messages that their group has already processed; \
-                 --keep-order skips these dead letters\n"
-            );
-        }
-        for groups in audience(plan).into_iter().chain(conflating_groups(plan)) {
-            output += &format!("{groups}\n");
-        }
+        output += &consequences(plan, "--keep-order");
         if let Some(hash) = plan["repairHash"].as_str() {
             output += &format!("the plan is for a repair with a payload whose SHA-256 is {hash}\n");
         }
@@ -214,6 +189,51 @@ impl Plan {
         }
         output
     }
+}
+
+/// Makes a plan, or its dry run. Fails if it selects nothing.
+pub async fn create(db: &Session, mut new: NewPlan, filter: &Filter) -> Result<Value, Failure> {
+    let is_dry_run = std::mem::replace(&mut new.dry_run, true);
+    let mut plan = db.call(new.statement(), &new.params()).await?;
+    if plan["planned"] == 0 {
+        check_names(db, &filter.queue, &filter.consumer_group).await?;
+        let span = filter.repeat_time_span(&mut plan);
+        let none = format!("no pending dead letter is selected: no plan was made\n{span}");
+        return Err(Failure::not_found(none.trim_end()));
+    }
+    if !is_dry_run {
+        new.dry_run = false;
+        let overtaken = plan["overtaken"].take();
+        plan = db.call(new.statement(), &new.params()).await?;
+        plan["overtaken"] = overtaken;
+    }
+    Ok(plan)
+}
+
+/// Returns lines about a new plan's effect on order, blocked keys and other groups. `keep_order` names that option.
+pub fn consequences(plan: &Value, keep_order: &str) -> String {
+    let mut output = String::new();
+    if let Some(keys) = plan["blockedKeys"].as_u64().filter(|keys| *keys > 0) {
+        let waiting = &plan["waitingEvents"];
+        output +=
+            &format!("frees {keys} blocked keys; the rate does not limit the {waiting} events that wait in them\n");
+    }
+    if let Some(count) = plan["heldElsewhere"].as_u64().filter(|count| *count > 0) {
+        output += &format!("{count} of the dead letters are also in another plan: queen dlq plan --list\n");
+    }
+    if let Some(count) = plan["overtaken"]["count"].as_u64().filter(|count| *count > 0) {
+        output += &format!(
+            "{count} have later messages that their group has already processed; \
+             {keep_order} skips these dead letters\n"
+        );
+    }
+    for groups in audience(plan).into_iter().chain(conflating_groups(plan)) {
+        output += &format!("{groups}\n");
+    }
+    for warning in rows(plan, "warnings") {
+        output += &format!("warning: {}\n", text(warning));
+    }
+    output
 }
 
 async fn list(db: &Session) -> Outcome {

@@ -52,7 +52,10 @@ impl Start {
         if status["state"] != "running" {
             status = db.call(statement, &[&self.plan]).await?;
         }
-        if self.detach { print_status(db, &status).await } else { wait_until_stopped(db, self.plan, status).await }
+        if self.detach {
+            return print_status(db, &status).await;
+        }
+        report_end(db, &run_until_stopped(db, self.plan, status).await?).await
     }
 }
 
@@ -81,9 +84,14 @@ pub async fn print_status(db: &Session, status: &Value) -> Outcome {
     db.print_with_names(status, || summary(status)).await
 }
 
-/// Runs a replay plan until it stops, and shows its progress. Fails if the replay plan was paused or cancelled, or
-/// could not replay some messages.
-async fn wait_until_stopped(db: &Session, plan: Uuid, mut status: Value) -> Outcome {
+/// Works on the running plans for a moment, and returns the status of this one.
+pub async fn advance(db: &Session, plan: Uuid) -> Result<Value, Failure> {
+    db.client.call_procedure("queen.run_replays", REPLAY_MS).await?;
+    db.call(PLAN, &[&plan]).await
+}
+
+/// Runs a replay plan until it stops, and shows its progress. Returns its last status.
+pub async fn run_until_stopped(db: &Session, plan: Uuid, mut status: Value) -> Result<Value, Failure> {
     if let Ok(Value::String(problem)) = db.call(KEY_PROBLEM, &[]).await {
         Failure::failed(format!("{problem}; until that is corrected, the plan waits at an encrypted message")).warn();
     }
@@ -93,14 +101,18 @@ async fn wait_until_stopped(db: &Session, plan: Uuid, mut status: Value) -> Outc
         bar.set_style(style);
     }
     while status["state"] == "running" {
-        db.client.call_procedure("queen.run_replays", REPLAY_MS).await?;
-        status = db.call(PLAN, &[&plan]).await?;
+        status = advance(db, plan).await?;
         bar.set_position(count(&status, "planned").saturating_sub(count(&status, "remaining")));
         bar.set_message(results(&status));
     }
     bar.finish_and_clear();
-    print_status(db, &status).await?;
-    let (failed, refused) = (count(&status, "failed"), count(&status, "refused"));
+    Ok(status)
+}
+
+/// Prints the status of a stopped plan. Fails if it was paused or cancelled, or could not replay some messages.
+pub async fn report_end(db: &Session, status: &Value) -> Outcome {
+    print_status(db, status).await?;
+    let (failed, refused) = (count(status, "failed"), count(status, "refused"));
     match status["state"].as_str() {
         Some("done" | "canary_done") if failed + refused == 0 => Ok(()),
         Some("done" | "canary_done") => Err(Failure::failed(format!(
@@ -110,7 +122,7 @@ async fn wait_until_stopped(db: &Session, plan: Uuid, mut status: Value) -> Outc
     }
 }
 
-fn count(status: &Value, key: &str) -> u64 {
+pub fn count(status: &Value, key: &str) -> u64 {
     status[key].as_u64().unwrap_or(0)
 }
 
@@ -178,7 +190,8 @@ pub fn summary(status: &Value) -> String {
 /// Says who gets the messages of a plan.
 pub fn audience(plan: &Value) -> Vec<String> {
     let is_for_group = plan["replayTo"] == "group";
-    let rebuilds = "a group that starts later, as for a rebuild, gets the repair only with --replay-to all";
+    let rebuilds = "a group that starts later, as for a rebuild, gets the repair only with --replay-to all, \
+                    or with rebuild_of if the dead letter blocks its key";
     let lines = [
         list_groups("only the group that has failed gets each message", &plan["failedGroups"]).filter(|_| is_for_group),
         list_groups("other groups also get the messages, even if they have processed them", &plan["otherGroups"]),

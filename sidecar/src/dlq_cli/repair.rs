@@ -49,6 +49,9 @@ impl Repair {
 }
 
 pub fn print_sent(db: &Session, sent: &Value) -> Outcome {
+    if let Some(warning) = sent["warning"].as_str() {
+        Failure::failed(warning).warn();
+    }
     let [queue, partition, message] = ["queue", "partition", "messageId"].map(|key| text(&sent[key]));
     db.print(sent, || format!("repaired: message {message} in queue {queue}, partition {partition}"))
 }

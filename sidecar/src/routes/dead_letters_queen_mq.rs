@@ -84,7 +84,7 @@ pub async fn replay_record(
         Some("duplicate") => false,
         _ => return Ok(None),
     };
-    Ok(Some(ok(&json!({
+    let mut answer = json!({
         "success": true,
         "result": moved["result"],
         "queue": moved["queue"],
@@ -101,7 +101,11 @@ pub async fn replay_record(
             "offset": moved["offset"],
         },
         "dlqRowRemoved": is_moved,
-    }))))
+    });
+    if let Some(warning) = moved.get("warning") {
+        answer["warning"] = warning.clone();
+    }
+    Ok(Some(ok(&answer)))
 }
 
 /// Builds the response for a failed attempt to replay a dead letter, saying whether the dead letter still exists.

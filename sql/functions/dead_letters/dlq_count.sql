@@ -10,6 +10,7 @@
 --   error_code      Count only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Count only dead letters with this fingerprint.
 --   status          Count only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 -- Errors: 22023 (unknown class or status).
 -- Example: SELECT queen.dlq_count('orders', failure_class => 'transient');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many).

@@ -13,6 +13,7 @@
 --   error_code      Export only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Export only dead letters with this fingerprint.
 --   status          Export only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 --   from            Export only dead letters whose message failed at or after this time.
 --   to              Export only dead letters whose message failed before this time.
 --   job             Export only dead letters of this job type.

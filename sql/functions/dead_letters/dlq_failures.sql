@@ -10,6 +10,7 @@
 --   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Select only dead letters with this fingerprint.
 --   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 --   from            Select only dead letters whose message failed at or after this time.
 --   to              Select only dead letters whose message failed before this time.
 --   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
@@ -45,17 +46,18 @@ CREATE FUNCTION queen.dlq_failures(
 DECLARE
     me       constant uuid := queen.current_tenant();
     every    constant text[] := ARRAY['pending', 'approved', 'replayed', 'discarded'];
-    chosen   constant text[] := CASE WHEN dlq_failures.status IS NULL THEN every[1:2]
+    blocking constant boolean := dlq_failures.status IS NOT DISTINCT FROM 'blocking';
+    chosen   constant text[] := CASE WHEN dlq_failures.status IS NULL OR blocking THEN every[1:2]
                                      WHEN dlq_failures.status = 'all' THEN every
                                      ELSE ARRAY[dlq_failures.status] END;
-    in_time  constant boolean := dlq_failures."from" IS NOT NULL OR dlq_failures."to" IS NOT NULL;
+    one_by_one constant boolean := blocking OR dlq_failures."from" IS NOT NULL OR dlq_failures."to" IS NOT NULL;
     earliest constant timestamptz := coalesce(dlq_failures."from", '-infinity');
     latest   constant timestamptz := coalesce(dlq_failures."to", 'infinity');
     this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
     previous text[];
 BEGIN
     -- dlq_count checks the filter, and merges the counts if there are many rows.
-    PERFORM queen.dlq_count($1, $2, $3, $4, $5, $6);
+    PERFORM queen.dlq_count($1, $2, $3, $4, $5, nullif($6, 'blocking'));
     IF coalesce(max_rows, 0) < 0 THEN
         RAISE EXCEPTION 'max_rows must not be below 0' USING ERRCODE = '22023';
     END IF;
@@ -78,11 +80,12 @@ BEGIN
          GROUP BY t.kind, t.status
         HAVING sum(t.n) > 0),
     counted AS (
-        SELECT t.*, CASE WHEN in_time THEN r.n ELSE t.n END AS messages
+        SELECT t.*, CASE WHEN one_by_one THEN r.n ELSE t.n END AS messages
           FROM tally t
          CROSS JOIN LATERAL (SELECT count(*) AS n FROM queen.dead_letter_record r
-                              WHERE in_time AND r.kind = t.kind AND r.status = t.status
-                                AND r.failed_at >= earliest AND r.failed_at < latest) r),
+                              WHERE one_by_one AND r.kind = t.kind AND r.status = t.status
+                                AND r.failed_at >= earliest AND r.failed_at < latest
+                                AND (NOT blocking OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))) r),
     failure AS (
         SELECT c.kind, min(c.queue) AS queue, min(c.consumer_group) AS consumer_group, min(c.failure_class) AS failure_class,
                min(c.error_code) AS error_code, min(c.fingerprint) AS fingerprint,
@@ -122,12 +125,14 @@ BEGIN
              FROM unnest(chosen) s(status)
             CROSS JOIN LATERAL (SELECT r.failed_at FROM queen.dead_letter_record r
                                  WHERE r.kind = p.kind AND r.status = s.status AND r.failed_at >= earliest
+                                   AND (NOT blocking OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
                                  ORDER BY r.failed_at, r.id LIMIT 1) o) oldest ON true
       LEFT JOIN LATERAL (
            SELECT o.*
              FROM unnest(chosen) s(status)
             CROSS JOIN LATERAL (SELECT r.id, r.failed_at, r.error, r.job FROM queen.dead_letter_record r
                                  WHERE r.kind = p.kind AND r.status = s.status AND r.failed_at < latest
+                                   AND (NOT blocking OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
                                  ORDER BY r.failed_at DESC, r.id DESC LIMIT 1) o
             ORDER BY o.failed_at DESC, o.id DESC LIMIT 1) newest ON true
       LEFT JOIN LATERAL (

@@ -10,6 +10,7 @@
 --   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Return only dead letters with this fingerprint.
 --   status          Return only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
 --   from            Return only dead letters whose message failed at or after this time.
 --   to              Return only dead letters whose message failed before this time.
 --   after           The page_cursor of the last dead letter on the previous page. NULL returns the first page.

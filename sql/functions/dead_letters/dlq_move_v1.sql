@@ -4,8 +4,9 @@
 -- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
 -- who gets it: only the group that has failed, or every group. In another queue, every group gets it.
 --
--- Messages arrive in the order of the calls. queen.dlq lists the newest failure first, so sort its rows as in the example.
--- Keep the call in the select list, because PostgreSQL runs a function in the FROM clause before it sorts.
+-- Messages arrive in the order of the calls, so replay several with queen.dlq_move_all. If the replay comes after newer
+-- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that
+-- blocks its key is delivered before the newer messages.
 --
 -- The name has a version number, because programs depend on the form of the result. Another form would get a new
 -- function.
@@ -26,7 +27,7 @@
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
 --         paused or canary_done).
--- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq('orders', max_rows => 2147483647, max_payload_bytes => 0) ORDER BY enqueued_at, "offset";
+-- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no

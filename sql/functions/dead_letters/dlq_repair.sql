@@ -2,7 +2,8 @@
 --
 -- The new message has its own id, the transaction id `repair:<uuid>`, and headers with the ids of the original. A
 -- consumer that passes the original's id to queen.process_once skips it if it has processed the original. The dead
--- letter gets the status replayed, and the audit log the hashes of both payloads.
+-- letter gets the status replayed, and the audit log the hashes of both payloads. Like queen.dlq_move_v1, the call warns
+-- if the repair comes after newer messages of its key.
 --
 -- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. After the approval, call
 -- queen.dlq_send_repair, or pass the same payload, byte for byte, and the same destination. The repair completes the plan.

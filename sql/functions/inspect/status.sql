@@ -32,6 +32,8 @@
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
 --   Critical from 100, from one a minute, or for the class policy. planId names a running replay that has the oldest or the
 --   newest of them; if it has both, and at least as many messages left, the severity is info.
+-- - keys_blocked: dead letters block `count` keys of a group (see queen.blocked_keys), and `waiting` messages wait behind
+--   them; text has the remedy. Critical from 100 keys, or after an hour.
 -- - failing: at least 10 messages of a group have failed and will be retried; critical from 100. text is the commonest
 --   error among 200 of them; also job.
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
@@ -312,6 +314,15 @@ BEGIN
                 CROSS JOIN LATERAL (SELECT i.plan_id FROM queen.replay_item i WHERE i.dlq_id = e.id AND i.state = 'planned' OFFSET 0) i
                  JOIN queen.replay_plan p ON p.plan_id = i.plan_id AND p.state = 'running'
                 GROUP BY p.plan_id ORDER BY has_all DESC LIMIT 1) replay ON true
+         UNION ALL
+        (SELECT CASE WHEN b.keys >= 100 OR b.blocked_since < now - interval '1 hour' THEN critical ELSE warning END,
+                (b.keys + b.waiting) * (1 + 3600 / greatest(extract(epoch FROM now - b.blocked_since), 600)), 0, b.blocked_since, json_build_object(
+                    'kind', 'keys_blocked', 'queue', b.queue, 'group', b.consumer_group, 'count', b.keys, 'waiting', b.waiting,
+                    'since', b.blocked_since,
+                    'text', format('Dead letters block %s key(s) of group %s, and %s event(s) wait behind them. The view queen.blocked_keys '
+                                   'lists them. Fix the cause, and free them with queen dlq replay --blocking, or repair or '
+                                   'discard each dead letter.', b.keys, b.consumer_group, b.waiting))
+           FROM queen.blocked_groups b ORDER BY 1, 2 DESC, b.queue, b.consumer_group LIMIT 10)
          UNION ALL
         SELECT CASE WHEN g.failing >= 100 THEN critical ELSE warning END,
                g.failing * (1 + 3600 / greatest(extract(epoch FROM now - g.failing_since), 600)), 1, g.failing_since, json_build_object(

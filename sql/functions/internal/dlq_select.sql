@@ -8,9 +8,11 @@
 --                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
 --                job, error (a part of its text, in any case),
 --                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
---                no leaves out dead letters that queen.dlq_overtaken returns.
+--                no leaves out dead letters that queen.dlq_overtaken returns. blocking, with the value true, selects those
+--                that block their key.
 --   max_records  Return at most this many records.
--- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
+-- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed. Within a
+--         partition, queen.first_place decides.
 -- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key; payload never
 --         reads the payload),
 --         22007 (from or to is no time, or is ambiguous).
@@ -39,13 +41,16 @@ BEGIN
     IF jsonb_typeof(filter) <> 'object' OR filter = '{}' THEN
         RAISE EXCEPTION 'filter must be an object with at least one key' USING ERRCODE = '22023';
     END IF;
-    SELECT k.key INTO bad FROM jsonb_each(filter) k
+    IF filter -> 'blocking' NOT IN ('true', '"true"') THEN
+        RAISE EXCEPTION 'the only value of the key "blocking" is true' USING ERRCODE = '22023';
+    END IF;
+    SELECT k.key INTO bad FROM jsonb_each(filter - 'blocking') k
      WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to', 'payload', 'overtaken')
         OR jsonb_typeof(k.value) <> 'string';
     IF FOUND THEN
         RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
               USING ERRCODE = '22023',
-                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload and overtaken.';
+                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload, overtaken and blocking.';
     END IF;
     IF filter ->> 'overtaken' <> 'no' THEN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
@@ -74,7 +79,8 @@ BEGIN
     END IF;
     RETURN QUERY
     WITH matching AS (
-        SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group
+        SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group, r.message_id,
+               r.transaction_id LIKE ANY ('{dlq:%,repair:%}') AS may_be_replay
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
@@ -88,19 +94,31 @@ BEGIN
            AND (filter ->> 'error' IS NULL OR strpos(lower(r.error), lower(filter ->> 'error')) > 0)
            AND (since IS NULL OR r.failed_at >= since)
            AND (until IS NULL OR r.failed_at < until)
+           AND (filter ->> 'blocking' IS NULL OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0))
            -- Check the payload last, because this is slow: it has to be decrypted and parsed.
            AND CASE WHEN path IS NULL THEN true
                     ELSE coalesce(jsonb_path_query_first(
                                       (queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path, silent => true)
                                   NOT IN ('false', 'null'), false) END
          -- Only the filter by overtaken needs all dead letters that match the other keys.
-         LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END)
-    SELECT row_number() OVER (ORDER BY s.enqueued_at, s.partition_id, s.at_offset, s.id), s.id,
-           s.consumer_group::text
-      FROM (SELECT m.* FROM matching m
-             WHERE filter ->> 'overtaken' IS NULL
-                OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
-             LIMIT max_records) s;
+         LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END),
+    placed AS (
+        SELECT s.*, coalesce(f.first_id, s.message_id) AS first_id, coalesce(f.first_offset, s.at_offset) AS first_offset,
+               bool_or(s.may_be_replay AND f.first_offset IS NULL) OVER (PARTITION BY s.partition_id) AS lacks_offsets
+          FROM (SELECT m.* FROM matching m
+                 WHERE filter ->> 'overtaken' IS NULL
+                    OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
+                 LIMIT max_records) s
+          LEFT JOIN LATERAL (SELECT * FROM queen.first_place(s.partition_id, s.consumer_group, s.message_id, s.at_offset)
+                              WHERE s.may_be_replay OFFSET 0) f ON true),
+    -- Where an offset is unknown, the times in the ids give the order. A message that has failed again takes the turn of
+    -- the first one that must follow it. Without one it stays at the end, and so does not fail the next canary, too.
+    timed AS (
+        SELECT p.id, p.consumer_group, p.partition_id, min(p.enqueued_at) OVER newest_first AS turn, row_number() OVER newest_first AS age
+          FROM placed p
+        WINDOW newest_first AS (PARTITION BY p.partition_id
+                                ORDER BY CASE WHEN p.lacks_offsets THEN p.first_id END DESC, p.first_offset DESC, p.id DESC))
+    SELECT row_number() OVER (ORDER BY t.turn, t.partition_id, t.age DESC), t.id, t.consumer_group::text FROM timed t;
 END
 $$;
 

@@ -18,35 +18,25 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
     SET search_path = pg_catalog, pg_temp
     SET jit = off
     AS $$
-    WITH item AS MATERIALIZED (
-        SELECT i.* FROM queen.replay_item i WHERE i.plan_id = $1 AND i.n < $2),
-    place AS MATERIALIZED (
-        SELECT p.partition_id, g.consumer_group, g.settled, g.gid, g.pid, g.is_parallel, g.passed, g.unconfirmed
-          FROM (SELECT DISTINCT to_partition_id FROM item) t
-          JOIN queen.partition p ON p.partition_id = t.to_partition_id
-         -- Add OFFSET 0, because the planner would otherwise compute the positions in all partitions for each row.
-         CROSS JOIN LATERAL (SELECT * FROM queen.group_position w
-                              WHERE w.pid = p.pid AND w.gid IS NOT NULL OFFSET 0) g),
-    seen AS (
+    WITH seen AS MATERIALIZED (
         SELECT i.state,
                i.state IN ('moved', 'duplicate') AS there,
                i.failed_again OR
+               -- offset_state also sees a failure that is newer than this statement's snapshot.
+               (s.outcome IN ('dead', 'cancelled', 'expired')) IS TRUE OR
                (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
-                 WHERE o.gid = p.gid AND o.pid = p.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) IS TRUE OR
+                 WHERE o.gid = g.gid AND o.pid = p.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) IS TRUE OR
                EXISTS (SELECT FROM queen.dead_letter_record r
                         WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
                           AND r.at_offset = i.at_offset) AS again,
-               (p.settled >= i.at_offset
+               (s.state IN ('processed', 'removed')
                 -- Housekeeping removes the partition only when it is empty, and the plan has ended.
-                OR NOT EXISTS (SELECT FROM queen.partition t WHERE t.partition_id = i.to_partition_id)
-                   AND (SELECT l.ended_at IS NOT NULL FROM queen.replay_plan l WHERE l.plan_id = $1)
-                -- A parallel partition settles its messages in any order.
-                OR p.is_parallel AND p.passed >= i.at_offset AND (p.unconfirmed @> i.at_offset) IS NOT TRUE
-                   AND NOT EXISTS (SELECT FROM queen.delivery d
-                                    WHERE d.gid = p.gid AND d.pid = p.pid
-                                      AND i.at_offset BETWEEN d.first_offset AND d.last_offset)) IS TRUE AS settled
-          FROM item i
-          LEFT JOIN place p ON p.partition_id = i.to_partition_id AND p.consumer_group = i.consumer_group)
+                OR p.pid IS NULL AND (SELECT l.ended_at IS NOT NULL FROM queen.replay_plan l WHERE l.plan_id = $1)) IS TRUE AS settled
+          FROM queen.replay_item i
+          LEFT JOIN LATERAL (SELECT w.pid, w.qid FROM queen.partition w WHERE w.partition_id = i.to_partition_id OFFSET 0) p ON true
+          LEFT JOIN queen.subscription g ON g.qid = p.qid AND g.name = i.consumer_group
+          LEFT JOIN LATERAL queen.offset_state(g.gid, p.pid, i.at_offset) s ON true
+         WHERE i.plan_id = $1 AND i.n < $2)
     SELECT jsonb_build_object(
         'size', count(*),
         'replayed', count(*) FILTER (WHERE state = 'moved'),

@@ -10,11 +10,13 @@
 --   letter stays, with the status replayed. One that cannot be replayed is counted, and the plan goes on.
 -- - In each second, it replays at most 10 % more than rate. It uses this margin to make up for at most ten seconds of
 --   an interruption.
--- - A replayed message comes after the newer ones of its partition. It has the headers `x-causation-id` and
---   `x-original-transaction-id` with the ids of the original, and `x-replay-hops` with the number of replays.
+-- - A replayed message comes after the newer ones of its partition, unless its dead letter blocks the key. It has the
+--   headers `x-causation-id` and `x-original-transaction-id` with the ids of the original, and `x-replay-hops` with the
+--   number of replays.
+-- - The dead letters of an ordered partition keep their order, also one that has failed again after a replay.
 --
--- A dead letter is overtaken if its group has processed or skipped a later message of the same ordered partition, not
--- counting dead letters that were not replayed. Its replay breaks the order.
+-- A dead letter is overtaken if its group has handled a newer message of the same ordered partition. Its replay breaks
+-- the order.
 --
 -- Arguments:
 --   reason        Why the messages failed. Must not be blank.
@@ -26,6 +28,7 @@
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
 --                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
+--                 {"blocking": true} selects those that block their key.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
 --   rate          Replay this many messages per second, 0.0001 to 100000.
@@ -41,7 +44,8 @@
 --                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
 --                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash", "replayTo", "failedGroups", "otherGroups", "conflatingGroups", "sample"}.
+--         "digest", "expiresAt", "repairHash", "replayTo", "failedGroups", "otherGroups", "conflatingGroups",
+--         "blockedKeys", "waitingEvents", "warnings", "sample"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
@@ -53,11 +57,13 @@
 --           the originals; see queen.process_once. The sample has up to 20, as {"queue", "consumerGroup"}.
 --         - conflatingGroups: in the same form, the groups with conflation that get messages of the plan. Each gets the
 --           newest message of the partition first, if it has not yet, and the older, replayed one after it.
+--         - blockedKeys: how many of the dead letters block their key. waitingEvents counts the messages behind them, which
+--           rate does not limit.
+--         - warnings: texts, if groups that rely on order get another group's replay, or a blocked key's replay goes elsewhere.
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
---           later messages in `later`. Only the first 10000 dead letters are checked, which takes at most about a
---           second.
+--           later messages in `later`. Only the first 10000 dead letters are checked.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
 --         contains "[REDACTED]"); QN003 (repair is too large);
 --         QN010 (the filter must read an encrypted payload, and the keys are invalid).

@@ -55,6 +55,8 @@ DECLARE
     held    bigint;
     late    jsonb;
     audience jsonb;
+    blocks  jsonb;
+    warning text;
 BEGIN
     IF btrim(coalesce(dlq_plan_for.reason, '')) = '' OR btrim(coalesce(dlq_plan_for.remediation, '')) = '' THEN
         RAISE EXCEPTION 'reason and remediation must not be blank' USING ERRCODE = '22023';
@@ -114,10 +116,6 @@ BEGIN
     audience := queen.replay_audience(plan.sources);
     IF replay_to = 'group' AND audience ->> 'replayTo' <> 'group' AND chosen <> '{}' THEN
         RAISE EXCEPTION 'a replay to another queue reaches all groups there, so replay_to cannot be group' USING ERRCODE = '22023';
-    END IF;
-    IF repair IS NOT NULL AND audience ->> 'replayTo' = 'group' THEN
-        RAISE NOTICE 'only the group that has failed gets the repair; a later group, such as one for a rebuild, gets the original'
-              USING HINT = 'To repair it for all, plan with queen.dlq_plan_for(''all'', ...).';
     END IF;
     SELECT coalesce(jsonb_agg(jsonb_build_object(
                'dlqId', r.id, 'queue', r.queue, 'partition', r.partition, 'consumerGroup', r.consumer_group,
@@ -183,6 +181,15 @@ BEGIN
     plan.digest := queen.replay_digest(plan, chosen);
     plan.next_n := 0; plan.moved := 0; plan.duplicate := 0; plan.failed := 0; plan.gone := 0; plan.refused := 0;
     plan.recent_at := '{}'; plan.recent_n := '{}';
+    blocks := queen.replay_blocks(plan, chosen);
+    FOR warning IN SELECT jsonb_array_elements_text(blocks -> 'warnings') LOOP
+        RAISE WARNING '%', warning;
+    END LOOP;
+    -- A rebuild follows the repair of a blocked key.
+    IF repair IS NOT NULL AND audience ->> 'replayTo' = 'group' AND blocks -> 'blockedKeys' = '0' THEN
+        RAISE NOTICE 'only the group that has failed gets the repair; a later group, such as one for a rebuild, gets the original'
+              USING HINT = 'To repair it for all, plan with queen.dlq_plan_for(''all'', ...).';
+    END IF;
     IF NOT coalesce(dry_run, false) THEN
         INSERT INTO queen.replay_plan SELECT (plan).*;
         INSERT INTO queen.replay_item (plan_id, n, dlq_id, consumer_group)
@@ -200,7 +207,7 @@ BEGIN
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
         'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
-        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || audience || coalesce(late, '{}');
+        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || audience || blocks || coalesce(late, '{}');
 END
 $$;
 

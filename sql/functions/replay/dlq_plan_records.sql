@@ -22,7 +22,6 @@ CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NUL
     AS $$
 #variable_conflict use_column
 DECLARE
-    now    constant timestamptz := clock_timestamp();
     canary int;
 BEGIN
     SELECT p.canary INTO canary FROM queen.replay_plan p
@@ -42,11 +41,6 @@ BEGIN
          ORDER BY i.n
          LIMIT max_rows),
     destination AS MATERIALIZED (SELECT DISTINCT to_partition_id, consumer_group FROM item WHERE is_there),
-    place AS MATERIALIZED (
-        SELECT s.* FROM destination d
-         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
-         CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w
-                              WHERE w.partition_id = d.to_partition_id AND w.consumer_group = d.consumer_group OFFSET 0) s),
     -- The dead letters of all destination partitions. Read each partition only once, because it can have many.
     again AS MATERIALIZED (
         SELECT r.id, r.partition_id, r.consumer_group, r.at_offset
@@ -58,15 +52,11 @@ BEGIN
                 WHERE e.dlq_id = i.dlq_id AND e.plan_id = i.plan_id AND e.detail ? 'originalTransactionId' LIMIT 1)),
            i.state, i.n < canary, i.done_at, i.error, q.name::text, t.name::text, i.to_partition_id, i.at_offset,
            CASE WHEN NOT i.is_there THEN NULL
-                WHEN i.failed_again OR a.id IS NOT NULL THEN 'failed_again'
+                WHEN i.failed_again OR a.id IS NOT NULL OR s.outcome IN ('dead', 'cancelled', 'expired') THEN 'failed_again'
                 WHEN (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
                        WHERE o.gid = g.gid AND o.pid = t.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) THEN 'failed_again'
-                WHEN g.gid IS NULL THEN 'unknown'
-                WHEN d.is_leased IS NOT NULL THEN CASE WHEN d.is_leased THEN 'in_progress' ELSE 'waiting' END
-                WHEN c.unconfirmed @> i.at_offset THEN 'waiting'
-                WHEN c.passed >= i.at_offset THEN 'processed'
-                WHEN EXISTS (SELECT FROM queen.trimmed m WHERE m.pid = t.pid AND m.upto >= i.at_offset) THEN 'unknown'
-                WHEN c.expires_at > now AND c.batch_end >= i.at_offset THEN 'in_progress'
+                WHEN s.state IS NULL OR s.state = 'removed' THEN 'unknown'
+                WHEN s.state IN ('processed', 'in_progress') THEN s.state
                 ELSE 'waiting' END,
            a.id
       FROM item i
@@ -76,11 +66,7 @@ BEGIN
       LEFT JOIN queen.subscription g ON g.qid = t.qid AND g.name = i.consumer_group
       LEFT JOIN again a ON i.is_there AND a.partition_id = i.to_partition_id AND a.consumer_group = i.consumer_group
                        AND a.at_offset = i.at_offset
-      LEFT JOIN place c ON c.partition_id = i.to_partition_id AND c.gid = g.gid
-      LEFT JOIN LATERAL (SELECT w.lease_id IS NOT NULL AND w.due_at > now AS is_leased FROM queen.delivery w
-                          WHERE c.is_parallel AND w.gid = g.gid AND w.pid = t.pid
-                            AND i.at_offset BETWEEN w.first_offset AND w.last_offset
-                          LIMIT 1) d ON true
+      LEFT JOIN LATERAL queen.offset_state(g.gid, t.pid, i.at_offset) s ON true
      ORDER BY i.n;
 END
 $$;

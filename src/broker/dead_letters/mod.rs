@@ -3,6 +3,8 @@
 mod batch;
 pub mod delete;
 pub mod file;
+pub mod moves;
+pub mod order;
 pub mod plan;
 pub mod repair;
 pub mod replay;

@@ -1,6 +1,7 @@
 //! Replays a dead letter with a corrected payload. A replay plan keeps that payload, so that the approver can read it
 //! and nobody has to enter it again. The plan's digest covers the hash of the payload, which each reader checks.
 
+use crate::broker::dead_letters::order;
 use crate::broker::dead_letters::plan::no_such_plan;
 use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
 use crate::broker::dead_letters::view::{PayloadReader, Redaction};
@@ -88,6 +89,7 @@ fn push(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>, plan: Op
         let message = format!("there is no dead letter {} to repair", id::format(dlq_id));
         return Err(error(ErrorKind::DeadLetterNotFound, message));
     };
+    let warning = order::warning(&record, to)?;
     let replayed = replay_and_keep(&record, to, Some(payload))?
         .ok_or_else(|| error(ErrorKind::Internal, "the repaired message was not appended"))?;
     let mut detail = replayed.lineage(&record);
@@ -103,6 +105,7 @@ fn push(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>, plan: Op
     }
     let mut result = replayed.json(&record, "repaired");
     result["partitionId"] = id::format(replayed.partition_id).into();
+    order::report(warning, &mut result);
     Ok(result)
 }
 

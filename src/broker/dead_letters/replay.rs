@@ -108,6 +108,7 @@ impl Replayed {
             "toPartition": self.partition,
             "partitionId": id::format(self.partition_id),
             "offset": self.offset,
+            "fromOffset": record.offset,
             "hops": self.hops,
         });
         if self.only_for.is_some() {

@@ -1,0 +1,25 @@
+-- Replays all pending dead letters of a queue, and keeps their order within each key.
+--
+-- It moves each one as queen.dlq_move_v1 does, in one transaction. A message that has failed again after a replay keeps
+-- the place of its original. For thousands of dead letters, prefer queen.dlq_plan, which has a rate and a canary.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Replay only the dead letters of this consumer group. NULL means all groups.
+--   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}.
+-- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
+--         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
+-- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.
+-- Example: SELECT queen.dlq_move_all('orders');
+-- Tables: Those of queen.dlq_move_v1.
+-- Locks: The dead letters, then their partitions, until the transaction ends.
+-- Read-only: no
+-- Router: one; queen_shards.of_queue({queue})
+-- Test: SELECT queen.dlq_move_all('orders', 'nobody');
+CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL, filter jsonb DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_dlq_move_all';
+
+REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar;

@@ -1,0 +1,138 @@
+//! `queen dlq replay`, and what the sidecar says about blocked keys and the order of replays.
+
+use crate::cli::{CommandResult, DeadLetterDatabase, REASON_OPTIONS, create_login};
+use crate::prometheus::scrape;
+use crate::sidecar;
+use queen_tests::sidecar::json;
+use queen_tests::{Client, shared_cluster};
+use std::time::Duration;
+
+/// Settles the next message of the group `g`, if there is one.
+async fn settle(sql: &Client, status: &str) {
+    let statement = "WITH m AS MATERIALIZED (SELECT * FROM queen.pop('q', 'g', batch => 1, subscription_mode => 'all')) \
+         SELECT (queen.ack(m.partition_id, m.transaction_id, $1, 'g', m.lease_id)).success FROM m";
+    sql.query(statement, &[&status]).await.unwrap();
+}
+
+/// Blocks three keys, each with one follower.
+async fn block_keys(sql: &Client) {
+    sql.batch_execute("SELECT queen.configure('q', '{}')").await.unwrap();
+    settle(sql, "dlq").await;
+    let setup = r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": true}');
+                   SELECT queen.push('q', to_jsonb(n), 'k' || n % 3) FROM generate_series(1, 6) n"#;
+    sql.batch_execute(setup).await.unwrap();
+    for _ in 0..3 {
+        settle(sql, "dlq").await;
+    }
+}
+
+struct Incident {
+    db: DeadLetterDatabase,
+    sql: Client,
+    login: String,
+}
+
+impl Incident {
+    async fn new() -> Self {
+        let db = DeadLetterDatabase::create(0, json!({})).await;
+        let sql = shared_cluster().client(&db.database).await;
+        block_keys(&sql).await;
+        Incident { db, sql, login: create_login(&["queen_operator"]) }
+    }
+
+    /// Runs a command beside a consumer that gives each message this status.
+    async fn run(&self, arguments: &[&str], status: &str) -> CommandResult {
+        let mut child = self.db.start(&self.login, &[&["dlq"], arguments].concat());
+        while child.try_wait().unwrap().is_none() {
+            settle(&self.sql, status).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        child.wait_with_output().unwrap().into()
+    }
+
+    async fn text(&self, query: &str) -> String {
+        self.sql.query_one(&format!("SELECT ({query})::text"), &[]).await.unwrap().get(0)
+    }
+}
+
+const BLOCKED: &str = "queen.count_blocked_keys('q', 'g')";
+const PLAN: &str = "SELECT plan_id FROM queen.replay_plans";
+
+fn replay<'a>(more: &[&'a str]) -> Vec<&'a str> {
+    [&["replay", "--queue", "q", "--blocking"], &REASON_OPTIONS[..], more].concat()
+}
+
+#[tokio::test]
+async fn the_command_stops_at_a_failed_canary_and_frees_all_keys_after_a_good_one() {
+    let incident = Incident::new().await;
+    let queen = |arguments: &[&str]| incident.db.queen(&incident.login, arguments);
+    assert_eq!(queen(&["list", "--blocking", "--json"]).json()["total"], 3);
+    assert!(queen(&replay(&["--dry-run"])).expect(0).contains("frees 3 blocked keys"));
+    let failed = incident.run(&replay(&["--canary", "1"]), "dlq").await;
+    let plan = incident.text(PLAN).await;
+    assert!(failed.expect(1).contains("2 remaining") && failed.err.contains(&format!("queen dlq cancel {plan}")));
+    assert_eq!(incident.text(BLOCKED).await, "3");
+    queen(&["cancel", &plan]).expect(0);
+
+    assert_eq!(incident.run(&replay(&["--canary", "1", "--json"]), "completed").await.json()["moved"], 3);
+    assert_eq!(incident.text(BLOCKED).await, "0");
+    queen(&replay(&[])).expect(3);
+    queen(&["replay", "--blocking", "--plan", &plan]).expect(2);
+}
+
+#[tokio::test]
+async fn a_plan_that_is_all_canary_fails_with_its_messages() {
+    let failed = Incident::new().await.run(&replay(&[]), "dlq").await;
+    assert!(failed.expect(1).contains(": done") && failed.err.contains("of the canary have failed"), "{failed:?}");
+}
+
+#[tokio::test]
+async fn the_command_goes_on_after_an_approval_and_after_a_timeout() {
+    let incident = Incident::new().await;
+    incident.text(r#"queen.configure('q', '{"requireApproval": true}')"#).await;
+    let stopped = incident.db.queen(&incident.login, &replay(&["--canary", "1"]));
+    stopped.expect(4);
+    let plan = incident.text(PLAN).await;
+    assert!(stopped.err.contains(&format!("queen dlq replay --plan {plan}")), "{stopped:?}");
+    assert_eq!(incident.text(BLOCKED).await, "3");
+    incident.db.queen(&create_login(&["queen_operator"]), &["approve", &plan]).expect(0);
+    let alone = incident.db.queen(&incident.login, &["replay", "--plan", &plan, "--canary-timeout", "0"]);
+    assert!(alone.expect(1).contains("2 remaining") && alone.err.contains("not processed in time"), "{alone:?}");
+    incident.run(&["replay", "--plan", &plan], "completed").await.expect(0);
+    assert_eq!(incident.text(BLOCKED).await, "0");
+}
+
+#[tokio::test]
+async fn metrics_and_routes_show_blocked_keys() {
+    let http = sidecar().await;
+    block_keys(&http.sql().await).await;
+    let metrics = scrape(&http, "/metrics/prometheus", "*/*").await;
+    for (name, value) in [("keys", "3\n"), ("waiting_events", "3\n"), ("oldest_age_seconds", "")] {
+        assert!(metrics.contains(&format!(r#"queen_blocked_{name}{{queue="q",group="g"}} {value}"#)), "{metrics}");
+    }
+    assert_eq!(http.get("/api/v1/dlq/list?status=blocking").await.expect(200)["total"], 3);
+    let plan = json!({"reason": "r", "remediation": "c", "filter": {"blocking": true}});
+    assert_eq!(http.post("/api/v1/dlq/plans", &plan).await.expect(201)["waitingEvents"], 3);
+    http.get("/api/v1/dlq/plans").await.expect(200);
+}
+
+#[tokio::test]
+async fn routes_and_commands_pass_on_that_a_replay_is_out_of_order() {
+    let http = sidecar().await;
+    let sql = http.sql().await;
+    sql.batch_execute("SELECT queen.push('q', to_jsonb(n), 'k') FROM generate_series(1, 4) n").await.unwrap();
+    for status in ["dlq", "dlq", "dlq", "completed"] {
+        settle(&sql, status).await;
+    }
+    let rows = sql.query("SELECT id::text, current_database()::text FROM queen.dlq('q')", &[]).await.unwrap();
+    for (row, (action, body)) in
+        rows.iter().zip([("replay", json!({})), ("repair", json!({"payload": 1, "reason": "r"}))])
+    {
+        let answer = http.post(&format!("/api/v1/dlq/{}/{action}", row.get::<_, &str>(0)), &body).await;
+        assert!(answer.expect(200)["warning"].to_string().contains("out of order"), "{action}");
+    }
+    let repair = ["repair", rows[2].get(0), "--payload-file", "-", "--reason", "r"];
+    let repaired =
+        DeadLetterDatabase { database: rows[2].get(1) }.queen_with(&create_login(&["queen_operator"]), &repair, "1");
+    assert!(repaired.expect(0).starts_with("repaired") && repaired.err.contains("warning: the replay is out of order"));
+}
