@@ -34,7 +34,7 @@ def fill_blocks(db: Database, facts: dict[str, Any]) -> None:
 def check_blocks(db: Database) -> None:
     with db.as_tenant(TENANT):
         expect([[], [10, 2], [10, 2], [2]], [consume(db, "ledger", key) for key in KEYS])
-        expect("blocked", db.one("SELECT string_agg(partition, ' ') FROM queen.blocked_keys"))
+        expect(1, db.one("SELECT count(*) FROM queen.ready WHERE due_at = '9999-12-31 00:00+00'"))
         db.rows(REPAIR, "blocked")
         expect([10, 2], consume(db, "ledger", "blocked"))
         settings = '{"handlers": [{"types": ["*"]}], "rebuildOf": "ledger"}'

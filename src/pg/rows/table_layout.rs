@@ -37,7 +37,7 @@ pub struct LazyTables<T> {
 
 impl<T> Default for LazyTables<T> {
     fn default() -> Self {
-        Self { slots: std::array::from_fn(|_| OnceCell::new()) }
+        Self { slots: [const { OnceCell::new() }; TABLE_COUNT] }
     }
 }
 
