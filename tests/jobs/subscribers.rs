@@ -33,3 +33,21 @@ async fn a_subscriber_runs_alike_in_a_transaction_and_with_both_drivers() {
     let with_jobs = subscriber("g").worker().state(crate::support::Log::default()).handle(log_job);
     assert!(declare(database.pool.clone(), &with_jobs).await.unwrap_err().to_string().contains("has no jobs"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_all_leaves_a_blocked_key_until_its_dead_letter_is_repaired() {
+    let database = Database::new().await;
+    let mut client = database.pool.get().await.unwrap();
+    let transaction = client.transaction().await.unwrap();
+    for kind in ["a", "b", "a"] {
+        publish(&transaction, "shop", &json!({"meta": {"kind": kind}}), "7").await.unwrap();
+    }
+    let run = async || {
+        let attempts = run_all(&transaction, subscriber("test").block_on_dead_letter(true).worker()).await.unwrap();
+        Vec::from_iter(attempts.iter().map(|attempt| attempt.result))
+    };
+    assert_eq!(run().await, [Retried, Done, Dead]);
+    let repair = r#"SELECT queen.dlq_repair(id, '{"meta": {"kind": "a"}}', 'test') FROM queen.dlq('shop')"#;
+    transaction.batch_execute(repair).await.unwrap();
+    assert_eq!(run().await, [Done, Done]);
+}

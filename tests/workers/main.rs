@@ -1,5 +1,6 @@
 //! One suite for the workers of all languages: see `README.md`.
 
+mod blocked_keys;
 mod connections;
 mod crashes;
 mod deployments;
@@ -160,6 +161,14 @@ fn main() -> ExitCode {
         an_extension_without_ack_leases_gets_the_older_statements,
         a_login_without_ack_leases_sends_the_older_statements,
     }];
+    let blocked_keys = trials![Route::Direct; blocked_keys::{
+        single_events_wait_for_a_repair_and_a_rebuild_gets_the_same,
+        batches_wait_for_a_repair_and_a_rebuild_gets_the_same,
+        the_recommended_defaults_block_keys_unless_the_subscriber_declines,
+        a_database_that_cannot_count_blocked_keys_causes_no_warning,
+        an_event_that_commits_early_blocks_its_key,
+        a_batch_that_commits_early_is_replayed_in_order_before_later_events,
+    }];
     let outages = trials![Route::Router; lost_shards::{
         the_jobs_of_other_shards_go_on_while_one_is_suspended,
         the_jobs_of_other_shards_go_on_while_one_is_stopped,
@@ -172,6 +181,8 @@ fn main() -> ExitCode {
         locks,
         suite(Route::Direct),
         once::trials(),
+        blocked_keys,
+        trials![Route::Router; blocked_keys::{single_events_wait_for_a_repair_and_a_rebuild_gets_the_same}],
         round_trips,
         trials![Route::Router; round_trips::{a_refusal_of_ack_leases_causes_no_warning}],
         outages,

@@ -243,14 +243,20 @@ async fn a_skip_calls_no_handler_and_keeps_the_result(language: Language, form: 
 }
 
 async fn an_early_commit_is_a_dead_letter_whose_replay_runs_again(language: Language, form: Form) {
-    check_early_commit(Ledger::new(language, form).await, "commit").await;
+    check_early_commit(language, form, "commit").await;
 }
 
 async fn an_error_after_an_early_commit_is_not_retried(language: Language, form: Form) {
-    check_early_commit(Ledger::new(language, form).await, "commit fail").await;
+    check_early_commit(language, form, "commit fail").await;
 }
 
-async fn check_early_commit(ledger: Ledger<'_>, fault: &str) {
+async fn check_early_commit(language: Language, form: Form, fault: &str) {
+    let ledger = Ledger::new(language, form).await;
+    if form == Form::Event {
+        // Otherwise `b` would wait for the dead letter of `a`, as in `blocked_keys.rs`.
+        let go_on = format!(r#"SELECT queen.configure_group('{QUEUE}', 'service', '{{"blockOnDeadLetter": false}}')"#);
+        ledger.scene.session.run(&go_on).await;
+    }
     ledger.push_with_a_shared_key().await;
     let _worker = ledger.worker(json!({"fault": fault}));
     ledger.scene.settled().await;

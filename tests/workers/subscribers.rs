@@ -19,9 +19,11 @@ impl Scene<'_> {
         self.worker_of(command, with(json!({"database": url, "types": ["a"]}), settings))
     }
 
-    async fn subscribe_until_empty(&self, settings: Value) {
+    /// Returns the log.
+    pub async fn subscribe_until_empty(&self, settings: Value) -> String {
         let mut subscriber = self.subscriber(with(settings, json!({"until_empty": true})));
         assert!(subscriber.exit().await.success());
+        subscriber.log()
     }
 
     /// `a1:fail` is an event of the type `a`, with the id `a1` and an action.

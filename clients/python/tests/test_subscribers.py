@@ -129,6 +129,8 @@ def take_list(events: list[Paid]):
         (lambda subscriber: subscriber.on("a", retry=3), "must be a Retry"),
         (lambda _: publish(testing.Jobs.connection, "q", [{}, {}]), "one by one"),
         (lambda subscriber: subscriber.run(URL), "has no handler"),
+        (lambda _: Subscriber("q", "g", block_on_dead_letter="no"), "True, False or None"),
+        (lambda subscriber: Subscriber("q", "h", rebuild_of=subscriber), "name of a consumer group"),
         (lambda _: Subscriber("q", "g", keep_finished=1), "no option `keep_finished`"),
         (lambda _: publish(testing.Jobs.connection, "q", '{"type": "a"}'), "json.loads"),
     ],

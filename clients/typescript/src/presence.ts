@@ -35,6 +35,7 @@ export async function reportPresence(
     try {
       await connection.fetch(REPORT, [name, group, queues, JSON.stringify(details)]);
       loop.reportedAt = now();
+      if (!ended.aborted) await loop.blockedKeys.logChanges(connection);
     } catch (error) {
       if (!hasWarned && !ended.aborted) logger.warn(`cannot report this worker to the console: ${explain(error)}`);
       hasWarned = true;

@@ -34,7 +34,7 @@ export interface WorkerOptions {
    * Default: 15 minutes with `queen.use_defaults`.
    */
   unknownJobsWait?: Duration | undefined;
-  /** The worker stops by itself when no job of its queues waits or runs. Jobs for later do not count. */
+  /** The worker stops by itself when no job of its queues waits or runs. Jobs for later and blocked keys do not count. */
   untilEmpty?: boolean | undefined;
   /**
    * A file for a probe. It appears once the worker has read one of its queues, even an empty one. The worker then touches

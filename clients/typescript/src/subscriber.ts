@@ -25,6 +25,16 @@ export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OP
   group: string;
   /** The events of a key come one after the other, also through retries. Default: true. */
   ordered?: boolean | undefined;
+  /**
+   * The later events of a key wait until its dead letter is replayed, repaired or discarded. By default, the group keeps
+   * what it has. With `queen.use_defaults('0.5')`, a new ordered group has it on.
+   */
+  blockOnDeadLetter?: boolean | undefined;
+  /**
+   * A new group gets the repairs of this other group in place of the originals, and skips what that group has discarded.
+   * It has no effect on a group that exists.
+   */
+  rebuildOf?: string | undefined;
   /** Without order, how many events of one key are handled at once. */
   keyConcurrency?: number | undefined;
   /** At most `limit` events in any period `per`, over all processes of the group. */
@@ -60,8 +70,9 @@ export class Subscriber {
 
   constructor(options: SubscriberOptions) {
     const own = ["queue", "group", "ordered", "keyConcurrency", "rate", "ignore", "typeAt"] as const;
-    knownOptions("a subscriber", options, [...own, ...WORKER_OPTIONS]);
-    const { queue, ordered = true, keyConcurrency, rate, ignore = [], typeAt = [], ...rest } = options;
+    knownOptions("a subscriber", options, [...own, "blockOnDeadLetter", "rebuildOf", ...WORKER_OPTIONS]);
+    const { blockOnDeadLetter, rebuildOf, ...others } = options;
+    const { queue, ordered = true, keyConcurrency, rate, ignore = [], typeAt = [], ...rest } = others;
     const limit = readRate(rate);
     this.queue = text("queue", queue);
     this.options = { ...rest, group: text("group", rest.group) };
@@ -72,6 +83,9 @@ export class Subscriber {
       ordered: oneOf("ordered", ordered, [true, false]),
       keyConcurrency: optional("keyConcurrency", keyConcurrency, count),
       rate: limit && [limit.limit, limit.seconds],
+      // JSON leaves these out unless they are set. queen 0.4 refuses their names.
+      blockOnDeadLetter: optional("blockOnDeadLetter", blockOnDeadLetter, (name, on) => oneOf(name, on, [true, false])),
+      rebuildOf: optional("rebuildOf", rebuildOf, text),
     };
   }
 

@@ -34,6 +34,8 @@ test("limits are stored with the group, and mistakes are named", async () => {
   await assert.rejects(new Subscriber(options).declare(url), /has no handler/);
   await assert.rejects(new Subscriber(options).on("a", console.log).declare(url), /needs ordered to be false/);
   assert.throws(() => new Subscriber(options).on(["a", "a"], console.log), /`a` already/);
+  assert.throws(() => new Subscriber({ ...options, blockOnDeadLetter: "no" as never }), /one of true, false/);
+  assert.throws(() => new Subscriber({ ...options, rebuildOf: "" }), /`rebuildOf` must be a string/);
   await new Subscriber({ ...options, ordered: false }).on("a", console.log).declare(url);
   const limits = { parallel: "all", partitionConcurrency: 2, rateLimit: 3, ratePeriodSeconds: 60 };
   const query = "SELECT options @> $2 FROM queen.consumer_groups WHERE queue = $1";

@@ -40,7 +40,9 @@ async function book(events: { id: string }[], context: EventContext, end: string
 
 const subscriber = new Subscriber({
   queue: "analytics",
-  group: "service",
+  group: settings.group ?? "service",
+  blockOnDeadLetter: settings.block_on_dead_letter,
+  rebuildOf: settings.rebuild_of,
   lease: seconds(settings.lease),
   grace: seconds(settings.grace),
   concurrency: settings.concurrency,

@@ -129,6 +129,8 @@ pub(crate) trait Backend: Send + Sync {
     }
     /// Returns whether the group has a job that is due and not settled. Must not run at the same time as [`Self::wait`].
     fn has_work<'a>(&'a self, queue: &'a str, group: &'a str) -> BoxFuture<'a, Result<bool, Error>>;
+    /// Returns how many keys of the group wait behind a dead letter.
+    fn count_blocked_keys<'a>(&'a self, queue: &'a str, group: &'a str) -> BoxFuture<'a, Result<u64, Error>>;
     /// Replaces the progress of a job. Returns false if its lease has ended.
     fn set_progress<'a>(&'a self, message: &'a MessageKey, json: Box<RawValue>) -> BoxFuture<'a, Result<bool, Error>>;
     /// Stores a note about a message.

@@ -38,7 +38,8 @@ const DECLARE_INTERVAL: f64 = 3600.0;
 /// Stores jobs in memory, for tests. A worker treats its jobs exactly as those in a database. But if workers declare a
 /// schedule or a rate limit differently, the last declaration holds.
 ///
-/// A queue can have one [`Subscriber`](crate::Subscriber), whose `key_concurrency` has no effect.
+/// A queue can have one [`Subscriber`](crate::Subscriber), whose `key_concurrency` and `rebuild_of` have no effect. A dead
+/// letter blocks its key only if the subscriber calls `block_on_dead_letter(true)`, and then until the test ends.
 ///
 /// With a paused clock (`#[tokio::test(start_paused = true)]`), pauses between attempts take no time.
 ///
@@ -72,6 +73,10 @@ struct Queues {
     /// The group that subscribes to each queue.
     subscribers: BTreeMap<String, String>,
     ignored: Vec<Envelope>,
+    /// The queues in which a dead letter blocks its key.
+    blocking: BTreeSet<String>,
+    /// By queue and partition.
+    blocked_keys: BTreeSet<(String, Option<String>)>,
     /// The jobs that workers have got, in order.
     attempts: Vec<Envelope>,
     /// The results of [`crate::Context::first_time`].
@@ -136,7 +141,7 @@ impl Queues {
             .filter(|job| job.is_started || job.due <= now)
             .collect();
         jobs.sort_by_key(|job| ((!job.is_started).then_some(job.due), job.id));
-        let mut busy = BTreeSet::new();
+        let mut busy: BTreeSet<_> = self.blocked_keys.iter().map(|(queue, key)| (queue, key)).collect();
         jobs.into_iter().filter(|job| !busy.insert((&job.queue, &job.partition))).map(|job| job.id).collect()
     }
 
@@ -415,6 +420,7 @@ impl MemoryBackend {
                 queues.dead_letters.push((job.envelope(), death.reason.clone()));
                 queues.record(&job).error = Some(death.reason.clone());
                 queues.end(&job, JobOutcome::Dead);
+                queues.block_key_of(&job);
             }
             Settlement::Split { .. } => queues.waiting.push(Stored { due: now, deferrals: job.deferrals + 1, ..job }),
             Settlement::Released { after }

@@ -166,6 +166,8 @@ const JOB_SETUP: &str =
 
 const HAS_WORK: &str = "SELECT queen.has_work($1::json ->> 'queue', $1::json ->> 'group')::text";
 
+const COUNT_BLOCKED_KEYS: &str = "SELECT queen.count_blocked_keys($1::json ->> 'queue', $1::json ->> 'group')::text";
+
 const NOTE: &str = "\
 SELECT queen.record_trace(($1::json ->> 'partition_id')::uuid, $1::json ->> 'transaction_id', $1::json -> 'note',
                           $1::json ->> 'group')::text";
@@ -428,6 +430,14 @@ impl<D: Driver> Backend for D {
         Box::pin(async move {
             let argument = json!({"queue": queue, "group": group}).to_string();
             Ok(self.query(Line::Taking, HAS_WORK, &argument).await? != ["false"])
+        })
+    }
+
+    fn count_blocked_keys<'a>(&'a self, queue: &'a str, group: &'a str) -> BoxFuture<'a, Result<u64, Error>> {
+        Box::pin(async move {
+            let argument = json!({"queue": queue, "group": group}).to_string();
+            let sql = format!("{COUNT_BLOCKED_KEYS} WHERE {}", limit_lock_waits(Some(BRIEF_LOCK_TIMEOUT)));
+            serde_json::from_str(&self.query(Line::Settling, &sql, &argument).await?.concat()).map_err(broken)
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod arguments;
 mod attempt;
+mod blocked_keys;
 mod cron;
 mod event_pops;
 mod keep;
@@ -369,7 +370,7 @@ impl Worker {
     }
 
     /// Also stops the worker when its queues are empty: no job waits, runs in any worker of the group, or is to be tried
-    /// again. Jobs that are scheduled for later do not count, nor do those of a paused group.
+    /// again. Jobs that are scheduled for later do not count, nor do those of a paused group or a blocked key.
     pub fn until_empty(self) -> Self {
         Self { stops_when_empty: true, ..self }
     }

@@ -14,6 +14,7 @@ from queen_jobs import Deferred, Retry, Subscriber, current_job, publish
 SETTINGS = json.loads(os.environ["WORKER_SETTINGS"])
 GATE = f"{SETTINGS['folder']}/gate"
 OPTIONS = ("lease", "grace", "concurrency", "ordered", "ignore", "unknown_jobs_wait", "until_empty", "health_file")
+OPTIONS += ("block_on_dead_letter", "rebuild_of")
 
 
 @dataclass
@@ -56,7 +57,8 @@ def handle(event: Event):
 
 
 logging.basicConfig(level=logging.INFO)
-subscriber = Subscriber("analytics", "service", **{name: SETTINGS[name] for name in OPTIONS if name in SETTINGS})
+group = SETTINGS.get("group", "service")
+subscriber = Subscriber("analytics", group, **{name: SETTINGS[name] for name in OPTIONS if name in SETTINGS})
 batch = SETTINGS.get("batch")
 retry = Retry(attempts=2, first_pause=SETTINGS.get("pause", 0.01))
 subscriber.on(*SETTINGS["types"], batch=batch, retry=retry)(handle_all if batch else handle)

@@ -59,11 +59,17 @@ pub async fn main() {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let names = |key: &str| Vec::from_iter(SETTINGS[key].as_array().into_iter().flatten().filter_map(Value::as_str));
     let seconds = |key: &str| SETTINGS[key].as_u64().map(Duration::from_secs);
-    let mut subscriber = Subscriber::new("analytics", "service")
+    let mut subscriber = Subscriber::new("analytics", SETTINGS["group"].as_str().unwrap_or("service"))
         .ignore(names("ignore"))
         .retry(Retry::fixed(2, seconds("pause").unwrap_or(PAUSE)));
     if SETTINGS["ordered"] == false {
         subscriber = subscriber.unordered();
+    }
+    if let Some(blocks) = SETTINGS["block_on_dead_letter"].as_bool() {
+        subscriber = subscriber.block_on_dead_letter(blocks);
+    }
+    if let Some(source) = SETTINGS["rebuild_of"].as_str() {
+        subscriber = subscriber.rebuild_of(source);
     }
     let subscriber = match SETTINGS["batch"].as_u64() {
         Some(size) => subscriber.on_batch(names("types"), size as u32, handle_all),

@@ -11,6 +11,7 @@ from contextlib import suppress
 
 import psycopg
 
+from .blocked_keys import BlockedKeys
 from .database import REPORT
 from .leases import Leases
 from .worker_connection import explain
@@ -39,7 +40,10 @@ def new_name() -> str:
 class Reporter:
     """One task makes all reports, so that none can overtake the last one."""
 
-    def __init__(self, worker: WorkerSettings, name: str, leases: Leases, stuck: Callable[[], int]) -> None:
+    def __init__(
+        self, worker: WorkerSettings, name: str, leases: Leases, stuck: Callable[[], int], blocked_keys: BlockedKeys
+    ) -> None:
+        self._blocked_keys = blocked_keys
         self._worker, self._name, self._leases, self._stuck = worker, name, leases, stuck
         self._is_stopped, self._is_done = asyncio.Event(), asyncio.Event()
         self._has_warned = False
@@ -69,6 +73,8 @@ class Reporter:
         try:
             await self._leases.connection.fetch(REPORT, arguments)
             self.on_answer()
+            if not self._is_stopped.is_set():
+                await self._blocked_keys.log_changes(self._leases.connection)
         except psycopg.Error as error:
             if not self._has_warned:
                 logger.warning("cannot report this worker, so the console may not list it: %s", explain(error))

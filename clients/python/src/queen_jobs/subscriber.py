@@ -77,6 +77,10 @@ class Subscriber:
     A new group starts with the oldest event. No option changes what other groups get.
 
     - `ordered`: the events of a key come one after the other, also through retries.
+    - `block_on_dead_letter`: the later events of a key wait until its dead letter is replayed, repaired or discarded.
+      `None` keeps what the group has. With `queen.use_defaults('0.5')`, a new ordered group has it on.
+    - `rebuild_of`: a new group gets the repairs of this other group in place of the originals, and skips what that
+      group has discarded. It has no effect on a group that exists.
     - `key_concurrency`: without order, how many events of one key are handled at once.
     - `rate=(14, 1)`: at most 14 events in any second, over all processes of the group.
     - `ignore`: types to pass, although the group has had a handler for them, or has one for `*`.
@@ -90,6 +94,8 @@ class Subscriber:
         group: str,
         *,
         ordered: bool = True,
+        block_on_dead_letter: bool | None = None,
+        rebuild_of: str | None = None,
         key_concurrency: int | None = None,
         rate: Rate | None = None,
         ignore: str | Iterable[str] = (),
@@ -102,6 +108,7 @@ class Subscriber:
         self._declared: list[dict[str, object]] = []
         self._limits = {"ordered": ordered, "keyConcurrency": key_concurrency}
         self._rate = None if rate is None else read_rate(rate)
+        self._blocking = _blocking_settings(block_on_dead_letter, rebuild_of)
 
     def on(
         self,
@@ -144,7 +151,7 @@ class Subscriber:
         chosen: WorkerOptions = {"convert": True, **self.options, **_checked(options)}
         worker = _EventWorker(*self.handlers.values(), group=self.group, **chosen)
         types = {"handlers": list(self._declared), "ignore": self.ignored, "typeAt": self.type_at}
-        worker.declaration = {**types, **self._limits, "rate": self._rate}
+        worker.declaration = {**types, **self._limits, **self._blocking, "rate": self._rate}
         return worker
 
     def run(self, database: str, **options: Unpack[WorkerOptions]) -> None:
@@ -189,6 +196,16 @@ class _EventWorker(Worker):
 
     def _settings(self, queue: str) -> dict[str, object]:
         return {**self.declaration, "attempts": self.attempts}
+
+
+def _blocking_settings(block_on_dead_letter: object, rebuild_of: object) -> dict[str, object]:
+    """Leave out what is not set, because queen 0.4 refuses these names."""
+    if not isinstance(block_on_dead_letter, bool | None):
+        raise TypeError(f"`block_on_dead_letter` must be True, False or None, but got {block_on_dead_letter!r}")
+    if not isinstance(rebuild_of, str | None) or rebuild_of == "":
+        raise TypeError(f"`rebuild_of` must be the name of a consumer group, but got {rebuild_of!r}")
+    settings = {"blockOnDeadLetter": block_on_dead_letter, "rebuildOf": rebuild_of}
+    return {name: value for name, value in settings.items() if value is not None}
 
 
 def _texts(given: str | Iterable[str]) -> list[str]:

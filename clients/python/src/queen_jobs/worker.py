@@ -86,7 +86,7 @@ class Worker:
       delivery before they become dead letters. Set it to more than a deployment takes. Unless it is 0, a job also waits
       while another worker knows its type.
     - `timeout`: the longest time of an attempt, for the jobs that have none. `None` means no limit. See `job`.
-    - `until_empty`: stop when no job waits or runs. Jobs for later do not count.
+    - `until_empty`: stop when no job waits or runs. Jobs for later do not count, nor do blocked keys.
     - `health_file`: touch this file every second while the worker can start jobs, for the probe of a container. It
       appears once the worker has read one of its queues, even an empty one.
     - `dead_suffix`: dead letters are copied to the queue with this suffix, which is `.dead` in new queues. An empty

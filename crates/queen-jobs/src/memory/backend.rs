@@ -122,8 +122,14 @@ impl Backend for MemoryBackend {
     fn has_work<'a>(&'a self, queue: &'a str, _group: &'a str) -> BoxFuture<'a, Result<bool, Error>> {
         let (now, queues) = (Instant::now(), self.lock());
         let mut jobs = queues.waiting.iter().chain(queues.taken.values().map(|(_, job)| job));
-        let has_work = jobs.any(|job| job.queue == queue && (job.is_started || job.due <= now));
+        let has_work =
+            jobs.any(|job| job.queue == queue && (job.is_started || job.due <= now) && !queues.is_blocked(job));
         Box::pin(async move { Ok(has_work) })
+    }
+
+    fn count_blocked_keys<'a>(&'a self, queue: &'a str, _group: &'a str) -> BoxFuture<'a, Result<u64, Error>> {
+        let keys = self.lock().blocked_keys.iter().filter(|(name, _)| name == queue).count();
+        Box::pin(async move { Ok(keys as u64) })
     }
 
     fn set_progress<'a>(&'a self, message: &'a MessageKey, json: Box<RawValue>) -> BoxFuture<'a, Result<bool, Error>> {

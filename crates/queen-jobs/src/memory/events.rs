@@ -20,6 +20,7 @@ struct Settings {
     ignore: Vec<String>,
     type_at: Vec<String>,
     ordered: Option<bool>,
+    block_on_dead_letter: Option<bool>,
     rate: Option<(u32, u64)>,
 }
 
@@ -82,9 +83,25 @@ impl Queues {
         if settings.ordered != Some(false) {
             self.ordered.insert(setup.queue.to_owned());
         }
+        match settings.block_on_dead_letter {
+            Some(true) if settings.ordered != Some(false) => _ = self.blocking.insert(setup.queue.to_owned()),
+            Some(_) => _ = self.blocking.remove(setup.queue),
+            None => {}
+        }
         let (jobs, seconds) = settings.rate.unwrap_or_default();
         self.set_rate(setup.queue, Rate { jobs, period: Duration::from_secs(seconds) });
         Ok(())
+    }
+
+    /// An event without a key never blocks.
+    pub(super) fn block_key_of(&mut self, dead: &Stored) {
+        if self.blocking.contains(&dead.queue) && dead.partition.as_ref().is_some_and(|key| key != DEFAULT_PARTITION) {
+            self.blocked_keys.insert((dead.queue.clone(), dead.partition.clone()));
+        }
+    }
+
+    pub(super) fn is_blocked(&self, event: &Stored) -> bool {
+        self.blocked_keys.contains(&(event.queue.clone(), event.partition.clone()))
     }
 
     /// Takes the events that can share a batch with `first`. Events that have failed come one by one.
@@ -96,6 +113,7 @@ impl Queues {
         let rate_room = self.windows.get_mut(&first.queue).map_or(usize::MAX, |window| window.room(now));
         let running = self.taken.values().map(|(_, event)| event).filter(|event| event.id != first.id);
         let mut busy_keys: BTreeSet<_> = running.map(|event| (event.queue.clone(), event.partition.clone())).collect();
+        busy_keys.extend(self.blocked_keys.iter().cloned());
         self.waiting.sort_by_key(|event| event.id);
         let follows = |event: &mut Stored| {
             let key = (event.queue.clone(), event.partition.clone());

@@ -1,7 +1,9 @@
 //! Tells the broker that the worker is alive, and which leases it holds.
 
 use super::Worker;
+use super::blocked_keys::BlockedKeys;
 use super::leases::{CountLost, Leases};
+use super::setup::Queue;
 use crate::backend::{Backend, Presence, process_name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -31,7 +33,7 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub fn start(worker: &Worker, name: String, broker: Arc<dyn Backend>, leases: Leases) -> Self {
+    pub fn start(worker: &Worker, queues: &[Queue], name: String, broker: Arc<dyn Backend>, leases: Leases) -> Self {
         let mut presence = Presence {
             worker: name,
             job_types: worker.job_types(),
@@ -45,18 +47,23 @@ impl Reporter {
         };
         let ((stop, mut stopped), mut task) = (oneshot::channel(), JoinSet::new());
         let time_limit = worker.timeout;
+        let mut blocked_keys = BlockedKeys::new(queues, &worker.group);
         task.spawn(async move {
             let mut has_warned = false;
             loop {
                 presence.leases = Vec::from_iter(leases.live());
                 presence.stuck = leases.stuck(time_limit, CountLost::All);
-                if let Err(error) = broker.report(&presence).await.inspect(|()| leases.note_answered_report())
+                let answer = broker.report(&presence).await.inspect(|()| leases.note_answered_report());
+                if let Err(error) = &answer
                     && !std::mem::replace(&mut has_warned, true)
                 {
                     warn!("cannot report this worker, so the console may not list it: {}", error.for_log());
                 }
                 if presence.is_stopped {
                     return;
+                }
+                if answer.is_ok() {
+                    blocked_keys.log_changes(&*broker).await;
                 }
                 presence.is_stopped = timeout(PERIOD, &mut stopped).await.is_ok();
             }

@@ -11,6 +11,7 @@
 
 use super::Worker;
 use super::attempt::Shared;
+use super::blocked_keys::BlockedKeys;
 use super::event_pops::EventPops;
 use super::leases::{Ended, Held, Leases};
 use super::pace::{Next, Pace};
@@ -85,6 +86,7 @@ pub(super) async fn run(
         Instant::now() + grace
     };
     let mut run = Run {
+        blocked_keys: BlockedKeys::new(&setup.queues, &worker.group),
         turns: Turns::new(setup.queues, worker.queues.len()),
         pace: Pace::new(setup.defaults.gather_events),
         pops: EventPops::new(broker.clone(), leases.clone()),
@@ -164,6 +166,7 @@ pub(super) async fn run(
 struct Run {
     shared: Arc<Shared>,
     broker: Arc<dyn Backend>,
+    blocked_keys: BlockedKeys,
     turns: Turns,
     pace: Pace,
     pops: EventPops,
@@ -261,7 +264,9 @@ impl Run {
             let is_idle = empty_queues == all.len() && self.jobs.is_empty() && self.leases.len() == 0;
             self.is_drained = is_idle && !may_have_work(&*self.broker, &all, group).await;
         }
-        if !self.is_drained && self.pace.paused_until().is_none() {
+        if self.is_drained {
+            self.blocked_keys.warn_at_end(&*self.broker).await;
+        } else if self.pace.paused_until().is_none() {
             self.begin_to_wait();
         }
     }

@@ -39,7 +39,8 @@ const BATCH: usize = 1000;
 /// # Ok(()) }
 /// ```
 ///
-/// In an ordered partition, a job that is retried or deferred holds back the later ones. [`Worker::rate_limit`] has no
+/// In an ordered partition, a job that is retried or deferred holds back the later ones, and so does a dead letter that
+/// [blocks its key](crate::Subscriber::block_on_dead_letter). [`Worker::rate_limit`] has no
 /// effect, but a limit that is stored with the queue has.
 ///
 /// A handler of [`once`](crate::once) gets a savepoint of the transaction instead of a connection of its pool, so the

@@ -41,7 +41,7 @@ async fn serve(
         crate::trace_context::defaults_link_delayed_jobs();
     }
     let name = new_name();
-    let reporter = Reporter::start(&worker, name.clone(), broker.clone(), leases.clone());
+    let reporter = Reporter::start(&worker, &setup.queues, name.clone(), broker.clone(), leases.clone());
     let mut keepers = Keepers::new(broker, name.clone());
     let declared = declare(&mut worker, &setup, &mut keepers, stop.as_mut()).await;
     if let Ok(Some(())) = declared {

@@ -124,6 +124,18 @@ impl Subscriber {
         self.set("ordered", json!(false))
     }
 
+    /// Sets whether the later events of a key wait until its dead letter is replayed, repaired or discarded. Without this
+    /// call, the group keeps what it has. With `queen.use_defaults('0.5')`, a new ordered group has it on.
+    pub fn block_on_dead_letter(self, blocks: bool) -> Self {
+        self.set("blockOnDeadLetter", json!(blocks))
+    }
+
+    /// Gives a new group the repairs of this other group in place of the originals, and skips what that group has
+    /// discarded. It has no effect on a group that exists.
+    pub fn rebuild_of(self, group: impl Into<String>) -> Self {
+        self.set("rebuildOf", Value::String(group.into()))
+    }
+
     /// Sets how many events of one key an [unordered](Self::unordered) subscriber handles at once.
     pub fn key_concurrency(self, events: u32) -> Self {
         self.set("keyConcurrency", json!(events))

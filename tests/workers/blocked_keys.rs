@@ -1,0 +1,122 @@
+//! A dead letter blocks its key, with the programs of `subscribers.rs` and `once.rs`.
+
+use crate::Language;
+use crate::ledger::{Form, Ledger};
+use crate::process::wait_for;
+use crate::scene::{QUEUE, Scene, with};
+use serde_json::json;
+use std::time::Duration;
+
+impl Scene<'_> {
+    async fn wait_until_only_blocked_keys_are_left(&self) {
+        self.session.wait_for(&format!("SELECT NOT queen.has_work('{QUEUE}', 'service')")).await;
+    }
+
+    /// Repairs the only dead letter.
+    async fn repair(&self, id: &str, action: &str) {
+        let event = json!({"type": "a", "id": id, "action": action});
+        self.session.run(&format!("SELECT queen.dlq_repair(id, '{event}', 'test') FROM queen.dlq('{QUEUE}')")).await;
+    }
+
+    /// Returns the handled events of the type `a`, whichever calls they have shared.
+    fn handled(&self) -> String {
+        let all = self.calls("done").join(" ");
+        Vec::from_iter(all.split(' ').filter(|id| id.starts_with('a'))).join(" ")
+    }
+}
+
+pub async fn single_events_wait_for_a_repair_and_a_rebuild_gets_the_same(language: Language) {
+    check_repairs_and_rebuild(language, None).await;
+}
+
+pub async fn batches_wait_for_a_repair_and_a_rebuild_gets_the_same(language: Language) {
+    check_repairs_and_rebuild(language, Some(9)).await;
+}
+
+async fn check_repairs_and_rebuild(language: Language, batch: Option<u32>) {
+    let scene = Scene::new(language).await;
+    let settings = json!({"types": ["a", "b"], "batch": batch});
+    scene.publish("one", "a1 a2:fail x1 a3 a4:fail a5").await;
+    scene.publish("two", "b1").await;
+    let log = scene.subscribe_until_empty(with(settings.clone(), json!({"block_on_dead_letter": true}))).await;
+    assert!(log.contains("the worker ends, but the group `service` has 1 blocked key in the queue `analytics`"));
+    assert_eq!((scene.handled().as_str(), scene.attempts("a3")), ("a1", vec![]));
+    assert!(scene.calls("done").contains(&"b1".to_owned()));
+
+    // A process without the option leaves it on.
+    let mut subscriber = scene.subscriber(settings.clone());
+    wait_for("the warning", async || subscriber.warnings().iter().any(|line| line.contains("has 1 blocked key"))).await;
+    scene.repair("a2.bad", "fail").await;
+    scene.wait_until_only_blocked_keys_are_left().await;
+    assert_eq!((scene.handled().as_str(), scene.attempts("a2.bad")), ("a1", vec![1, 2]));
+
+    // Twice a second, the worker asks whether its lease still has the repair.
+    scene.repair("a2.good", "gate").await;
+    scene.event("start", "a2.good").await;
+    tokio::time::sleep(Duration::from_millis(1200)).await;
+    scene.open_gate();
+    scene.wait_until_only_blocked_keys_are_left().await;
+    assert_eq!((scene.handled().as_str(), scene.attempts("a2.good")), ("a1 a2.good a3", vec![1]));
+
+    scene.session.run(&format!("SELECT queen.dlq_discard(ARRAY[id], 'test', 'n') FROM queen.dlq('{QUEUE}')")).await;
+    scene.settled().await;
+    subscriber.stop().await;
+    let sequence = "a1 a2.good a3 a5";
+    assert_eq!(scene.handled(), sequence);
+
+    let log = scene.subscribe_until_empty(with(settings, json!({"group": "rebuild", "rebuild_of": "service"}))).await;
+    assert_eq!(scene.handled(), format!("{sequence} {sequence}"));
+    assert!(!log.contains("blocked key"), "{log}");
+    scene.assert_no_dead_letter().await;
+}
+
+pub async fn the_recommended_defaults_block_keys_unless_the_subscriber_declines(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.use_defaults().await;
+    scene.publish("one", "a1:fail a2").await;
+    scene.publish("Default", "b1:fail b2").await;
+    scene.subscribe_until_empty(json!({"types": ["a", "b"]})).await;
+    assert_eq!(scene.calls("done"), ["b2"]);
+    scene.subscribe_until_empty(json!({"group": "webhooks", "block_on_dead_letter": false})).await;
+    assert_eq!(scene.calls("done"), ["b2", "a2"]);
+}
+
+pub async fn a_database_that_cannot_count_blocked_keys_causes_no_warning(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.session.run("ALTER FUNCTION queen.count_blocked_keys RENAME TO hidden").await;
+    scene.publish("one", "a1").await;
+    let log = scene.subscribe_until_empty(json!({})).await;
+    assert!(scene.handled() == "a1" && !log.contains("count_blocked_keys"), "{log}");
+    // queen 0.4 refuses these names, even with null.
+    scene.session.run(&format!("ALTER DATABASE {} SET log_statement = 'all'", scene.database)).await;
+    let from = scene.cluster.log().len();
+    scene.subscribe_until_empty(json!({})).await;
+    let sent = &scene.cluster.log()[from..];
+    assert!(sent.contains("handlers") && !sent.contains("blockOnDeadLetter") && !sent.contains("rebuildOf"));
+}
+
+pub async fn an_event_that_commits_early_blocks_its_key(language: Language) {
+    check_early_commit(language, Form::Event, "a").await;
+}
+
+pub async fn a_batch_that_commits_early_is_replayed_in_order_before_later_events(language: Language) {
+    check_early_commit(language, Form::Batch, "a b").await;
+}
+
+async fn check_early_commit(language: Language, form: Form, committed_early: &str) {
+    const BOOKED: &str = "SELECT string_agg(id, ' ' ORDER BY number) FROM ledger WHERE id <> 'c'";
+    let ledger = Ledger::new(language, form).await;
+    let scene = &ledger.scene;
+    ledger.push_with_a_shared_key().await;
+    let _worker = ledger.worker(json!({"fault": "commit"}));
+    scene.session.wait_for("SELECT count(*) = 2 FROM queen.blocked_keys").await;
+    scene.open_gate();
+    scene.push([with(ledger.entry("later"), json!({"partition": "one"}))]).await;
+    scene.wait_until_only_blocked_keys_are_left().await;
+    assert_eq!(scene.session.one(BOOKED).await, committed_early);
+
+    scene.session.run("DELETE FROM ledger").await;
+    ledger.replay().await;
+    scene.settled().await;
+    assert_eq!(scene.session.one(BOOKED).await, "a b later");
+}
