@@ -6,8 +6,8 @@ from database import QUEUE, note_handled, pool
 from psycopg import Connection
 from queen_jobs import Subscriber, once
 
-# The limit of the mail server slows no other service.
-notification = Subscriber(QUEUE, "notification", rate=(200, 1))
+# The limit of the mail server slows no other service. A mail that fails must not stop the later ones.
+notification = Subscriber(QUEUE, "notification", rate=(200, 1), block_on_dead_letter=False)
 
 
 @notification.on("PaymentAuthorized")

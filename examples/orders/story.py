@@ -1,20 +1,15 @@
 """Sends orders through four services, breaks some things, repairs them as operators would, and checks the result."""
 
 import argparse
-import os
-import subprocess
 import sys
-import time
 from pathlib import Path
-from typing import Any, LiteralString
 
-import psycopg
 from queen_jobs import publish
+from services import Services
 
 QUEUE = "orders_example"
 ORDERS = 1000
 UNKNOWN_CURRENCY, UNKNOWN_SKU = 500, 847
-STALL_SECONDS = 400
 
 SERVICES = {
     "analytics": ["node", "dist/analytics.js"],
@@ -24,6 +19,12 @@ SERVICES = {
 }
 
 IS_SETTLED = "SELECT sum(pending + processing) = 0 FROM queen.consumer_groups WHERE queue = %s"
+
+IS_SETTLED_OR_BLOCKED = """
+SELECT sum(pending + processing) = (SELECT coalesce(sum(waiting), 0) FROM queen.blocked_keys b WHERE b.queue = g.queue)
+  FROM queen.consumer_groups g WHERE queue = %s GROUP BY queue"""
+
+BLOCKED_KEYS = "SELECT array_agg(concat_ws(' ', consumer_group, partition)) FROM queen.blocked_keys WHERE queue = %s"
 
 DEAD_LETTERS = """
 SELECT array_agg(concat_ws(' ', consumer_group, payload ->> 'type', payload ->> 'order', error_code)
@@ -40,12 +41,8 @@ SELECT array_agg(concat_ws(' ', service, payload ->> 'type', partition))
  WHERE place <= before"""
 
 
-class Story:
-    """The database, and the processes of the services."""
-
-    def __init__(self) -> None:
-        self.db = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+class Story(Services):
+    """Acts as the shop and as its operators."""
 
     def tell(self, services: list[str]) -> None:
         """Run from the first order to the last check."""
@@ -58,10 +55,9 @@ class Story:
             if order == ORDERS // 2:
                 self.wait_until("SELECT count(*) > 0 FROM charge")
                 print("kill -9 payment; the events that it has held come again when their lease ends, after a minute")
-                self.processes["payment"].kill()
-                self.processes["payment"].wait()
+                self.kill("payment")
                 self.start("payment")
-        self.wait_until(IS_SETTLED, QUEUE)
+        self.wait_until(IS_SETTLED_OR_BLOCKED, QUEUE)
         poison = [f"{group} nonsense unreadable_event" for group in ("inventory", "notification", "payment")]
         planted = [
             f"analytics OrderPlaced {UNKNOWN_CURRENCY} fatal",
@@ -69,6 +65,7 @@ class Story:
             f"inventory OrderPlaced {UNKNOWN_SKU} fatal",
         ]
         self.check("dead letters", [*planted, *poison], DEAD_LETTERS, QUEUE)
+        self.check("blocked keys", [f"inventory {UNKNOWN_SKU}"], BLOCKED_KEYS, QUEUE)
         self.repair_and_replay()
         self.check("dead letters", poison, DEAD_LETTERS, QUEUE)
         self.check(
@@ -76,13 +73,12 @@ class Story:
         )
         self.check("mails", ORDERS, "SELECT count(*) FROM mail")
         self.check("events in analytics", 4 * ORDERS + 1, "SELECT count(*) FROM fact")
-        self.check("out of order, or twice", [f"inventory OrderPlaced {UNKNOWN_SKU}"], OUT_OF_ORDER, QUEUE)
+        self.check("out of order, or twice", None, OUT_OF_ORDER, QUEUE)
 
     def start(self, name: str) -> None:
         """Start a service, and wait until it has subscribed."""
         print(f"{name} starts, and logs to {Path.cwd()}/{name}.log")
-        with open(f"{name}.log", "a" if name in self.processes else "w") as log:
-            self.processes[name] = subprocess.Popen(SERVICES[name], stdout=log, stderr=log)
+        self.spawn(name, SERVICES[name])
         self.wait_until(
             "SELECT count(*) FROM queen.consumer_groups WHERE (queue, consumer_group) = (%s, %s)", QUEUE, name
         )
@@ -110,32 +106,9 @@ class Story:
         )
         print(f"ada plans to replay {plan['planned']} events, each to its {plan['replayTo']}, and bob approves")
         self.db.execute("SET queen.actor = bob")
-        self.db.execute("SELECT queen.dlq_approve(%s), queen.dlq_run(%s)", [plan["planId"]] * 2)
-        while self.value("SELECT queen.dlq_plan_status(%s) ->> 'state' = 'running'", plan["planId"]):
-            self.db.execute("CALL queen.run_replays()")
-            time.sleep(0.1)
+        self.db.execute("SELECT queen.dlq_approve(%s)", [plan["planId"]])
+        self.run_plan(plan["planId"])
         self.wait_until(IS_SETTLED, QUEUE)
-
-    def value(self, query: LiteralString, *arguments: object) -> Any:
-        """Return the only value of a query."""
-        return self.db.execute(query, arguments).fetchall()[0][0]
-
-    def wait_until(self, query: LiteralString, *arguments: object) -> None:
-        """Repeat a query until it is true."""
-        deadline = time.monotonic() + STALL_SECONDS
-        while not self.value(query, *arguments):
-            for name, process in self.processes.items():
-                if process.poll() is not None:
-                    sys.exit(f"{name} has ended:\n{Path(f'{name}.log').read_text()}")
-            if time.monotonic() > deadline:
-                sys.exit(f"this has not become true: {query}")
-            time.sleep(0.3)
-
-    def check(self, what: str, expected: object, query: LiteralString, *arguments: object) -> None:
-        """Print the value of a query, and end the program if it is wrong."""
-        print(f"{what}: {(found := self.value(query, *arguments))}")
-        if found != expected:
-            sys.exit(f"expected {expected}")
 
 
 def main() -> None:
@@ -143,15 +116,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--first", nargs="+", choices=list(SERVICES), default=[], help="start these services first")
     services = list(dict.fromkeys([*parser.parse_args().first, *SERVICES]))
-    os.environ["PGOPTIONS"] = "-c search_path=orders_example"
-    story = Story()
+    story = Story("orders_example")
     try:
         story.tell(services)
     finally:
-        for process in story.processes.values():
-            process.terminate()
-        for process in story.processes.values():
-            process.wait()
+        story.stop()
 
 
 if __name__ == "__main__":

@@ -775,7 +775,7 @@ async fn the_status_of_a_plan_lists_paused_groups_that_its_canary_waits_for() {
 #[tokio::test]
 async fn the_statement_of_the_guide_replays_all_jobs_of_a_rollback() {
     let guide = include_str!("../../docs/guides/deploy-workers.md");
-    let replay = guide.split('`').find(|code| code.starts_with("SELECT queen.dlq_move_v1")).expect("the statement");
+    let replay = guide.split('`').find(|code| code.starts_with("SELECT queen.dlq_move_all")).expect("the statement");
     let db = Db::new().await;
     db.run("SELECT queen.push('emails', '1', n::text) FROM generate_series(1, 150) n").await;
     db.run(
@@ -783,6 +783,6 @@ async fn the_statement_of_the_guide_replays_all_jobs_of_a_rollback() {
              FROM queen.pop('emails', batch => 150, max_partitions => 150)"#,
     )
     .await;
-    assert_eq!(db.rows(&format!("SET ROLE queen_operator; SELECT count(*) FROM ({replay}) r")).await, "150");
+    assert_eq!(db.rows(&format!("SET ROLE queen_operator; SELECT ({replay}) ->> 'moved'")).await, "150");
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq('emails')").await, "0");
 }

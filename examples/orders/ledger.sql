@@ -1,0 +1,14 @@
+-- This holds for all new queues and all workers of the database.
+SELECT queen.use_defaults('0.5');
+
+-- Each run starts anew. It drops only this schema and this queue.
+DROP SCHEMA IF EXISTS ledger_example CASCADE;
+CREATE SCHEMA ledger_example;
+SELECT queen.drop_queue('ledger_example');
+
+-- `book` is the consumer group, so a rebuild has rows of its own. Amounts are cents.
+CREATE TABLE account (book text, id int, price int NOT NULL, balance bigint NOT NULL DEFAULT 0, PRIMARY KEY (book, id));
+
+-- Another team owns this table.
+CREATE TABLE shipping (fee int NOT NULL);
+INSERT INTO shipping VALUES (490);
