@@ -252,8 +252,8 @@ async fn an_error_after_an_early_commit_is_not_retried(language: Language, form:
 
 async fn check_early_commit(language: Language, form: Form, fault: &str) {
     let ledger = Ledger::new(language, form).await;
-    if form == Form::Event {
-        // Otherwise `b` would wait for the dead letter of `a`, as in `blocked_keys.rs`.
+    if form != Form::Job {
+        // Otherwise the events behind `a` would wait for its dead letter, as in `blocked_keys.rs`.
         let go_on = format!(r#"SELECT queen.configure_group('{QUEUE}', 'service', '{{"blockOnDeadLetter": false}}')"#);
         ledger.scene.session.run(&go_on).await;
     }
