@@ -92,11 +92,23 @@ def fill_kept_flow(db, facts):
             db.rows("SELECT pg_sleep(0.3), queen.maintain()")
         db.configure("steps", retentionSeconds=0)
         db.rows("UPDATE queen.flow SET ended_at = ended_at + '48 years' WHERE flow_id = %s::uuid", cancelled)
-        facts["keptFlow"] = {"flow": flow, "replaced": replaced}
+        facts["keptFlow"] = {"flow": flow, "replaced": replaced, "withoutGroup": fill_flow_without_group(db)}
+
+
+def fill_flow_without_group(db) -> str:
+    """Returns an open flow that keeps the result of a dropped group."""
+    flow = str(db.one("SELECT queen.configure_flow(queen.open_flow('last', '0'), keep_members => true)"))
+    db.rows("SELECT queen.push_to_flow(%s::uuid, 'parts', '1', transaction_id => 'part')", flow)
+    db.rows("SELECT queen.ack_with_result(%s, 'part', '7')", db.pop("parts", "g")[0]["lease_id"])
+    db.rows("SELECT queen.drop_consumer_group('g', 'parts')")
+    db.run_timers_until("SELECT sum(unfinished) = 0 FROM queen.flows")
+    return flow
 
 
 def check_kept_flow(db, facts):
     with db.as_tenant(KEPT_TENANT):
+        if "withoutGroup" in facts:
+            expect(7, db.one("SELECT result FROM queen.flow_members(%s::uuid)", facts["withoutGroup"]))
         for old in facts["replaced"]:
             expect("scheduled", db.one("SELECT queen.job_state('later', %s::uuid)", old))
         db.rows("SELECT queen.dlq_move_v1(id) FROM queen.dlq('steps')")
