@@ -19,7 +19,8 @@ CREATE FUNCTION queen.verify_tables(of_tenant uuid, of_queue text)
     SET enable_indexscan = off
     SET enable_indexonlyscan = off
     SET enable_bitmapscan = off
-    SET enable_nestloop = on
+    -- With outdated statistics, a nested loop would read a whole table for each partition.
+    SET enable_nestloop = off
     SET jit = off
     AS $$
 DECLARE
@@ -99,9 +100,7 @@ BEGIN
      AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND r.pid = c.pid)
      AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND r.pid < 0);
 
-  -- Each key that is held up has an open dead letter, or something that leads a pop there. After an outage, the statistics
-  -- know nothing of these rows, and a nested loop would read a whole table for each.
-  PERFORM set_config('enable_nestloop', 'off', true);
+  -- Each key that is held up has an open dead letter, or something that leads a pop there.
   RETURN QUERY
   SELECT p.partition_id, NULL::bigint, format(f.problem, g.name)
     FROM (SELECT DISTINCT ON (gid, pid) * FROM queen.cursor ORDER BY gid, pid, seq DESC) c
