@@ -69,6 +69,7 @@ impl ConsumerRows {
 }
 
 /// A position as it is committed, or as this transaction has written it.
+#[expect(clippy::large_enum_variant, reason = "a box would cost an allocation for each partition")]
 pub enum Position {
     /// The group has never read the partition, and will begin after [`Consumer::start`].
     Unread,
