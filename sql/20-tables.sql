@@ -166,7 +166,7 @@ ALTER TABLE queen.group_replay REPLICA IDENTITY FULL;
 
 -- What a group gets in the place of a message whose dead letter has blocked its key. See docs/internals/blocked-keys.md.
 -- Bounded by: ends after its message and its replay
--- Dumped: yes, but not awaited
+-- Dumped: yes
 CREATE TABLE queen.substitute (
     qid            bigint NOT NULL,
     pid            bigint NOT NULL,
