@@ -26,6 +26,8 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
         "writes only a table of its own, which no delivery reads",
     ),
     ("declare_events dlq_plan_for fail_once pop_events", "is called and judged in neighbours.rs"),
+    ("dlq_move_all", "is called and judged in ledgers/operator.rs"),
+    ("unblock_keys", "is a part of dlq_discard, and no role may call it"),
     ("report_worker", "is called and judged in deployments.rs"),
     ("cancel_after", "limits the logins of a router, and no role may call it"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
@@ -44,6 +46,7 @@ pub struct Coverage {
     pub flow_outcomes: Outcomes,
     /// How many ids have come to lead to another message.
     pub aliases: usize,
+    pub block_situations: BTreeSet<&'static str>,
 }
 
 impl Coverage {
@@ -56,6 +59,7 @@ impl Coverage {
     pub fn add(&mut self, other: Self) {
         self.flow_outcomes.extend(other.flow_outcomes);
         self.aliases += other.aliases;
+        self.block_situations.extend(other.block_situations);
         for (name, calls) in other.functions {
             *self.functions.entry(name).or_default() += calls;
         }

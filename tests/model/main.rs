@@ -8,6 +8,7 @@ mod connection;
 mod coverage;
 mod deployments;
 mod history;
+mod ledgers;
 mod neighbours;
 mod options;
 mod random;
@@ -16,9 +17,10 @@ mod runner;
 mod themes;
 mod time;
 
-use history::History;
+use history::{BLOCK_SITUATIONS, History};
 use neighbours::{Protection, first_difference};
 use runner::{Report, Steps, side_by_side, start_cluster};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The seeds below this number always run.
@@ -116,4 +118,44 @@ fn a_group_follows_its_living_subscribers() {
     let seeds = selected_seeds().unwrap_or((0..fixed_seeds).collect()).into_iter().chain(fresh_seeds());
     let back_in_order: usize = seeds.map(|seed| deployments::play(&cluster, seed)).sum();
     assert!(back_in_order > 0 || selected_seeds().is_some(), "no history returns to order");
+}
+
+/// Plays the first seeds, and further ones until each situation has occurred. New steps change all histories, so no short list would last.
+fn play_until_reached(situations: &[&'static str], play: impl Fn(u64) -> BTreeSet<&'static str>) {
+    const LAST_SEED: u64 = 30;
+    let least = if queen_tests::is_long() { LAST_SEED } else { 3 };
+    let mut missing = situations.to_vec();
+    for seed in 1..=LAST_SEED {
+        let reached = play(seed);
+        missing.retain(|situation| !reached.contains(situation));
+        if missing.is_empty() && seed >= least {
+            return println!("{seed} fixed seeds have reached {situations:?}");
+        }
+    }
+    panic!("no history has reached {missing:?}");
+}
+
+#[test]
+fn histories_with_blocked_keys_keep_the_guarantees() {
+    let run = |seed| run(seed, "blocked", History::run_with_blocked_keys);
+    if let Some(seeds) = selected_seeds() {
+        return side_by_side(seeds.into_iter(), run).assert_no_violation();
+    }
+    play_until_reached(&BLOCK_SITUATIONS, |seed| {
+        let report = run(seed);
+        report.assert_no_violation();
+        report.coverage.block_situations
+    });
+    side_by_side(fresh_seeds(), run).assert_no_violation();
+}
+
+#[test]
+fn subscribers_with_blocked_keys_and_their_rebuilds_keep_the_order() {
+    let cluster = start_cluster();
+    let play = |seed| ledgers::play(&cluster, seed);
+    if selected_seeds().is_none() {
+        play_until_reached(&ledgers::SITUATIONS, play);
+    }
+    let plays: Vec<_> = selected_seeds().into_iter().flatten().chain(fresh_seeds()).map(play).collect();
+    println!("{} further histories of subscribers", plays.len());
 }

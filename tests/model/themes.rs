@@ -238,3 +238,75 @@ pub const THEMES: [Theme; 19] = [
 pub fn of_seed(seed: u64) -> &'static Theme {
     &THEMES[(seed % THEMES.len() as u64) as usize]
 }
+
+const BLOCKING: Theme = Theme {
+    name: "blocked keys",
+    partitions: &["one"],
+    options: &[("retryLimit", &["0", "1"]), ("parallel", &[r#""default""#, NONE])],
+    weights: &[
+        ("block_on", 80),
+        ("block_off", 6),
+        ("reject", 12),
+        ("reject_next", 70),
+        ("consume", 60),
+        ("nack", 80),
+        ("ack_lease", 80),
+        ("replay_one", 70),
+        ("replay_plan", 10),
+        ("planned_repair", 6),
+        ("dlq_discard", 10),
+        ("dlq_delete", 3),
+        ("dlq_purge", 3),
+        ("rewind", 5),
+        ("seek", 14),
+        ("parallel_on", 2),
+        // A short backlog lets groups reach the offsets of their replays, and the members of flows.
+        ("push", 10),
+        ("push_many", 2),
+        ("push_items", 2),
+        ("push_batch", 2),
+        ("fire_timers", 25),
+    ],
+    phrases: &[
+        "block_on release reject replay_one reject_next replay_plan consume rewind consume consume",
+        "block_on release reject 1:begin 1:replay_one pop push 1:commit pop",
+        "block_on release reject dlq_discard reject_next block_off consume block_on",
+        "block_on push_batch pop release pop release pop replay_one pop",
+    ],
+    ..NARROW
+};
+
+/// In these, most groups have `blockOnDeadLetter`.
+pub const WITH_BLOCKED_KEYS: [Theme; 5] = [
+    BLOCKING,
+    Theme {
+        name: "blocked keys, with limits",
+        partitions: &["one", "two"],
+        options: &[("maxDeliveries", &["1", "2"]), ("deadlines", &["false", "true"]), ("parallel", &[NONE])],
+        calm: 6,
+        ..BLOCKING
+    },
+    Theme {
+        name: "blocked keys, with retention",
+        options: &[("completedRetentionSeconds", &["1"]), ("retentionSeconds", &["0", "1"]), ("parallel", &[NONE])],
+        phrases: &[
+            "block_on release reject sleep push maintain replay_one pop",
+            "block_on release reject nap replay_one pop nack nap nap maintain rewind pop",
+        ],
+        ..BLOCKING
+    },
+    Theme {
+        name: "blocked keys, with everything",
+        queues: &["a", "b"],
+        partitions: &["one", "one", "one", "two", "Default"],
+        groups: &["g", "g", "g", QUEUE_MODE, LATE, NEWEST, BY_NAME],
+        options: &[],
+        calm: 4,
+        ..BLOCKING
+    },
+    Theme { name: "blocked keys of two groups", groups: &["g", BY_NAME], calm: 6, ..BLOCKING },
+];
+
+pub fn with_blocked_keys(seed: u64) -> &'static Theme {
+    &WITH_BLOCKED_KEYS[(seed % WITH_BLOCKED_KEYS.len() as u64) as usize]
+}

@@ -123,6 +123,10 @@ impl History {
     pub(super) fn reject(&mut self) {
         self.push_batch();
         self.autocommit();
+        self.reject_next();
+    }
+
+    pub(super) fn reject_next(&mut self) {
         let pop = Pop { batch: 1, partition: None, auto_ack: false, lease_seconds: Some(3600), ..self.random_pop() };
         if self.pop_with(&pop) > 0 {
             self.autocommit();
@@ -237,7 +241,7 @@ impl History {
         let is_open = |ack: &Ack, one: &AckResult, other: &AckResult| {
             is_unique_key(&ack.key)
                 && (one.noop || one.error == Some("already committed"))
-                && other.error == Some("unresolvable")
+                && matches!(other.error, Some("unresolvable" | "blocked key"))
         };
         let agrees = |((row, ack), expected): ((&Value, &Ack), &AckResult)| match row.get("error") {
             None => expected.error.is_none(),
@@ -247,18 +251,24 @@ impl History {
         let Some(outcome) = outcomes.iter().find(|one| rows.iter().zip(acks).zip(&one.results).all(agrees)) else {
             violation!("the results of acks in {place} differ from those of the model: {:?}", outcomes[0].results);
         };
-        if position.floor + 1 >= state.partition(place).start && rows[0].get("settled").is_some() {
+        if !state.has_lost_next(place) && rows[0].get("settled").is_some() {
             let settled: i64 = rows.iter().map(|row| row["settled"].as_i64().unwrap_or(0)).sum();
-            ensure_same!(settled, outcome.position.floor - position.floor, "the number of settled messages");
+            let replays = i64::from(outcome.position.replay != position.replay);
+            ensure_same!(settled, outcome.position.floor - position.floor + replays, "the number of settled messages");
+        }
+        let mut after = outcome.position.clone();
+        if state.death_blocks(place) {
+            outcome.dead_letter.into_iter().for_each(|offset| self.block(place, &mut after, offset));
+            outcome.dropped.into_iter().for_each(|offset| self.note_drop(place, &after, offset));
         }
         if let Some(offset) = outcome.dead_letter {
-            self.add_dead_letter(state, place, offset, position.failures.count);
+            self.add_dead_letter(&self.state(), place, offset, position.failures.count);
         }
         if let Some(offset) = outcome.dead_letter.or(outcome.dropped) {
             self.end_as(place, offset, [Outcome::Dead]);
         }
-        if outcome.position != position {
-            self.write_position(place, outcome.position.clone());
+        if after != position {
+            self.write_position(place, after);
         }
     }
 

@@ -79,7 +79,10 @@ impl History {
                 let code = sqlstate(&error).to_owned();
                 self.log(&format!("    → {}", describe(&error)));
                 let is_expected = errors.contains(&code.as_str()) || (is_cancelled && code == QUERY_CANCELED);
-                ensure!(is_expected, "the call fails: {}", describe(&error));
+                // A second death must reopen the dead letter, which may have been closed after the snapshot.
+                let may_be_too_old =
+                    self.session().mode == Mode::OldSnapshot && sql.contains("ack") && self.committed.may_block_again();
+                ensure!(is_expected || (code == "40001" && may_be_too_old), "the call fails: {}", describe(&error));
                 self.recover_from_error(sql);
                 Err(code)
             }

@@ -105,6 +105,8 @@ impl History {
         for ((key, push), stored) in replays.into_iter().zip(self.store_now(&arrivals, count)) {
             let (id, replay) =
                 (self.state().dead_letters[&key].message.id.clone(), stored.expect("it is no duplicate"));
+            let keeps_key = self.state().queues[push.queue].partitions[push.partition].id == key.0;
+            self.note_decision(&key, keeps_key.then_some(replay.offset));
             self.set_status(&key, status);
             self.change(move |state| {
                 state.replayed.insert(id.clone());
@@ -211,6 +213,7 @@ impl History {
             Removal::Purge => other.2 == key.2 && dead_letter.queue == chosen.queue,
         });
         ensure_same!(count.number(), removed.len() as i64, "the number of dead letters that the call removes");
+        removed.keys().for_each(|key| self.note_decision(key, None));
         removed.keys().for_each(|key| self.set_status(key, (kind == Removal::Discard).then_some("discarded")));
     }
 }

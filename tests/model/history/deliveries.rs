@@ -36,6 +36,7 @@ impl History {
         let is_leased_right =
             |row: &Value| row["lease_id"] == rows[0]["lease_id"] && row["lease_id"].is_null() == pop.auto_ack;
         ensure!(rows.iter().all(is_leased_right), "the messages of a pop do not have one lease");
+        self.note_conversions(pop);
         let before = self.state();
         let mut places: Vec<Place> =
             pop.queues.iter().flat_map(|queue| before.places_of_group(queue, pop.group)).collect();
@@ -44,12 +45,18 @@ impl History {
         for place in places {
             let own = rows.iter().filter(|row| row["queue"] == place.queue && row["partition"] == place.partition);
             let offsets: Vec<i64> = own.clone().map(|row| row["offset"].number()).collect();
-            let mut taken: Taken<'_> = own.map(|row| (row["offset"].number(), Some(row))).collect();
-            ensure!(before.is_parallel(&place) || offsets.is_sorted(), "order: the pop returns {offsets:?} of {place}");
+            let mut taken: Taken<'_> = own.clone().map(|row| (row["offset"].number(), Some(row))).collect();
             ensure!(taken.len() == offsets.len(), "twice: the pop returns {offsets:?} of {place}");
             for &offset in &offsets {
                 check_delivery_limit(&before, &place, offset, if pop.auto_ack { 0 } else { rows.len() - 1 });
             }
+            let is_in_order = !before.is_parallel(&place) && !before.group_at(&place).conflates;
+            if is_in_order && before.knows_blocks(place.queue, place.group) {
+                self.follow_pop(pop, &place, &Vec::from_iter(own));
+                delivered.push((place, offsets));
+                continue;
+            }
+            ensure!(before.is_parallel(&place) || offsets.is_sorted(), "order: the pop returns {offsets:?} of {place}");
             taken.extend(self.read_given_up(&before, &place, &offsets).into_iter().map(|offset| (offset, None)));
             if !taken.is_empty() {
                 self.judge_taken(&before, pop, &place, &taken);
@@ -113,7 +120,7 @@ impl History {
         offsets.split_off(newest.filter(|_| state.group_at(place).conflates).unwrap_or(0))
     }
 
-    fn judge_taken(&mut self, state: &State, pop: &Pop, place: &Place, taken: &Taken<'_>) {
+    pub(super) fn judge_taken(&mut self, state: &State, pop: &Pop, place: &Place, taken: &Taken<'_>) {
         let (options, partition) = (state.options_at(place), state.partition(place));
         let position = state.position(place);
         ensure!(!state.group_at(place).is_paused, "the pop takes messages of {place}, which is paused");
@@ -182,7 +189,7 @@ impl History {
         let is_early = position.failures.is_pausing(self.now).is_sure() && !state.has_lost_next(place);
         ensure!(!is_early, "early: {place} pauses after a failure");
         let offsets: Vec<i64> = taken.keys().copied().collect();
-        let first = position.unsettled(partition)[0].offset;
+        let first = position.replay.unwrap_or(position.unsettled(partition)[0].offset);
         if conflates {
             let delay = state.options_at(place).duration("delayedProcessing").unwrap_or(0);
             let newer = partition.since(offsets[offsets.len() - 1] + 1).iter().find(|newer| !newer.is_replay());
@@ -215,9 +222,12 @@ impl History {
                     attempt.is_none(),
                     "order: offset {offset} of {place} is given up before earlier ones are settled"
                 );
-                self.give_up(state, place, offset, position.failures.count);
+                let failures = std::mem::take(&mut position.failures).count;
                 position.settle_up_to(offset);
-                position.failures = Failures::default();
+                if state.death_blocks(place) {
+                    self.block_unless_late(state, place, &mut position, offset);
+                }
+                self.give_up(state, place, offset, failures);
                 continue;
             };
             if attempt.is_none() && !conflates {
@@ -238,8 +248,9 @@ impl History {
         }
         let last = offsets[offsets.len() - 1];
         if lease.is_some() {
-            (position.floor + 1..=last).for_each(|at| position.messages.entry(at).or_default().lease = lease.clone());
-        } else {
+            (position.next_offset()..=last)
+                .for_each(|at| position.messages.entry(at).or_default().lease = lease.clone());
+        } else if attempt.is_some() {
             position.settle_up_to(last);
             position.failures = Failures::default();
         }
@@ -289,7 +300,7 @@ impl History {
         let outcomes = [is_late.then_some(Outcome::Expired), is_exhausted.then_some(Outcome::Dead)];
         self.end_as(place, offset, Outcomes::from_iter(outcomes.into_iter().flatten()));
         if state.options_at(place).keeps_dead_letters() {
-            self.add_dead_letter(state, place, offset, failures);
+            self.add_dead_letter(&self.state(), place, offset, failures);
         }
     }
 

@@ -34,6 +34,7 @@ impl History {
             return Vec::new();
         }
         if is_parallel {
+            position.substitutes.retain(|one| one.replay != position.replay);
             position.turn_parallel();
         }
         let is_due = |message: &Message| {
@@ -46,7 +47,8 @@ impl History {
                 && !progress.failures.is_pausing(lately).or(position.failures.is_pausing(lately)).is_possible()
                 && !(was_taken && is_visited)
         };
-        let unsettled = position.unsettled(state.partition(place));
+        let unsettled =
+            if is_parallel { position.unsettled(state.partition(place)) } else { state.next_in_order(place) };
         let messages = unsettled.iter().take_while(|message| is_parallel || is_due(message));
         let due: Vec<i64> = messages.filter(|message| is_due(message)).map(|message| message.offset).collect();
         // A batch ends before a hole.
@@ -145,8 +147,12 @@ impl History {
                     || is_undeliverable(message, progress.attempts, before.options_at(place), self.now).is_possible()
                     || (is_unlimited && before.is_parallel(place) && progress.lease.is_some())
             };
-            let may_end_early =
-                before.group_at(place).conflates || position.unsettled(partition).iter().any(ends_batch);
+            // It also ends before a replay that the group has got while it was ordered.
+            let passes_replay = before.is_parallel(place)
+                && offsets.iter().any(|offset| position.place_of_replay(offset + 1).is_some());
+            let may_end_early = passes_replay
+                || before.group_at(place).conflates
+                || position.unsettled(partition).iter().any(ends_batch);
             let is_at_limit = before.is_parallel(place) && self.may_be_at_limit(&after, place, self.now);
             // Under a limit, a pop takes nothing more once its lease is a second old.
             let has_limit = ["concurrency", "partitionConcurrency"].map(|name| before.options_at(place).limit(name));
@@ -154,7 +160,7 @@ impl History {
                 && has_limit.iter().any(Option::is_some)
                 && partitions > 0
                 && self.now.latest - self.now.earliest >= SECOND;
-            if (!offsets.is_empty() && may_end_early) || is_at_limit || is_too_slow {
+            if (!offsets.is_empty() && may_end_early) || is_at_limit || is_too_slow || after.is_blocked(place) {
                 continue;
             }
             // The batch may have reached a hole through messages of which the model was not sure that they are due.

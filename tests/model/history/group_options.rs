@@ -3,8 +3,8 @@
 use super::History;
 use super::work::Hold;
 use crate::options::{OF_GROUPS, OPTIONS};
-use crate::reference::Name;
 use crate::reference::position::Position;
+use crate::reference::{Name, blocks};
 use serde_json::{Value, json};
 
 impl History {
@@ -28,7 +28,7 @@ impl History {
         }
     }
 
-    fn set_own_option(&mut self, queue: Name, group: Name, name: &'static str, value: Value) {
+    pub(super) fn set_own_option(&mut self, queue: Name, group: Name, name: &'static str, value: Value) {
         let sql = format!("SELECT queen.configure_group('{queue}', '{group}', '{}')", json!({name: value}));
         let errors: &[&str] = if name == "parallel" && value != "all" { &["QN006"] } else { &[] };
         let Ok(result) = self.try_call(&sql, errors) else { return };
@@ -47,6 +47,9 @@ impl History {
             });
             state.queue_mut(queue).pass_options_on();
         });
+        if name == blocks::OPTION && result[name] == false {
+            self.free_keys(queue, group);
+        }
         let state = self.state();
         for place in state.places_of_group(queue, group) {
             let position = state.position(&place);

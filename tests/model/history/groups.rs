@@ -19,10 +19,19 @@ impl History {
 
     pub(super) fn seek(&mut self) {
         let (queue, group, partition) = (self.random_queue(), self.random_group(), self.random_partition());
-        let state = self.state();
         let only = Some(partition).filter(|_| self.random.once_in(3) || group == BY_NAME);
-        // `None` is the end.
         let time = Some(self.random_time(queue)).filter(|_| self.random.once_in(2));
+        self.seek_to(queue, group, only, time);
+    }
+
+    pub(super) fn rewind(&mut self) {
+        let queue = self.random_queue();
+        self.seek_to(queue, self.theme.groups[0], None, Some(i64::MIN));
+    }
+
+    /// Without a `time`, seeks to the end.
+    fn seek_to(&mut self, queue: Name, group: Name, only: Option<Name>, time: Option<i64>) {
+        let state = self.state();
         let is_new = state.group(queue, group).is_none();
         let is_missing = only.is_some_and(|name| !state.queues[queue].partitions.contains_key(name));
         if is_missing || (is_new && time.is_some_and(|time| time != i64::MIN) && self.is_appending()) {
@@ -46,10 +55,17 @@ impl History {
             let floor = partition.offset_before(time.unwrap_or(i64::MAX)).max(partition.start - 1);
             let is_parallel = state.position(&place).is_parallel;
             self.end_up_to(&place, &Position::after(floor), |_| Outcome::Skipped);
+            self.leave_position(&place, floor);
+            if is_parallel {
+                self.untake_after(&place, floor);
+            }
+            let old = self.state().position(&place);
             let (id, partition_id) = (place.group_id, place.partition_id.clone());
             self.change(move |state| {
                 state.change_group(queue, id, |group| {
-                    group.endings.retain(|key, _| key.0 != partition_id || key.1 <= floor)
+                    group
+                        .endings
+                        .retain(|key, _| key.0 != partition_id || old.place_of_replay(key.1).unwrap_or(key.1) <= floor)
                 })
             });
             self.write_position(&place, Position { is_parallel, ..Position::after(floor) });
@@ -128,6 +144,7 @@ impl History {
         ensure!(cursors >= places.len() as i64, "the drop has removed {cursors} of {} cursors", places.len());
         self.hold(Hold::Group(queue, group));
         for place in places {
+            self.leave_position(&place, state.partition(&place).start - 1);
             self.hold(Hold::Position(place.clone()));
             self.change(move |state| {
                 state.change_group(queue, id, |group| {

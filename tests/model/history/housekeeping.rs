@@ -4,6 +4,7 @@ use super::History;
 use super::work::Hold;
 use crate::connection::Json;
 use crate::reference::outcomes::Outcome;
+use crate::reference::position::Position;
 use crate::reference::{Message, Name, Place, QUEUE_MODE, State};
 use crate::time::{Answer, Moment};
 
@@ -94,7 +95,7 @@ impl History {
             let (options, mut position) = (state.options(place.queue), state.position(&place));
             let deletes_unsettled = options.retention("retentionSeconds").or(options.duration("maxWaitTimeSeconds"));
             let last_touched = position.messages.keys().last().filter(|_| state.group_at(&place).conflates);
-            let is_deleted = *last_touched.unwrap_or(&(position.floor + 1)) < state.partition(&place).start;
+            let is_deleted = *last_touched.unwrap_or(&position.next_offset()) < state.partition(&place).start;
             // Retention does not lock a position whose pause is over.
             if deletes_unsettled.is_some() && is_deleted && position.failures.is_pausing(self.now).is_sure() {
                 position.failures.pause_end = None;
@@ -121,6 +122,9 @@ impl History {
         };
         let had_messages = state.places_of_group(queue, name).iter().any(has_waiting);
         ensure!(had_messages, "the group {name} of {queue} is dropped as idle, although no message has waited for it");
+        for place in state.places_of_group(queue, name) {
+            self.leave_position(&place, state.partition(&place).start - 1);
+        }
         let id = group.id;
         self.change(move |state| state.drop_group(queue, name, id));
     }
@@ -155,6 +159,9 @@ impl History {
             true => Answer::of(places.iter().all(lets_go)).and(Answer::Maybe),
             false => Answer::Yes,
         };
+        let holds_place = |position: Position| position.is_held_up() && position.floor <= message.offset;
+        let is_unwanted =
+            is_unwanted.and(Answer::of(!places.iter().map(|place| state.position(place)).any(holds_place)));
         // A result lasts from its own time.
         let results = places.iter().filter_map(|place| state.ending(place, message)?.result_at);
         let is_completed = results

@@ -2,6 +2,7 @@
 
 mod acks;
 mod arrivals;
+mod blocks;
 mod bulk;
 mod calls;
 mod dead_letters;
@@ -39,6 +40,7 @@ use crate::random::Random;
 use crate::reference::{Name, Place, State};
 use crate::themes::{self, Theme};
 use crate::time::{Moment, SECOND};
+pub use blocks::BLOCK_SITUATIONS;
 use queen_tests::Cluster;
 use queen_tests::clock::Clock;
 pub use rates::CountedPop;

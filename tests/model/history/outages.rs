@@ -1,7 +1,7 @@
 //! A history that goes through a crash, a dump and restore, and a failover, each with transactions still open.
 
 use super::History;
-use super::pops::Pop;
+use super::pops::{Pop, only_delivers};
 use super::transactions::Mode;
 use crate::connection::Json;
 use queen_tests::Cluster;
@@ -60,10 +60,7 @@ impl History {
         let (before, tickets) = (self.committed.clone(), self.tickets.len());
         // The lease tells whether the pop has survived, so the pop must do nothing else.
         let is_plain = |(queue, group): &(&'static str, &'static str)| {
-            let options = before.options_of(queue, group);
-            before.queues[queue].groups[group].reads_all
-                && !options.is_on("deadlines")
-                && options.limit("maxDeliveries").is_none()
+            before.queues[queue].groups[group].reads_all && only_delivers(&before, queue, group)
         };
         if let Some((queue, group)) = before.groups().into_iter().find(is_plain) {
             self.pop_with(&Pop { lease_seconds: Some(3600), ..Pop::plain(queue, group, 2) });

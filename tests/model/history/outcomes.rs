@@ -29,8 +29,9 @@ impl History {
     /// Calls [`Self::end_as`] for the messages that an ordered or moved position will settle.
     pub(super) fn end_up_to(&mut self, place: &Place, position: &Position, outcome: impl Fn(i64) -> Outcome) {
         let state = self.state();
-        let open = state.position(place).unsettled(state.partition(place));
-        for offset in open.iter().map(|message| message.offset).filter(|&offset| offset <= position.floor) {
+        let (before, stored) = (state.position(place), state.partition(place).stored());
+        let ends = |&offset: &i64| !before.is_settled(offset) && position.is_settled(offset);
+        for offset in stored.iter().map(|message| message.offset).filter(ends) {
             self.end_as(place, offset, [outcome(offset)]);
         }
     }
@@ -145,6 +146,7 @@ pub fn check_outcomes(connection: &Connection, state: &State) {
                 }
                 // `job_result` may tell of a replay, which is checked like any other message.
                 Some(Outcome::Dead | Outcome::Expired) if state.replayed.contains(&message.id) => continue,
+                Some(Outcome::Skipped) if state.replay_in_place_of(place, message).is_some() => continue,
                 Some(&outcome) => {
                     (row["state"] == "ended" && row["outcome"] == row["own"])
                         && (outcome != Outcome::Cancelled || row["ended_by"].is_string())

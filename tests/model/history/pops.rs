@@ -81,7 +81,7 @@ impl History {
         let (queue, group, state) = (pop.queues[0], pop.group, self.state());
         // Otherwise the model cannot tell which of the pops has given a message up, or has created the group.
         let options = state.options_of(queue, group);
-        let is_plain = !options.is_on("deadlines") && options.limit("maxDeliveries").is_none();
+        let is_plain = only_delivers(&state, queue, group);
         if !state.group(queue, group).is_some_and(|known| known.reads_all) || !self.can_judge(&pop) {
             return;
         }
@@ -204,10 +204,7 @@ impl History {
     /// An old snapshot shows neither whether a pop has subscribed its group, nor which messages it has given up.
     fn can_judge(&self, pop: &Pop) -> bool {
         let state = self.state();
-        let is_plain = |queue: &Name| {
-            let options = state.options_of(queue, pop.group);
-            is_subscribed(&state, pop, queue) && !options.is_on("deadlines") && options.limit("maxDeliveries").is_none()
-        };
+        let is_plain = |queue: &Name| is_subscribed(&state, pop, queue) && only_delivers(&state, queue, pop.group);
         self.session().mode != Mode::OldSnapshot || pop.queues.iter().all(is_plain)
     }
 
@@ -312,4 +309,10 @@ impl History {
 
 fn is_subscribed(state: &State, pop: &Pop, queue: Name) -> bool {
     state.group(queue, pop.group).is_some_and(|group| group.reads_all || !pop.subscribes_to_all())
+}
+
+/// Returns whether the rows of a pop tell all that it has done.
+pub fn only_delivers(state: &State, queue: Name, group: Name) -> bool {
+    let options = state.options_of(queue, group);
+    !options.is_on("deadlines") && options.limit("maxDeliveries").is_none() && !state.knows_blocks(queue, group)
 }

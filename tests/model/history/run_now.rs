@@ -75,7 +75,7 @@ impl History {
                 let is_newest = position.last_delivered().is_none_or(|delivered| offset >= delivered);
                 position.failures.is_pausing(self.now).and(if is_newest { is_certain } else { Answer::Maybe })
             }
-            _ => position.failures.is_pausing(self.now).and(Answer::of(offset == position.floor + 1)),
+            _ => position.failures.is_pausing(self.now).and(Answer::of(offset == position.next_offset())),
         }
     }
 

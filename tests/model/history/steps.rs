@@ -100,6 +100,11 @@ const STEPS: &[Step] = &[
     // Only for phrases, whose calls must follow each other closely.
     ("fail_one", 0, AnyMode, History::fail_one),
     ("reject", 0, AnyMode, History::reject),
+    ("rewind", 0, FreshSnapshots, History::rewind),
+    // Only for the themes with blocked keys.
+    ("reject_next", 0, AnyMode, History::reject_next),
+    ("block_on", 0, FreshSnapshots, |history| history.set_blocking(true)),
+    ("block_off", 0, FreshSnapshots, |history| history.set_blocking(false)),
 ];
 
 /// How many single steps lie between two phrases of a theme, on average.
@@ -160,7 +165,9 @@ impl History {
 
 #[test]
 fn themes_name_only_steps_that_exist() {
-    for (name, _) in crate::themes::THEMES.iter().flat_map(|theme| theme.weights) {
+    for (name, _) in
+        crate::themes::THEMES.iter().chain(&crate::themes::WITH_BLOCKED_KEYS).flat_map(|theme| theme.weights)
+    {
         assert!(STEPS.iter().any(|step| step.0 == *name), "{name}");
     }
 }

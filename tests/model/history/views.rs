@@ -61,6 +61,7 @@ impl History {
     pub(super) fn prepare_views(&self) {
         let parts = QUERIES.map(|(name, query)| format!("'{name}', ({})", as_json(query)));
         self.observer.read(&format!("PREPARE views AS SELECT json_build_object({})", parts.join(", ")));
+        self.observer.peek(&format!("PREPARE blocked_keys AS {}", as_json(super::blocks::BLOCKED_KEYS)));
     }
 
     pub(super) fn check_views(&mut self) {
@@ -80,6 +81,7 @@ impl History {
         let ending = catch(|| {
             self.committed.groups().into_iter().for_each(|(queue, group)| self.check_group(&views, queue, group));
             self.check_statuses(&views);
+            self.check_blocked_keys();
         });
         if let (Err(Stop::Violation(text)), None) = (ending, &self.wrong_view) {
             self.log(&format!("-- {text}"));
@@ -169,10 +171,17 @@ impl History {
             ensure!(lag.agrees_with(row), "view: group_partitions has {row} in {place}, but the model has {lag:?}");
             let settled = position.unsettled(partition).first().map_or(partition.last_offset(), |next| next.offset - 1);
             // The position may still be before a hole, even if messages behind it are cancelled.
-            let next = partition.since(row["settled"].number() + 1).first().filter(|_| lag.holes > 0);
+            let next_stored = partition.since(row["settled"].number() + 1).first();
+            let next = next_stored.filter(|_| lag.holes > 0);
             let is_before_hole =
                 next.is_some_and(|next| row["settled"].number() < next.offset - 1 && next.offset - 1 <= settled);
-            let offsets = (if is_before_hole { settled } else { row["settled"].number() }, row["last_offset"].number());
+            // Nor need it have passed the replays that came ahead of their offsets.
+            let is_before_replays = next_stored
+                .is_some_and(|next| next.offset <= settled && position.place_of_replay(next.offset).is_some());
+            let offsets = (
+                if is_before_hole || is_before_replays { settled } else { row["settled"].number() },
+                row["last_offset"].number(),
+            );
             ensure_same!(offsets, (settled, partition.last_offset()), "view: settled and last_offset of {place}");
             let may_be_reset = state.has_lost_next(&place) && row["retries"] == 0;
             if !state.is_parallel(&place) && !may_be_reset {

@@ -95,6 +95,7 @@ impl History {
             self.hold(Hold::Batch(place.clone(), lease.id));
         }
         self.record_taken(place, offset);
+        self.convert(place);
         let place = place.clone();
         self.change(move |state| {
             state.change_position(&place, |position| {

@@ -40,6 +40,12 @@ impl State {
         let Some(partition) = self.queues[push.queue].partitions.get(push.partition) else { return Answer::No };
         let places = self.places_of_partition(push.queue, push.partition);
         let window = self.options(push.queue).duration("dedupWindowSeconds");
+        // A group that reads a discarded message again will skip it.
+        let is_done = |place: &Place, offset| {
+            let position = self.position(place);
+            let is_discarded = position.substitute_in(offset).is_some_and(|one| one.replay.is_none());
+            position.is_settled(offset) || (is_discarded && !self.is_parallel(place))
+        };
         let stops_push = |original: &Message| match push.unique {
             None => window.map_or(Answer::No, |window| {
                 let is_known =
@@ -47,10 +53,11 @@ impl State {
                 now.is_before(Moment::exactly(original.stored_at + window)).and(is_known)
             }),
             Some(Unique::Due) => Answer::No,
-            Some(Unique::Settled) => self.is_settled_by_all(&places, original.offset).negated(),
+            Some(Unique::Settled) => self.holds_for_all(&places, |place| is_done(place, original.offset)).negated(),
             Some(Unique::Started) => {
                 let has_started = |place: &Place| {
-                    let progress = self.position(place).progress(original.offset);
+                    let mut progress = self.position(place).progress(original.offset);
+                    progress.is_settled = is_done(place, original.offset);
                     match progress.attempts > 0 || (progress.is_settled && self.is_reader(place)) {
                         true => Answer::Yes,
                         false if progress.is_settled || may_have_started(place, original.offset) => Answer::Maybe,
@@ -71,9 +78,13 @@ impl State {
 
     /// Returns whether the partition has readers, and all of them have settled the message.
     pub fn is_settled_by_all(&self, places: &[Place], offset: i64) -> Answer {
+        self.holds_for_all(places, |place| self.position(place).is_settled(offset))
+    }
+
+    fn holds_for_all(&self, places: &[Place], is_done: impl Fn(&Place) -> bool) -> Answer {
         let is_reader = |place: &Place| if self.is_reader(place) { Answer::Yes } else { Answer::Maybe };
         let has_reader = places.iter().map(is_reader).fold(Answer::No, Answer::or);
-        let behind = places.iter().filter(|place| !self.position(place).is_settled(offset));
+        let behind = places.iter().filter(|place| !is_done(place));
         has_reader.and(behind.map(is_reader).fold(Answer::No, Answer::or).negated())
     }
 }

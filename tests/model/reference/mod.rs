@@ -1,6 +1,7 @@
 //! The state that the documents describe: queues, messages, and how far each group is with each message. Nothing here
 //! talks to PostgreSQL.
 
+pub mod blocks;
 pub mod duplicates;
 pub mod failures;
 pub mod kept_members;
@@ -50,6 +51,8 @@ pub struct State {
     /// The pops that count towards a rate limit.
     pub counted_pops: Vec<crate::history::CountedPop>,
     pub polls: Vec<Poll>,
+    /// By partition id and the name of the group, which they outlast.
+    pub substitutes: BTreeMap<(Rc<str>, Name), Vec<blocks::Substitute>>,
     /// Whether the database behaves like release 0.0.1.
     pub is_compatible: bool,
 }
@@ -292,7 +295,12 @@ impl State {
         let group = self.group_at(place);
         let last_old = group.old_messages.as_ref().map_or(i64::MAX, |old| *old.get(&place.partition_id).unwrap_or(&-1));
         let initial = || Position::after(self.partition(place).offset_before(group.start).min(last_old));
-        group.positions.get(&place.partition_id).cloned().unwrap_or_else(initial)
+        let substitutes = self.substitutes.get(&(place.partition_id.clone(), place.group)).filter(|_| !group.conflates);
+        Position {
+            substitutes: substitutes.cloned().unwrap_or_default(),
+            first_stored: self.partition(place).start,
+            ..group.positions.get(&place.partition_id).cloned().unwrap_or_else(initial)
+        }
     }
 
     /// Returns whether the group surely counts as a reader of the partition. An empty pop may make it one, too.
@@ -303,7 +311,7 @@ impl State {
     /// Returns whether retention has deleted the first message that the group had not settled. The failures of an ordered
     /// partition then end, at the latest with the next pop.
     pub fn has_lost_next(&self, place: &Place) -> bool {
-        self.position(place).floor + 1 < self.partition(place).start
+        self.position(place).next_offset() < self.partition(place).start
     }
 
     /// Returns whether the options let several consumers work here.

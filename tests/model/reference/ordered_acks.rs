@@ -35,7 +35,7 @@ pub struct Call<'a> {
 }
 
 pub const INVALID_LEASE: &str = "invalid or expired lease";
-pub const ERRORS: [&str; 4] = [INVALID_LEASE, "no leased batch", "already committed", "unresolvable"];
+pub const ERRORS: [&str; 5] = [INVALID_LEASE, "no leased batch", "already committed", "unresolvable", "blocked key"];
 
 fn refused(error: &'static str) -> AckResult {
     AckResult { error: Some(error), ..AckResult::default() }
@@ -62,6 +62,10 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     let offset_of = |ack: &Ack| {
         let mut open = offsets(ack);
         open.retain(|&offset| offset > before.floor && offset <= call.last_offset);
+        open.retain(|&offset| match before.is_held_up() {
+            true => before.progress(offset).lease.is_some(),
+            false => before.place_of_replay(offset).is_none(),
+        });
         // A conflating consumer has got only the last message of its lease.
         let delivered = open.last().filter(|&&last| conflates && last == call.last_offset);
         // The ack of a settled key may be a repeat, so it reaches none of the skipped messages.
@@ -103,7 +107,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
         }
         let offset_with = |wanted: Fate| failure.map(|(offset, _)| offset).filter(|_| fate == wanted);
         let result = |ack: &Ack| {
-            let is_settled = offsets(ack).iter().any(|&offset| offset <= before.floor);
+            let is_settled = offsets(ack).iter().any(|&offset| before.is_settled(offset));
             match offset_of(ack) {
                 Some(offset) if ack.status == Status::Completed || call.has_lease_id => AckResult {
                     lease_released,
@@ -117,6 +121,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
                     AckResult { noop: true, ..AckResult::default() }
                 }
                 None if is_settled => refused("already committed"),
+                None if before.is_held_up() && !call.has_lease_id => refused("blocked key"),
                 None => refused("unresolvable"),
             }
         };

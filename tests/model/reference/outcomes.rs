@@ -100,7 +100,12 @@ impl State {
         self.position(place).is_settled(message.offset).then_some(())?;
         let group = self.group_at(place);
         let known = group.endings.get(&(place.partition_id.clone(), message.offset)).cloned();
-        let mut ending = known.unwrap_or(Ending { outcomes: [Outcome::Skipped].into(), ..Ending::default() });
+        let mut outcomes = Outcomes::from([Outcome::Skipped]);
+        // Retention has taken the place of this replay, before or after a dropped position had completed it.
+        if self.position(place).place_of_replay(message.offset).is_some_and(|at| at < self.partition(place).start) {
+            outcomes.extend([Outcome::Expired, Outcome::Completed]);
+        }
+        let mut ending = known.unwrap_or(Ending { outcomes, ..Ending::default() });
         // Neither a group's start nor a completion leaves a trace, so queen cannot always tell them apart.
         let is_unclear = message.stored_at < group.start.max(group.latest_former_start) || group.conflates;
         if is_unclear && ending.outcomes.first() <= Some(&Outcome::Completed) {
@@ -130,7 +135,7 @@ impl State {
         };
         let mut places = self.places_of_partition(member.queue, member.partition);
         places.retain(|place| flow.group.is_none_or(|name| name == place.group));
-        let outcomes = |place: &Place| Some(self.ending(place, message)?.outcomes);
+        let outcomes = |place: &Place| Some(self.counted_ending(place, message)?.outcomes);
         if flow.keeps_members {
             // One group's death counts even if that group is dropped before the others have settled the member.
             member.outcomes.extend(places.iter().filter_map(outcomes).flatten().filter(|&one| one >= Outcome::Expired));

@@ -1,5 +1,6 @@
 //! How far a group is with the messages of a partition, ordered or parallel.
 
+use super::blocks::{Death, Substitute};
 use super::failures::Failures;
 use super::{Message, Partition};
 use crate::time::Moment;
@@ -38,6 +39,13 @@ pub struct Position {
     pub is_parallel: bool,
     /// Whether the group has received a message or was moved here.
     pub has_cursor: bool,
+    /// Stays until a pop has found its dead letter closed.
+    pub blocked_by: Option<Death>,
+    /// The offset of the replay that comes before the messages behind `floor`.
+    pub replay: Option<i64>,
+    /// These two are copies that [`super::State::position`] makes.
+    pub substitutes: Vec<Substitute>,
+    pub first_stored: i64,
 }
 
 impl Progress {
@@ -52,7 +60,11 @@ impl Position {
     }
 
     pub fn progress(&self, offset: i64) -> Progress {
-        let untouched = || Progress { is_settled: offset <= self.floor, ..Progress::default() };
+        let is_settled = match self.place_of_replay(offset) {
+            Some(_) => self.replay != Some(offset) && !self.is_ahead(offset),
+            None => offset <= self.floor,
+        };
+        let untouched = || Progress { is_settled, ..Progress::default() };
         self.messages.get(&offset).cloned().unwrap_or_else(untouched)
     }
 
@@ -60,9 +72,10 @@ impl Position {
         self.progress(offset).is_settled
     }
 
-    /// Returns the stored messages that are not settled, oldest first.
+    /// Returns the stored messages that are not settled, oldest first. An original that lies ahead stands for its replay.
     pub fn unsettled(&self, partition: &Partition) -> Vec<Rc<Message>> {
-        partition.stored().iter().filter(|message| !self.is_settled(message.offset)).cloned().collect()
+        let is_open = |offset| !self.is_settled(offset) && !self.is_ahead(offset);
+        partition.stored().iter().filter(|message| is_open(message.offset)).cloned().collect()
     }
 
     /// Returns each leased offset with its lease, even if that has expired.
@@ -82,7 +95,10 @@ impl Position {
     }
 
     pub fn settle_up_to(&mut self, offset: i64) {
-        self.floor = self.floor.max(offset);
+        match self.replay {
+            Some(replay) => self.replay = Some(replay).filter(|&replay| replay > offset),
+            None => self.floor = self.floor.max(offset),
+        }
         self.messages.retain(|&later, _| later > offset);
     }
 
@@ -93,6 +109,10 @@ impl Position {
     /// Continues in parallel. The failures and the pause of the partition become those of the message that has failed.
     pub fn turn_parallel(&mut self) {
         if !std::mem::replace(&mut self.is_parallel, true) {
+            self.blocked_by = None;
+            if self.replay.take().is_some() {
+                self.start_afresh();
+            }
             self.end_ordered_lease();
             let failures = std::mem::take(&mut self.failures);
             if let Some(next) = self.messages.get_mut(&(self.floor + 1)) {
