@@ -2,6 +2,8 @@
 //! sleeping.
 
 mod back_to_order;
+mod blocked_keys;
+mod blocked_keys_under_load;
 mod brief_locks;
 mod bulk_actions;
 mod cached_groups;
