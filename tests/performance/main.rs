@@ -3,6 +3,7 @@
 
 mod backlog;
 mod batches;
+mod blocked_keys;
 mod cancel_and_timers;
 mod dead_letters;
 mod dedup;

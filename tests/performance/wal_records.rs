@@ -13,7 +13,7 @@ const ACK: &str =
     "SELECT queen.ack_lease((SELECT lease_id FROM queen.cursor UNION ALL SELECT lease_id FROM queen.delivery))";
 
 /// Returns the WAL records that a statement writes, without its commit.
-async fn records(backend: &Backend, statement: &str) -> u64 {
+pub async fn records(backend: &Backend, statement: &str) -> u64 {
     let plan = backend.client.simple_query(&format!("EXPLAIN (ANALYZE, WAL, FORMAT JSON) {statement}")).await;
     let plan = plan.unwrap_or_else(|e| panic!("{statement}\n{e:?}"));
     let text = plan.iter().find_map(|message| match message {
