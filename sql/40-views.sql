@@ -588,10 +588,12 @@ GRANT SELECT ON queen.blocked_keys TO queen_viewer, queen_sidecar;
 
 -- Inherits: dlq_depth since 0.5.0
 CREATE VIEW queen.blocked_groups WITH (security_barrier) AS
-SELECT b.queue, b.consumer_group, count(*) AS keys, sum(b.waiting)::bigint AS waiting, min(b.blocked_since) AS blocked_since
-  FROM queen.blocked_key b
- WHERE b.tenant = (SELECT queen.current_tenant())
- GROUP BY b.queue, b.consumer_group;
+SELECT g.queue, g.consumer_group, b.keys, b.waiting, b.blocked_since
+  FROM queen.blocking_group g
+ -- GROUP BY could sort all keys in a temporary file, for which a full disk has no room.
+ CROSS JOIN LATERAL (SELECT count(*) AS keys, sum(w.waiting)::bigint AS waiting, min(w.blocked_since) AS blocked_since
+                       FROM queen.blocked_key w WHERE w.gid = g.gid AND w.tenant = g.tenant) b
+ WHERE g.tenant = (SELECT queen.current_tenant()) AND b.keys > 0;
 COMMENT ON VIEW queen.blocked_groups IS 'Totals of queen.blocked_keys, for each consumer group that has a blocked key.';
 COMMENT ON COLUMN queen.blocked_groups.queue IS 'Queue name.';
 COMMENT ON COLUMN queen.blocked_groups.consumer_group IS 'Name of the consumer group.';

@@ -775,7 +775,7 @@ ALTER TABLE queen.group_replay REPLICA IDENTITY FULL;
 
 -- What a group gets in the place of a message whose dead letter has blocked its key. See docs/internals/blocked-keys.md.
 -- Bounded by: ends after its message and its replay
--- Dumped: yes, but not awaited
+-- Dumped: yes
 CREATE TABLE queen.substitute (
     qid            bigint NOT NULL,
     pid            bigint NOT NULL,
@@ -10735,7 +10735,7 @@ BEGIN
                        ('{0,2,0}'::int[], '{compatible_release, first_wait, version_history}'::text[]),
                        ('{0,3,0}'::int[], '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'::text[]),
                        ('{0,4,0}'::int[], '{early_loss, event_type, first_poll, flow_member, group_replay, job_alias, kept_outcome, missed_count, start_offset}'::text[]),
-                       ('{0,5,0}'::int[], '{ignored_event}'::text[])) r(release, names)
+                       ('{0,5,0}'::int[], '{ignored_event, substitute}'::text[])) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d
@@ -11003,6 +11003,8 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.trimmed FOR EACH STATEMENT
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.transaction_id FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.group_replay FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.substitute FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.subscription FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
@@ -12744,10 +12746,12 @@ COMMENT ON COLUMN queen.blocked_keys.error_code IS 'Code of the failure, or an e
 
 -- Inherits: dlq_depth since 0.5.0
 CREATE VIEW queen.blocked_groups WITH (security_barrier) AS
-SELECT b.queue, b.consumer_group, count(*) AS keys, sum(b.waiting)::bigint AS waiting, min(b.blocked_since) AS blocked_since
-  FROM queen.blocked_key b
- WHERE b.tenant = (SELECT queen.current_tenant())
- GROUP BY b.queue, b.consumer_group;
+SELECT g.queue, g.consumer_group, b.keys, b.waiting, b.blocked_since
+  FROM queen.blocking_group g
+ -- GROUP BY could sort all keys in a temporary file, for which a full disk has no room.
+ CROSS JOIN LATERAL (SELECT count(*) AS keys, sum(w.waiting)::bigint AS waiting, min(w.blocked_since) AS blocked_since
+                       FROM queen.blocked_key w WHERE w.gid = g.gid AND w.tenant = g.tenant) b
+ WHERE g.tenant = (SELECT queen.current_tenant()) AND b.keys > 0;
 COMMENT ON VIEW queen.blocked_groups IS 'Totals of queen.blocked_keys, for each consumer group that has a blocked key.';
 COMMENT ON COLUMN queen.blocked_groups.queue IS 'Queue name.';
 COMMENT ON COLUMN queen.blocked_groups.consumer_group IS 'Name of the consumer group.';

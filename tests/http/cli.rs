@@ -214,7 +214,7 @@ async fn replays_over_http_and_by_command_leave_the_same_audit_log() {
     // These details are ids and times, or contain some.
     let audit = async |plan: &str| {
         let events = "SELECT string_agg(concat_ws(' ', actor, action, queue, consumer_group, detail - '{digest,expiresAt,offset, \
-             messageId,transactionId,originalMessageId,originalTransactionId}'::text[]), E'\\n' ORDER BY seq) \
+             fromOffset,messageId,transactionId,originalMessageId,originalTransactionId}'::text[]), E'\\n' ORDER BY seq) \
              FROM queen.dlq_events(plan_id => $1::text::uuid)";
         sql.query_one(events, &[&plan]).await.unwrap().get::<_, String>(0)
     };

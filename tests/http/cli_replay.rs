@@ -136,3 +136,16 @@ async fn routes_and_commands_pass_on_that_a_replay_is_out_of_order() {
         DeadLetterDatabase { database: rows[2].get(1) }.queen_with(&create_login(&["queen_operator"]), &repair, "1");
     assert!(repaired.expect(0).starts_with("repaired") && repaired.err.contains("warning: the replay is out of order"));
 }
+
+#[tokio::test]
+async fn the_command_frees_a_key_that_several_dead_letters_of_a_batch_block() {
+    let incident = Incident::new().await;
+    incident.text("SELECT count(queen.push('q', to_jsonb(n), 'batch')) FROM generate_series(1, 2) n").await;
+    let fail = r#"SELECT queen.fail_once(lease_id, array_agg(message_id), '{"error": "e"}')
+                    FROM queen.pop('q', 'g', partition => 'batch', batch => 2) GROUP BY lease_id"#;
+    assert_eq!(incident.text(fail).await, "2");
+    let plan = incident.db.queen(&incident.login, &replay(&["--dry-run", "--json"])).json();
+    assert_eq!(json!([plan["planned"], plan["blockedKeys"]]), json!([5, 4]));
+    incident.run(&replay(&[]), "completed").await.expect(0);
+    assert_eq!(incident.text(BLOCKED).await, "0");
+}
