@@ -74,9 +74,9 @@ item AS (
                'outcomes', (
                    SELECT coalesce(json_agg(json_build_object(
                               'group', o.consumer_group, 'outcome', o.outcome, 'endedBy', o.ended_by,
-                              'endedAt', iso_ms(o.ended_at))
+                              'endedAt', iso_ms(o.ended_at), 'ignored', o.is_ignored)
                               ORDER BY o.consumer_group COLLATE "C"), '[]')
-                     FROM queen.message_outcomes(p.partition_id, p."offset") o
+                     FROM queen.message_endings(p.partition_id, p."offset") o
                     WHERE b.is_settled),
                'busStatus', json_build_object('consumedBy', b.consumed_by, 'totalGroups', b.total_groups),
                'traceId', p.trace_id,

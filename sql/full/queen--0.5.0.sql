@@ -7862,7 +7862,7 @@ BEGIN
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
         (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
         (10, 'For library authors', 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate count_blocked_keys'),
-        (11, 'For the console', 'find_jobs find_names group_lag history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
+        (11, 'For the console', 'find_jobs find_names group_lag history key_history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
         (12, 'For the sidecar', 'shorten_texts')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
@@ -9021,6 +9021,96 @@ COMMENT ON FUNCTION queen.history(text, text, timestamptz, timestamptz) IS
 Example: SELECT queen.history(''orders'', ''billing'', "from" => now() - interval ''1 day'');';
 REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM PUBLIC;
 
+-- functions/console/key_history.sql
+
+-- Returns the stored events of one key, newest first, each with its type and with what every group has done.
+--
+-- Arguments:
+--   queue      Queue name.
+--   partition  The key.
+--   after      The value next of the previous page: return only lower offsets.
+--   max_rows   Return at most this many events, up to 200.
+--   redacted   If true, redact payloads as queen.messages does. A type stays readable if a subscriber of the queue handles or
+--              ignores it by name.
+-- Result: {"partitionId", "firstOffset", "next", "groups", "events"}, or NULL if the queue has no such key.
+--         - groups: {"group", "blockedBy", "waiting"} for each group that reads the key. blockedBy is the open dead letter
+--           that blocks it, and waiting counts the group's pending events.
+--         - events: {"offset", "createdAt", "transactionId", "type", "payloadText", "origin", "groups"}. payloadText has the
+--           first 300 characters. groups is as in queen.message_life. The origin of a replay is {"isRepair", "offset"}. That
+--           offset is null if the failed message has another key, or if its dead letter is gone and it is not on this page.
+-- Errors: 22023 (max_rows is not between 0 and 200); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT queen.key_history('orders', 'Default', max_rows => 5);
+-- Tables: Those of message_life; queen.event_type (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+-- Inherits: message_life since 0.5.0
+CREATE FUNCTION queen.key_history(
+    queue text,
+    partition text,
+    after bigint DEFAULT NULL,
+    max_rows int DEFAULT 50,
+    redacted boolean DEFAULT false
+)
+    RETURNS json
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 100000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me      constant uuid := queen.current_tenant();
+    place   record;
+    newest  bigint;
+    oldest  bigint;
+    offsets bigint[];
+BEGIN
+    IF $4 NOT BETWEEN 0 AND 200 THEN
+        RAISE EXCEPTION 'max_rows must be between 0 and 200, got %', $4 USING ERRCODE = '22023';
+    END IF;
+    SELECT e.* INTO place
+      FROM queen.partition_extent e
+     WHERE e.qid = (SELECT q.qid FROM queen.queue q WHERE q.tenant = me AND q.name = $1) AND e.name = $2;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    newest := greatest(least(place.last_offset + 1, $3), 0) - 1;
+    oldest := greatest(newest - coalesce($4, 50) + 1, place.log_start);
+    offsets := ARRAY(SELECT generate_series(oldest, newest));
+    RETURN json_build_object(
+        'partitionId', place.partition_id,
+        'firstOffset', place.log_start,
+        'next', nullif(oldest, place.log_start),
+        'groups', (
+            SELECT coalesce(json_agg(json_build_object(
+                       'group', g.consumer_group, 'blockedBy', queen.blocking_dead_letter(g.gid, g.pid), 'waiting', g.pending)
+                       ORDER BY g.consumer_group COLLATE "C"), '[]')
+              FROM queen.group_position g WHERE g.pid = place.pid AND g.gid IS NOT NULL),
+        'events', (
+            WITH page AS MATERIALIZED (
+                SELECT * FROM queen.messages_at(array_fill(place.partition_id, ARRAY[cardinality(offsets)]), offsets, $5, 300, false))
+            SELECT coalesce(json_agg(json_build_object(
+                       'offset', m."offset", 'createdAt', m.created_at, 'transactionId', m.transaction_id,
+                       'type', left(t.event_type, 255), 'payloadText', m.payload_text,
+                       'origin', (
+                           SELECT json_build_object('isRepair', e.action = 'repaired', 'offset', coalesce(
+                                      (SELECT min(o."offset") FROM page o WHERE o.message_id::text = e.detail ->> 'originalMessageId'),
+                                      (SELECT r.at_offset FROM queen.dead_letter_record r
+                                        WHERE r.id = e.dlq_id AND r.partition_id = place.partition_id)))
+                             FROM (SELECT * FROM queen.dlq_event e
+                                    WHERE e.detail ? 'messageId' AND e.detail ->> 'messageId' = m.message_id::text OFFSET 0) e
+                            WHERE e.tenant = me AND e.action IN ('replay_moved', 'moved', 'repaired') LIMIT 1),
+                       'groups', queen.groups_json(place.partition_id, m."offset", m.message_id)) ORDER BY m."offset" DESC), '[]')
+              FROM page m
+              JOIN queen.event_types_at(place.partition_id, offsets, $5) t ON t.at_offset = m."offset"));
+END
+$$;
+
+COMMENT ON FUNCTION queen.key_history(text, text, bigint, int, boolean) IS
+'Returns the stored events of one key, newest first, each with its type and with what every group has done.
+Example: SELECT queen.key_history(''orders'', ''Default'', max_rows => 5);';
+REVOKE ALL ON FUNCTION queen.key_history(text, text, bigint, int, boolean) FROM PUBLIC;
+
 -- functions/console/message_endings.sql
 
 -- Returns the rows of queen.message_outcomes, and tells an event that a group has ignored from one that it has handled.
@@ -9074,8 +9164,9 @@ REVOKE ALL ON FUNCTION queen.message_endings(uuid, bigint) FROM PUBLIC;
 -- Result: One row for each group that reads the partition. first_unsettled is the offset of the first message that the
 --         group has not settled. state is one of:
 --         - processed: the group has settled the message. outcome, ended_by and ended_at say how, as in queen.job_result.
+--           queen.message_endings tells whether a subscriber has only ignored it.
 --         - in_progress: a consumer of the group has a lease on it until lease_expires_at.
---         - waiting: it waits for the group.
+--         - waiting: it waits for the group, or behind a dead letter that blocks its key.
 --         - resting: the same, but the group pauses until due_at, because a message has failed.
 --         - dead_letter: it is a dead letter of the group, and was not replayed. After a seek it can be
 --           unsettled or leased again, which is_settled and lease_expires_at show.
@@ -9102,28 +9193,17 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
         SELECT r.consumer_group FROM queen.dead_letter_record r
          WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.status <> 'replayed')
     SELECT g.consumer_group,
-           CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter' ELSE s.state END,
+           CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter'
+                WHEN s.state = 'blocked' THEN 'waiting' ELSE s.state END,
            g.settled + 1,
-           CASE WHEN s.state = 'in_progress' THEN coalesce(w.due_at, g.lease_expires_at) END,
-           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END,
-           s.state = 'processed', o.outcome, o.ended_by, o.ended_at
+           CASE WHEN s.state = 'in_progress' THEN s.until END,
+           CASE WHEN s.state = 'resting' THEN s.until END,
+           s.state = 'processed', s.outcome, s.ended_by, s.ended_at
       FROM place t
-     CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
-      LEFT JOIN LATERAL (
-           SELECT d.due_at, d.lease_id IS NOT NULL AND d.due_at > g.now AS is_leased FROM queen.delivery d
-            WHERE g.is_parallel AND d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
-            LIMIT 1) w ON true
-     CROSS JOIN LATERAL (
-           SELECT CASE WHEN w.is_leased THEN 'in_progress'
-                       WHEN w.due_at > g.now THEN 'resting'
-                       WHEN w.due_at IS NOT NULL OR g.unconfirmed @> $2 THEN 'waiting'
-                       -- If the group has no cursor yet, g.settled can be the last message that retention has removed.
-                       WHEN $2 <= coalesce(g.passed, nullif(g.settled, g.log_start - 1)) THEN 'processed'
-                       WHEN $2 < g.log_start THEN 'removed'
-                       WHEN $2 <= g.held THEN 'in_progress'
-                       WHEN g.not_before > g.now THEN 'resting'
-                       ELSE 'waiting' END AS state) s
-      LEFT JOIN queen.message_outcomes($1, $2) o ON o.consumer_group = g.consumer_group AND s.state = 'processed'
+     CROSS JOIN LATERAL (SELECT g.gid, g.consumer_group, g.settled FROM queen.group_position g
+                          WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
+     CROSS JOIN LATERAL queen.offset_state(g.gid, t.pid, $2) s
+     WHERE s.state IS NOT NULL
 $$;
 
 COMMENT ON FUNCTION queen.message_groups(uuid, bigint) IS
@@ -9147,10 +9227,14 @@ REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;
 --         - firstOffset, lastOffset: the stored messages of the partition, or null if the queue was dropped.
 --         - groups: {"group", "state", "position", "leaseExpiresAt", "dueAt", "outcome", "endedBy", "endedAt"} for each
 --           group that reads the partition, as in queen.message_groups. position is the offset of the first message that the group has not settled.
+--           Each also has "ignored", as is_ignored of queen.message_endings; "blockedBy", the dead letter behind which the
+--           message waits; "forOtherGroup", which is true for another group's replay; "deadLetterId"; and "decision". That is open,
+--           replayed, repaired, discarded or null, or replaced if a rebuild or a second reading gets a replay in this place.
+--           "replay" then has its {"partitionId", "offset"}. "inPlaceOf" is the offset in whose place the group gets a replay.
 --         - events: entries of the audit log about the dead letters and their replay plans, oldest first.
 --         - copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the
 --           group of the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has
---           failed again remains failed_again after its own replay. outcome says how the group has settled it.
+--           failed again remains failed_again after its own replay. outcome and ignored say how the group has settled it.
 -- Errors: None.
 -- Example: SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
@@ -9209,12 +9293,7 @@ BEGIN
                'problem', problem,
                'firstOffset', place.log_start,
                'lastOffset', place.last_offset,
-               'groups', (
-                   SELECT coalesce(json_agg(json_build_object(
-                              'group', g.consumer_group, 'state', g.state, 'position', g.first_unsettled,
-                              'leaseExpiresAt', g.lease_expires_at, 'dueAt', g.due_at, 'outcome', g.outcome,
-                              'endedBy', g.ended_by, 'endedAt', g.ended_at) ORDER BY g.consumer_group COLLATE "C"), '[]')
-                     FROM queen.message_groups($1, $2) g),
+               'groups', queen.groups_json($1, $2, coalesce(message.message_id, oldest.message_id)),
                'deadLetters', (
                    SELECT coalesce(json_agg(json_build_object(
                               'id', d.id, 'group', d.consumer_group, 'status', d.status, 'error', d.error,
@@ -9237,9 +9316,7 @@ BEGIN
                    SELECT coalesce(json_agg(json_build_object(
                               'relation', c.relation, 'queue', c.queue, 'partition', c.partition, 'partitionId', c.partition_id,
                               'offset', c.at_offset, 'transactionId', c.transaction_id, 'at', c.at,
-                              'outcome', (SELECT o.outcome FROM queen.message_outcomes(c.partition_id, c.at_offset) o
-                                           WHERE c.relation = 'replayed_to' AND o.consumer_group = c.consumer_group
-                                             AND c.partition_id IS NOT NULL AND c.at_offset IS NOT NULL),
+                              'outcome', o.outcome, 'ignored', o.outcome IS NOT NULL AND o.is_ignored,
                               'now', CASE
                                   WHEN c.relation = 'replayed_from' THEN NULL
                                   WHEN c.failed_again
@@ -9269,7 +9346,9 @@ BEGIN
                              FROM queen.dlq_event e
                              LEFT JOIN queen.dead_letter_record r ON r.id = e.dlq_id
                             WHERE e.detail ->> 'messageId' = coalesce(message.message_id, oldest.message_id)::text
-                              AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)) c),
+                              AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)) c
+                     LEFT JOIN LATERAL (SELECT * FROM queen.message_endings(c.partition_id, c.at_offset) o
+                                         WHERE c.relation = 'replayed_to' AND o.consumer_group = c.consumer_group) o ON true),
                'traces', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', t.created_at, 'name', t.event_type, 'data', t.data, 'group', t.consumer_group)
@@ -9399,7 +9478,9 @@ BEGIN
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
                               'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
                               'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
-                              'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid),
+                              'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid)
+                                  || jsonb_strip_nulls(jsonb_build_object('blockOnDeadLetter', s.options::jsonb -> 'blockOnDeadLetter',
+                                                                          'rebuildOf', s.options::jsonb -> 'rebuildOf')),
                               'pausedBy', CASE WHEN s.paused_at IS NOT NULL THEN (
                                   SELECT e.actor FROM queen.dlq_event e
                                    WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = this.name
@@ -10146,6 +10227,31 @@ COMMENT ON FUNCTION queen.begin_background_work() IS
 Example: SELECT queen.begin_background_work();';
 REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
 
+-- functions/internal/blocking_dead_letter.sql
+
+-- Part of message_life and key_history: returns the open dead letter that blocks a key for a group, or NULL.
+--
+-- Arguments:
+--   gid  The group.
+--   pid  The key's partition.
+-- Example: SELECT queen.blocking_dead_letter(1, 1);
+-- Tables: queen.cursor, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.blocking_dead_letter(gid bigint, pid bigint)
+    RETURNS uuid
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT d.id FROM queen.dead_letter_record d
+     WHERE d.id = (SELECT c.blocked_by FROM queen.cursor c WHERE c.gid = $1 AND c.pid = $2 ORDER BY c.seq DESC LIMIT 1)
+       AND d.status IN ('pending', 'approved')
+$$;
+
+COMMENT ON FUNCTION queen.blocking_dead_letter(bigint, bigint) IS
+'Part of message_life and key_history: returns the open dead letter that blocks a key for a group, or NULL.
+Example: SELECT queen.blocking_dead_letter(1, 1);';
+REVOKE ALL ON FUNCTION queen.blocking_dead_letter(bigint, bigint) FROM PUBLIC;
+
 -- functions/internal/cancel_after.sql
 
 -- Part of a router's logins: cancels the running statement after a time. Returns whether the time of the last call has run out.
@@ -10693,6 +10799,80 @@ COMMENT ON FUNCTION queen.first_place(uuid, text, uuid, bigint) IS
 'Part of other functions: returns where a replayed message has first stood in its partition.
 Example: SELECT queen.first_place(partition_id, consumer_group, message_id, at_offset) FROM queen.dead_letter_record;';
 REVOKE ALL ON FUNCTION queen.first_place(uuid, text, uuid, bigint) FROM PUBLIC;
+
+-- functions/internal/groups_json.sql
+
+-- Part of message_life and key_history: returns what each group has done with a message, as their member "groups".
+--
+-- Arguments:
+--   partition_id  Partition of the message.
+--   at_offset     Offset of the message.
+--   message_id    Its id.
+-- Example: SELECT queen.groups_json(partition_id, "offset", message_id) FROM queen.messages('orders');
+-- Tables: Those of message_groups and message_endings; queen.dlq_event, queen.substitute, queen.group_replay (read).
+-- Locks: None.
+CREATE FUNCTION queen.groups_json(partition_id uuid, at_offset bigint, message_id uuid)
+    RETURNS json
+    LANGUAGE sql STABLE COST 1000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    WITH dead AS MATERIALIZED (
+        SELECT r.id, r.consumer_group, r.status
+          FROM (SELECT * FROM queen.dead_letter_record r WHERE r.message_id = $3 OFFSET 0) r
+         WHERE r.partition_id = $1 AND r.at_offset = $2),
+    -- A move deletes its dead letter, so only the audit log tells.
+    replay AS MATERIALIZED (
+        SELECT DISTINCT ON (e.consumer_group) e.consumer_group, e.action,
+               json_build_object('partitionId', e.detail -> 'partitionId', 'offset', e.detail -> 'offset') AS address
+          FROM (SELECT * FROM queen.dlq_event e WHERE e.detail ? 'messageId' AND e.detail ->> 'originalMessageId' = $3::text OFFSET 0) e
+         WHERE e.tenant = queen.current_tenant() AND e.action IN ('replay_moved', 'moved', 'repaired')
+         ORDER BY e.consumer_group, e.seq DESC)
+    SELECT coalesce(json_agg(json_build_object(
+               'group', g.consumer_group, 'state', g.state, 'position', g.first_unsettled, 'leaseExpiresAt', g.lease_expires_at,
+               'dueAt', g.due_at, 'outcome', g.outcome, 'endedBy', g.ended_by, 'endedAt', g.ended_at,
+               'ignored', g.outcome IS NOT NULL AND e.is_ignored,
+               'blockedBy', CASE WHEN g.state = 'waiting' AND NOT f.is_foreign THEN queen.blocking_dead_letter(s.gid, p.pid) END,
+               'forOtherGroup', f.is_foreign, 'inPlaceOf', CASE WHEN own.taken THEN own.place END,
+               'deadLetterId', d.id, 'decision', c.decision,
+               'replay', CASE WHEN c.decision IN ('replayed', 'repaired') THEN r.address
+                              WHEN c.decision = 'replaced' THEN json_build_object('partitionId', $1, 'offset', u.replay_at) END)
+               ORDER BY g.consumer_group COLLATE "C"), '[]')
+      FROM queen.message_groups($1, $2) g
+      JOIN queen.partition p ON p.partition_id = $1
+      JOIN queen.subscription s ON s.qid = p.qid AND s.name = g.consumer_group
+      LEFT JOIN queen.message_endings($1, $2) e ON e.consumer_group = g.consumer_group
+      LEFT JOIN dead d ON d.consumer_group = g.consumer_group
+      LEFT JOIN replay r ON r.consumer_group = g.consumer_group
+      -- What has come in the place of an event that a rebuild or a second reading has skipped.
+      LEFT JOIN LATERAL (
+           SELECT u.place, u.replay_at FROM queen.substitute u
+            WHERE g.outcome = 'skipped' AND g.ended_by IS NULL
+              AND (u.qid, u.consumer_group, u.pid, u.place) = (p.qid, s.name, p.pid, $2) AND u.taken
+            ORDER BY u.replay_at DESC NULLS FIRST LIMIT 1) u ON true
+     CROSS JOIN LATERAL (
+           SELECT CASE WHEN d.status IN ('pending', 'approved') THEN 'open'
+                       WHEN u.replay_at IS NOT NULL THEN 'replaced'
+                       WHEN u.place IS NOT NULL THEN 'discarded'
+                       -- After a seek, the second reading counts.
+                       WHEN NOT g.is_settled OR g.outcome = 'completed' THEN NULL
+                       WHEN d.status = 'discarded' THEN 'discarded'
+                       WHEN r.action = 'repaired' THEN 'repaired'
+                       WHEN r.action IS NOT NULL THEN 'replayed' END AS decision) c
+      LEFT JOIN LATERAL (
+           SELECT o.place, o.taken FROM queen.substitute o
+            WHERE (o.qid, o.consumer_group, o.pid, o.replay_at) = (p.qid, s.name, p.pid, $2) LIMIT 1) own ON true
+     CROSS JOIN LATERAL (
+           SELECT own.place IS NULL AND EXISTS (
+                  SELECT FROM queen.group_replay o
+                   WHERE (o.qid, o.pid, o.at_offset) = (p.qid, p.pid, $2) AND o.consumer_group <> s.name) AS is_foreign
+           OFFSET 0) f
+$$;
+
+COMMENT ON FUNCTION queen.groups_json(uuid, bigint, uuid) IS
+'Part of message_life and key_history: returns what each group has done with a message, as their member "groups".
+Example: SELECT queen.groups_json(partition_id, "offset", message_id) FROM queen.messages(''orders'');';
+REVOKE ALL ON FUNCTION queen.groups_json(uuid, bigint, uuid) FROM PUBLIC;
 
 -- functions/internal/hold_reason.sql
 
@@ -13224,6 +13404,7 @@ GRANT EXECUTE ON FUNCTION queen.find_jobs(text, boolean) TO queen_viewer, queen_
 GRANT EXECUTE ON FUNCTION queen.find_names(text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.group_lag(text, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.history(text, text, timestamptz, timestamptz) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.key_history(text, text, bigint, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.message_endings(uuid, bigint) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.message_groups(uuid, bigint) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.message_life(uuid, bigint, boolean) TO queen_viewer, queen_sidecar;

@@ -3,7 +3,7 @@
 //! The bits of a block are the exclusive or of its rows. So a writer that finds the row locked adds another one, and never
 //! waits. That is exact, because only the transaction that holds an offset's position or delivery changes its bit.
 
-use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength, Tid};
@@ -22,21 +22,15 @@ fn bit_of(offset: i64) -> i64 {
 
 struct Part {
     tid: Tid,
-    block: i64,
     bits: i64,
 }
 
-fn parts(tables: &Tables, (gid, pid): (i64, i64), offsets: &RangeInclusive<i64>) -> Vec<Part> {
+/// Returns the rows of the block that has this offset.
+fn parts(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Vec<Part> {
     let table = tables.ignored_event().borrow();
-    let keys = [
-        eq(1, Value::Int8(gid)),
-        eq(2, Value::Int8(pid)),
-        cmp(3, Compare::GreaterOrEqual, Value::Int8(block_of(*offsets.start()))),
-        cmp(3, Compare::LessOrEqual, Value::Int8(block_of(*offsets.end()))),
-    ];
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(block_of(offset)))];
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
-    std::iter::from_fn(|| scan.forward().map(|row| Part { tid: row.tid, block: row.int8(2), bits: row.int8(3) }))
-        .collect()
+    std::iter::from_fn(|| scan.forward().map(|row| Part { tid: row.tid, bits: row.int8(3) })).collect()
 }
 
 fn combined(parts: &[Part]) -> i64 {
@@ -44,18 +38,8 @@ fn combined(parts: &[Part]) -> i64 {
 }
 
 /// Ask only about settled offsets: a batch marks the events that it spans when it is leased.
-pub fn count(tables: &Tables, ids: (i64, i64), offsets: RangeInclusive<i64>) -> i64 {
-    let in_block = |parts: &[Part]| {
-        let (block, bits) = (parts[0].block, combined(parts));
-        let is_counted = |offset: &i64| offsets.contains(offset) && bits & bit_of(*offset) != 0;
-        (block - (BLOCK_OFFSETS - 1)..=block).filter(is_counted).count() as i64
-    };
-    parts(tables, ids, &offsets).chunk_by(|one, next| one.block == next.block).map(in_block).sum()
-}
-
-/// Like [`count`] for one offset.
 pub fn contains(tables: &Tables, ids: (i64, i64), offset: i64) -> bool {
-    count(tables, ids, offset..=offset) > 0
+    combined(&parts(tables, ids, offset)) & bit_of(offset) != 0
 }
 
 pub fn has_any(tables: &Tables, gid: i64) -> bool {
@@ -67,7 +51,7 @@ pub fn has_any(tables: &Tables, gid: i64) -> bool {
 pub fn set(tables: &Tables, ids: (i64, i64), marks: impl IntoIterator<Item = (i64, bool)>) {
     let mut marks = marks.into_iter().peekable();
     while let Some(block) = marks.peek().map(|&(offset, _)| block_of(offset)) {
-        let stored = parts(tables, ids, &(block..=block));
+        let stored = parts(tables, ids, block);
         let mut wanted = combined(&stored);
         while let Some((offset, is_ignored)) = marks.next_if(|&(offset, _)| block_of(offset) == block) {
             wanted = if is_ignored { wanted | bit_of(offset) } else { wanted & !bit_of(offset) };
@@ -95,7 +79,7 @@ fn flip(tables: &Tables, (gid, pid): (i64, i64), block: i64, stored: &[Part], ch
 
 /// Keeps the marks before `offset` while `delete` removes the rows of its block, and of all later ones.
 pub(super) fn keep_before(tables: &Tables, ids: (i64, i64), offset: i64, delete: impl FnOnce()) {
-    let kept = combined(&parts(tables, ids, &(offset..=offset))) & bit_of(offset).wrapping_sub(1);
+    let kept = combined(&parts(tables, ids, offset)) & bit_of(offset).wrapping_sub(1);
     delete();
     flip(tables, ids, block_of(offset), &[], kept);
 }

@@ -16,6 +16,7 @@ import { mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { createInterface } from "node:readline"
 import { fileURLToPath } from "node:url"
+import { blockedKeyScenarios } from "./blocked-keys.mjs"
 import { deadLetterScenarios } from "./dead-letters.mjs"
 import { incidentScenarios } from "./incidents.mjs"
 import { jobScenarios } from "./jobs.mjs"
@@ -202,6 +203,8 @@ const scenarios = {
 
     // These come before the scenarios that leave problems behind.
     ...incidentScenarios({ address, assert, person, until }),
+
+    ...blockedKeyScenarios({ PHONE, address, assert, person }),
 
     async "T1 find and stop a failure"(browser) {
         const queue = await failedMessages(7)

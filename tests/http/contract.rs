@@ -205,6 +205,7 @@ async fn every_operation_has_a_successful_response_as_documented() {
         tour.run(&id).await;
     }
     tour.values["id"] = record["id"].clone();
+    tour.run("revealDeadLetter").await;
     tour.run("resumeGroup").await;
     tour.run("deleteDeadLetter").await;
 

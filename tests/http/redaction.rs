@@ -76,6 +76,7 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
         let query =
             format!("queue={queue}&id={transaction_id}&partitionId={partition}&offset=0&redacted=false{search}");
         let message_id = text(&format!("SELECT message_id::text FROM queen.messages('{queue}')")).await;
+        let key = text(&format!("SELECT '&partition=' || partition FROM queen.messages('{queue}')")).await;
         for (path, methods) in document["paths"].as_object().unwrap() {
             let value = |part| match part {
                 "{queue}" => queue,
@@ -92,6 +93,7 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
             };
             let is_job = path.starts_with("/api/v1/job") && !path.contains("/matching");
             let more = if is_job { "&state=scheduled&text=later&consumerGroup=g" } else { "" };
+            let more = if path.ends_with("/key-history") { &key } else { more };
             let url = format!("{}?{query}{more}", path.split('/').map(value).collect::<Vec<_>>().join("/"));
             for (method, operation) in methods.as_object().unwrap() {
                 if operation["x-level"] != "read-only" {
@@ -123,7 +125,33 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
         "/api/v1/messages/life",
         "/api/v1/messages/tail",
         "/api/v1/messages/{partitionId}/{transactionId}",
+        "/api/v1/resources/queues/{queue}/key-history",
         "/api/v1/timers/{queue}/{timerKey}",
     ];
     assert_eq!(Vec::from_iter(shown_to_others), routes_with_payloads);
+}
+
+#[tokio::test]
+async fn a_dead_letter_is_revealed_only_to_writers_and_with_an_entry_in_the_audit_log() {
+    let http = sidecar_with_messages().await;
+    let sql = http.sql().await;
+    let text = async |query: &str| -> String { sql.query_one(query, &[]).await.unwrap().get(0) };
+    let reveal = async |token, queue: &str| {
+        let id = text(&format!("SELECT id::text FROM queen.dlq('{queue}')")).await;
+        request_as(&http, token, Method::POST, &format!("/api/v1/dlq/{id}/reveal"), Value::Null).await
+    };
+    let redacting = format!(
+        r#"SELECT queen.configure('r', '{{"deadLetterPayload": "redact"}}'); SELECT queen.push('r', '{{"card": "{SECRET}"}}')"#
+    );
+    sql.batch_execute(&redacting).await.unwrap();
+    file_dead_letter(&sql, "r").await;
+    // In q, only the dead letter has the payload, and in r only the message.
+    for queue in ["q", "r"] {
+        reveal(EVE, queue).await.expect(403);
+        assert_eq!(reveal(GRACE, queue).await.expect(200), json!({"payload": {"card": SECRET}}));
+    }
+    sql.batch_execute("DELETE FROM queen.segment").await.unwrap();
+    reveal(GRACE, "r").await.expect(404);
+    let events = "SELECT string_agg(actor || ' ' || queue, ', ' ORDER BY seq) FROM queen.dlq_events() WHERE action = 'payload_revealed'";
+    assert_eq!(text(events).await, "grace q, grace r");
 }

@@ -14,6 +14,7 @@ mod ignored_events;
 mod job_ids;
 mod kept_flows;
 mod key_blocks;
+mod key_history;
 mod key_rotation;
 mod poison;
 mod push_checks;

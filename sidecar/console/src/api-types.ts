@@ -231,6 +231,12 @@ export interface Api {
         listWorkers: {
             queue?: unknown
         }
+        keyHistory: {
+            partition?: unknown
+            after?: unknown
+            limit?: unknown
+            redacted?: unknown
+        }
         listMatchingJobs: {
             queue?: unknown
             consumerGroup?: unknown
@@ -410,6 +416,7 @@ export interface Api {
              */
             ids?: string[] | null
             filter?: {
+                blocking?: boolean
                 queue?: string
                 consumerGroup?: string
                 class?: string
@@ -431,6 +438,7 @@ export interface Api {
              */
             ids?: string[] | null
             filter?: {
+                blocking?: boolean
                 queue?: string
                 consumerGroup?: string
                 class?: string
@@ -514,6 +522,7 @@ export interface Api {
                 job?: string
                 error?: string
                 payload?: string
+                blocking?: boolean
                 overtaken?: "no"
             } | null
             toQueue?: string | null
@@ -860,6 +869,9 @@ export interface Api {
             events: DeadLetterEvent[]
             ancestry: Ancestor[]
         }
+        revealDeadLetter: {
+            payload: unknown
+        }
         repairDeadLetter: Repaired
         discardDeadLetters: {
             discarded?: number
@@ -874,7 +886,7 @@ export interface Api {
                 cause: string
                 note: string
                 filter: {
-                    [k: string]: string
+                    [k: string]: string | boolean
                 } | null
                 requestedBy: string
                 requestedAt: string
@@ -975,6 +987,7 @@ export interface Api {
         listWorkers: {
             workers: JobWorker[]
         }
+        keyHistory: KeyHistory
         listMatchingJobs: {
             jobs: Job[]
             next: string | null
@@ -1639,6 +1652,7 @@ export interface MessageEntry {
 export interface GroupOutcome {
     group: string
     outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    ignored?: boolean | null
     endedBy: string | null
     endedAt: string | null
 }
@@ -1684,16 +1698,7 @@ export interface MessageLife {
     } | null
     firstOffset: number | null
     lastOffset: number | null
-    groups: {
-        group: string
-        state: "processed" | "in_progress" | "waiting" | "resting" | "dead_letter" | "removed"
-        outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
-        endedBy: string | null
-        endedAt: string | null
-        position: number
-        leaseExpiresAt: string | null
-        dueAt: string | null
-    }[]
+    groups: MessageGroup[]
     deadLetters: {
         id: string
         group: string
@@ -1721,6 +1726,7 @@ export interface MessageLife {
         offset: number | null
         transactionId: string | null
         outcome?: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+        ignored?: boolean | null
         now?: "waiting" | "in_progress" | "processed" | "failed_again" | "unknown" | null
         at: string
     }[]
@@ -1730,6 +1736,26 @@ export interface MessageLife {
         data: unknown
         group: string
     }[]
+}
+export interface MessageGroup {
+    group: string
+    state: "processed" | "in_progress" | "waiting" | "resting" | "dead_letter" | "removed"
+    outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    ignored: boolean | null
+    endedBy: string | null
+    endedAt: string | null
+    position: number
+    leaseExpiresAt: string | null
+    dueAt: string | null
+    blockedBy: string | null
+    forOtherGroup: boolean
+    inPlaceOf: number | null
+    deadLetterId: string | null
+    decision: "open" | "replayed" | "repaired" | "discarded" | "replaced" | null
+    replay: {
+        partitionId: string
+        offset: number
+    } | null
 }
 export interface MessageTail {
     messages: MessageEntry[]
@@ -1831,6 +1857,7 @@ export interface Replayed {
     consumerGroup: string
     dlqId: string
     originalTransactionId: string
+    warning?: string
     replayedAs: PushResult
     dlqRowRemoved: boolean
 }
@@ -2002,6 +2029,7 @@ export interface Repaired {
     consumerGroup: string
     offset: number
     originalTransactionId: string
+    warning?: string
     partitionId: string
 }
 export interface TimeSpan {
@@ -2158,6 +2186,28 @@ export interface JobWorker {
     startedAt: string
     lastSeenAt: string
     state: "alive" | "silent" | "stopped"
+}
+export interface KeyHistory {
+    partitionId: string
+    firstOffset: number
+    next: number | null
+    groups: {
+        group: string
+        blockedBy: string | null
+        waiting: number
+    }[]
+    events: {
+        offset: number
+        createdAt: string
+        transactionId: string
+        type: string | null
+        payloadText: string
+        origin: {
+            isRepair: boolean
+            offset: number | null
+        } | null
+        groups: MessageGroup[]
+    }[]
 }
 export interface ChangedJobs {
     matched: number
@@ -2455,6 +2505,7 @@ export interface PlanSelection {
     job?: string | null
     error?: string | null
     payload?: string | null
+    blocking?: boolean | string
     overtaken?: string | null
 }
 export interface PlannedReplay {
@@ -2463,6 +2514,9 @@ export interface PlannedReplay {
     replayTo?: "all" | "group" | "mixed"
     failedGroups?: OtherGroups
     otherGroups: OtherGroups
+    blockedKeys?: number
+    waitingEvents?: number
+    warnings?: string[]
     conflatingGroups?: OtherGroups
     heldElsewhere: number
     queues: {
@@ -2595,6 +2649,7 @@ export interface ReplayRecord {
     toPartitionId: string | null
     toOffset: number | null
     outcome?: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    ignored?: boolean | null
     now: "waiting" | "in_progress" | "processed" | "failed_again" | "unknown" | null
     failedAgainAs: string | null
 }
@@ -2683,6 +2738,7 @@ export interface LiveStatus {
             | "failing"
             | "schedule_failed"
             | "unsealed_flow"
+            | "keys_blocked"
             | "discard_approval"
             | "shard_unreachable"
         severity: "critical" | "warning" | "info"
@@ -2700,6 +2756,7 @@ export interface LiveStatus {
         what?: "group" | "schedule" | "flow"
         cause?: string
         shard?: number
+        waiting?: number
         requestId?: string
         queue?: string | null
         group?: string | null

@@ -176,7 +176,7 @@ export const tryPlan = async (plan: PlanRequest) =>
 export const planRepair = (id: string, payload: string, reason: string, remediation: string) =>
     post<"planReplay">("api/v1/dlq/plans", withJson({ ids: [id], reason, remediation }, "repair", payload))
 export const repair = (id: string, payload: string, reason: string) =>
-    post(`api/v1/dlq/${encodeURIComponent(id)}/repair`, withJson({ reason }, "payload", payload))
+    post<"repairDeadLetter">(`api/v1/dlq/${encodeURIComponent(id)}/repair`, withJson({ reason }, "payload", payload))
 
 export const stepPlan = (id: string, step: "approve" | "run" | "widen" | "pause" | "resume" | "cancel", body: object = {}) =>
     post<"runReplayPlan">(`api/v1/dlq/plans/${encodeURIComponent(id)}/${step}`, JSON.stringify(body))

@@ -17,7 +17,7 @@ const OPTIONS: Record<string, string> = { consumerGroup: "group", payload: "matc
 function options(selection: Selection) {
     return [
         ...(selection.ids ?? []).map(id => ` --id ${id}`),
-        ...Object.entries(selection.filter ?? {}).map(([name, value]) => option(OPTIONS[name] ?? name, value)),
+        ...Object.entries(selection.filter ?? {}).map(([name, value]) => (name === "blocking" ? " --blocking" : option(OPTIONS[name] ?? name, value))),
     ].join("")
 }
 

@@ -1,6 +1,7 @@
 // The routes for planned repairs, exports and requests to discard. Their types come from the OpenAPI document.
 import type { Api } from "./api-types.ts"
 import { type Filter, RequestError, type Selection, send } from "./api.ts"
+import { parseKeeping } from "./json.ts"
 import { withPayloadPath } from "./payload-filter.ts"
 
 export type DeadLetterFilter = Filter & { job?: string; error?: string }
@@ -13,6 +14,12 @@ export const getPlannedRepair = async (id: string, { redacted }: { redacted: boo
     (await send(`${planPath(id)}/repair?redacted=${redacted}`)).json()
 
 export const sendPlannedRepair = (id: string) => send(`${planPath(id)}/send-repair`, { method: "POST" })
+
+/** Returns the whole payload of an open dead letter as JSON text. The audit log records the reader. */
+export async function revealDeadLetter(id: string) {
+    const response = await send(`api/v1/dlq/${encodeURIComponent(id)}/reveal`, { method: "POST" })
+    return (parseKeeping(await response.text(), "payload") as { payload: string }).payload
+}
 
 const DISCARD_REQUESTS = "api/v1/dlq/discard-requests"
 

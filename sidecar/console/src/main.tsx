@@ -17,6 +17,7 @@ import { DeadLetterPage } from "./pages/dead-letter.tsx"
 import { DeadLetters } from "./pages/dead-letters.tsx"
 import { JobPage } from "./pages/job.tsx"
 import { Jobs } from "./pages/jobs.tsx"
+import { KeyPage } from "./pages/key.tsx"
 import { MessagePage } from "./pages/message.tsx"
 import { Messages } from "./pages/messages.tsx"
 import { Overview } from "./pages/overview.tsx"
@@ -28,11 +29,11 @@ import { Search } from "./pages/search.tsx"
 import { Server } from "./pages/server.tsx"
 
 const PAGES = {
-    "": Overview, queues: Queues, queue: QueuePage, jobs: Jobs, job: JobPage, search: Search, messages: Messages, message: MessagePage,
+    "": Overview, queues: Queues, queue: QueuePage, jobs: Jobs, job: JobPage, search: Search, messages: Messages, message: MessagePage, key: KeyPage,
     "dead-letters": DeadLetters, "dead-letter": DeadLetterPage, replays: Replays, replay: Replay, audit: Audit, server: Server,
 }
 const NAMES: Record<string, string> = {
-    "": "Overview", queues: "Queues", queue: "Queue", jobs: "Jobs", job: "Job", search: "Search", messages: "Messages", message: "Message",
+    "": "Overview", queues: "Queues", queue: "Queue", jobs: "Jobs", job: "Job", search: "Search", messages: "Messages", message: "Message", key: "Key",
     "dead-letters": "Dead letters", "dead-letter": "Dead letter", replays: "Replays", replay: "Replay", audit: "Audit", server: "Server",
 }
 
@@ -81,7 +82,7 @@ function TopBar({ help }: { help: () => void }) {
             {item("")}
             {item("queues", "queue")}
             {item("jobs", "job")}
-            {item("messages", "message")}
+            {item("messages", page === "key" ? page : "message")}
             {item("dead-letters", "dead-letter", totals?.deadLetters, "dead")}
             {item("replays", "replay", totals?.approvals, "hold")}
             {item("audit")}

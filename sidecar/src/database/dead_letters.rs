@@ -31,12 +31,13 @@ pub const PLAN_RECORDS: Statement = r#"
                    'consumerGroup', r.consumer_group, 'state', r.state, 'canary', r.is_canary, 'movedAt', r.moved_at,
                    'error', r.error, 'toQueue', r.to_queue, 'toPartition', r.to_partition, 'toPartitionId', r.to_partition_id,
                    'toOffset', r.to_offset, 'now', CASE WHEN e.outcome IS NULL THEN r.progress ELSE 'processed' END,
-                   'failedAgainAs', r.failed_again_as, 'outcome', e.outcome) ORDER BY r.n), '[]'))::text
+                   'failedAgainAs', r.failed_again_as, 'outcome', e.outcome,
+                   'ignored', e.outcome IS NOT NULL AND e.is_ignored) ORDER BY r.n), '[]'))::text
       FROM queen.dlq_plan_records($1, $2, $3, $4) r
-     CROSS JOIN LATERAL (SELECT CASE WHEN r.progress IN ('processed', 'failed_again') AND r.failed_again_as IS NULL THEN (
-           SELECT o.outcome FROM queen.message_outcomes(r.to_partition_id, r.to_offset) o
-            WHERE o.consumer_group = r.consumer_group
-              AND (r.progress = 'processed' OR o.outcome IN ('cancelled', 'skipped', 'expired'))) END OFFSET 0) e (outcome)"#;
+      LEFT JOIN LATERAL (
+           SELECT o.outcome, o.is_ignored FROM queen.message_endings(r.to_partition_id, r.to_offset) o
+            WHERE r.progress IN ('processed', 'failed_again') AND r.failed_again_as IS NULL AND o.consumer_group = r.consumer_group
+              AND (r.progress = 'processed' OR o.outcome IN ('cancelled', 'skipped', 'expired')) OFFSET 0) e ON true"#;
 pub const PLAN: Statement = "SELECT queen.dlq_plan_status($1)::text";
 /// Shows what the repair of the plan `$1` changes, redacted if `$2` is true. Returns no row for another kind of plan.
 pub const PLAN_REPAIR: Statement = "SELECT json_build_object('dlqId', r.dlq_id, 'original', r.original, 'repaired', r.repaired, \

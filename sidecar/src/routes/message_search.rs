@@ -5,6 +5,7 @@ use super::message_list::MessageList;
 use crate::database::{Param, Statement};
 use crate::error::{CallError, Problem};
 use crate::http::{ids, json_body};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use serde::Deserialize;
@@ -27,8 +28,9 @@ const FIND: Statement = "SELECT json_build_object('complete', f.complete, 'messa
            FROM queen.messages_at(f.partition_ids, f.offsets, jsonb_payload => false, max_payload_bytes => 0) m))::text \
      FROM queen.find_messages($1, $2) f";
 const LIFE: Statement = "SELECT l::text FROM queen.message_life($1, $2, $3) l WHERE l IS NOT NULL";
+const KEY_HISTORY: Statement = "SELECT h::text FROM queen.key_history($1, $2, $3, $4, $5) h WHERE h IS NOT NULL";
 
-const RECORD_REVEAL: Statement = "SELECT queen.record_reveal($1, $2)::text";
+pub const RECORD_REVEAL: Statement = "SELECT queen.record_reveal($1, $2)::text";
 /// Returns a message's payload byte for byte or, if decryption fails, the encrypted payload as a JSON string.
 const PAYLOAD: Statement = r#"
     SELECT '{"payload":' || CASE WHEN m.is_encrypted THEN to_json(m.payload_text)::text ELSE m.payload_text END || '}'
@@ -99,6 +101,13 @@ pub async fn life(context: Context) -> HandlerResult {
     let partition = context.id("partitionId")?.ok_or_else(missing)?;
     let offset = context.number::<i64>("offset")?.ok_or_else(missing)?;
     context.find(LIFE, &[&partition, &offset, &context.is_redacted()?], NO_MESSAGE).await
+}
+
+pub async fn key_history(context: Context, Path(queue): Path<String>) -> HandlerResult {
+    let partition = context.text("partition").ok_or_else(|| Problem::bad_request("partition is required"))?;
+    let (after, limit) = (context.number::<i64>("after")?, context.number::<i32>("limit")?);
+    let params: [Param<'_>; 5] = [&queue, &partition, &after, &limit, &context.is_redacted()?];
+    context.find(KEY_HISTORY, &params, "the queue has no such key, or retention has removed it").await
 }
 
 /// Responds with a message's unredacted payload, and records the access in the audit log.

@@ -10,6 +10,7 @@ mod consumer_groups;
 mod context;
 mod counts;
 mod dead_letter_export;
+mod dead_letter_reveal;
 mod dead_letters;
 mod dead_letters_queen_mq;
 mod discard_requests;
@@ -101,6 +102,7 @@ fn administration() -> Router<Shared> {
         .route("/api/v1/resources/queues/{queue}", get(resources::queue).delete(resources::drop_queue))
         .route("/api/v1/resources/queues/{queue}/depth", get(resources::depth))
         .route("/api/v1/resources/queues/{queue}/partitions", get(resources::partitions))
+        .route("/api/v1/resources/queues/{queue}/key-history", get(message_search::key_history))
         .route("/api/v1/resources/find", get(resources::find))
         .route("/api/v1/resources/people", get(people::list))
         .route("/api/v1/resources/overview", get(resources::overview))
@@ -159,6 +161,7 @@ fn dead_letter_routes() -> Router<Shared> {
         .route("/api/v1/dlq/notes", post(dead_letters::note))
         .route("/api/v1/dlq/{id}", get(dead_letters::one))
         .route("/api/v1/dlq/{id}/repair", post(dead_letters::repair))
+        .route("/api/v1/dlq/{id}/reveal", post(dead_letter_reveal::reveal))
         .route("/api/v1/dlq/plans", get(replay_plans::list).post(replay_plans::create))
         .route("/api/v1/dlq/plans/{id}", get(replay_plans::one))
         .route("/api/v1/dlq/plans/{id}/records", get(replay_plans::records))

@@ -6,8 +6,9 @@
 -- Result: One row for each group that reads the partition. first_unsettled is the offset of the first message that the
 --         group has not settled. state is one of:
 --         - processed: the group has settled the message. outcome, ended_by and ended_at say how, as in queen.job_result.
+--           queen.message_endings tells whether a subscriber has only ignored it.
 --         - in_progress: a consumer of the group has a lease on it until lease_expires_at.
---         - waiting: it waits for the group.
+--         - waiting: it waits for the group, or behind a dead letter that blocks its key.
 --         - resting: the same, but the group pauses until due_at, because a message has failed.
 --         - dead_letter: it is a dead letter of the group, and was not replayed. After a seek it can be
 --           unsettled or leased again, which is_settled and lease_expires_at show.
@@ -34,28 +35,17 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
         SELECT r.consumer_group FROM queen.dead_letter_record r
          WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.status <> 'replayed')
     SELECT g.consumer_group,
-           CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter' ELSE s.state END,
+           CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter'
+                WHEN s.state = 'blocked' THEN 'waiting' ELSE s.state END,
            g.settled + 1,
-           CASE WHEN s.state = 'in_progress' THEN coalesce(w.due_at, g.lease_expires_at) END,
-           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END,
-           s.state = 'processed', o.outcome, o.ended_by, o.ended_at
+           CASE WHEN s.state = 'in_progress' THEN s.until END,
+           CASE WHEN s.state = 'resting' THEN s.until END,
+           s.state = 'processed', s.outcome, s.ended_by, s.ended_at
       FROM place t
-     CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
-      LEFT JOIN LATERAL (
-           SELECT d.due_at, d.lease_id IS NOT NULL AND d.due_at > g.now AS is_leased FROM queen.delivery d
-            WHERE g.is_parallel AND d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
-            LIMIT 1) w ON true
-     CROSS JOIN LATERAL (
-           SELECT CASE WHEN w.is_leased THEN 'in_progress'
-                       WHEN w.due_at > g.now THEN 'resting'
-                       WHEN w.due_at IS NOT NULL OR g.unconfirmed @> $2 THEN 'waiting'
-                       -- If the group has no cursor yet, g.settled can be the last message that retention has removed.
-                       WHEN $2 <= coalesce(g.passed, nullif(g.settled, g.log_start - 1)) THEN 'processed'
-                       WHEN $2 < g.log_start THEN 'removed'
-                       WHEN $2 <= g.held THEN 'in_progress'
-                       WHEN g.not_before > g.now THEN 'resting'
-                       ELSE 'waiting' END AS state) s
-      LEFT JOIN queen.message_outcomes($1, $2) o ON o.consumer_group = g.consumer_group AND s.state = 'processed'
+     CROSS JOIN LATERAL (SELECT g.gid, g.consumer_group, g.settled FROM queen.group_position g
+                          WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
+     CROSS JOIN LATERAL queen.offset_state(g.gid, t.pid, $2) s
+     WHERE s.state IS NOT NULL
 $$;
 
 REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;

@@ -12,10 +12,14 @@
 --         - firstOffset, lastOffset: the stored messages of the partition, or null if the queue was dropped.
 --         - groups: {"group", "state", "position", "leaseExpiresAt", "dueAt", "outcome", "endedBy", "endedAt"} for each
 --           group that reads the partition, as in queen.message_groups. position is the offset of the first message that the group has not settled.
+--           Each also has "ignored", as is_ignored of queen.message_endings; "blockedBy", the dead letter behind which the
+--           message waits; "forOtherGroup", which is true for another group's replay; "deadLetterId"; and "decision". That is open,
+--           replayed, repaired, discarded or null, or replaced if a rebuild or a second reading gets a replay in this place.
+--           "replay" then has its {"partitionId", "offset"}. "inPlaceOf" is the offset in whose place the group gets a replay.
 --         - events: entries of the audit log about the dead letters and their replay plans, oldest first.
 --         - copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the
 --           group of the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has
---           failed again remains failed_again after its own replay. outcome says how the group has settled it.
+--           failed again remains failed_again after its own replay. outcome and ignored say how the group has settled it.
 -- Errors: None.
 -- Example: SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
@@ -74,12 +78,7 @@ BEGIN
                'problem', problem,
                'firstOffset', place.log_start,
                'lastOffset', place.last_offset,
-               'groups', (
-                   SELECT coalesce(json_agg(json_build_object(
-                              'group', g.consumer_group, 'state', g.state, 'position', g.first_unsettled,
-                              'leaseExpiresAt', g.lease_expires_at, 'dueAt', g.due_at, 'outcome', g.outcome,
-                              'endedBy', g.ended_by, 'endedAt', g.ended_at) ORDER BY g.consumer_group COLLATE "C"), '[]')
-                     FROM queen.message_groups($1, $2) g),
+               'groups', queen.groups_json($1, $2, coalesce(message.message_id, oldest.message_id)),
                'deadLetters', (
                    SELECT coalesce(json_agg(json_build_object(
                               'id', d.id, 'group', d.consumer_group, 'status', d.status, 'error', d.error,
@@ -102,9 +101,7 @@ BEGIN
                    SELECT coalesce(json_agg(json_build_object(
                               'relation', c.relation, 'queue', c.queue, 'partition', c.partition, 'partitionId', c.partition_id,
                               'offset', c.at_offset, 'transactionId', c.transaction_id, 'at', c.at,
-                              'outcome', (SELECT o.outcome FROM queen.message_outcomes(c.partition_id, c.at_offset) o
-                                           WHERE c.relation = 'replayed_to' AND o.consumer_group = c.consumer_group
-                                             AND c.partition_id IS NOT NULL AND c.at_offset IS NOT NULL),
+                              'outcome', o.outcome, 'ignored', o.outcome IS NOT NULL AND o.is_ignored,
                               'now', CASE
                                   WHEN c.relation = 'replayed_from' THEN NULL
                                   WHEN c.failed_again
@@ -134,7 +131,9 @@ BEGIN
                              FROM queen.dlq_event e
                              LEFT JOIN queen.dead_letter_record r ON r.id = e.dlq_id
                             WHERE e.detail ->> 'messageId' = coalesce(message.message_id, oldest.message_id)::text
-                              AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)) c),
+                              AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)) c
+                     LEFT JOIN LATERAL (SELECT * FROM queen.message_endings(c.partition_id, c.at_offset) o
+                                         WHERE c.relation = 'replayed_to' AND o.consumer_group = c.consumer_group) o ON true),
                'traces', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', t.created_at, 'name', t.event_type, 'data', t.data, 'group', t.consumer_group)

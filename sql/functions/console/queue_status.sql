@@ -86,7 +86,9 @@ BEGIN
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
                               'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
                               'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
-                              'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid),
+                              'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid)
+                                  || jsonb_strip_nulls(jsonb_build_object('blockOnDeadLetter', s.options::jsonb -> 'blockOnDeadLetter',
+                                                                          'rebuildOf', s.options::jsonb -> 'rebuildOf')),
                               'pausedBy', CASE WHEN s.paused_at IS NOT NULL THEN (
                                   SELECT e.actor FROM queen.dlq_event e
                                    WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = this.name

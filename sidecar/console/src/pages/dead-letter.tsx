@@ -1,15 +1,17 @@
 import { useState } from "preact/hooks"
-import { change, open, view } from "../address.ts"
-import { type Ancestor, type AuditEvent, type DeadLetter, getDeadLetter, planRepair, repair } from "../api.ts"
-import { eventName, groupName, number, visible, visibleName, words } from "../format.ts"
+import { change, view } from "../address.ts"
+import { type Ancestor, type AuditEvent, type DeadLetter, getDeadLetter } from "../api.ts"
+import { eventName, groupName, number, sentence, visible, visibleName, words } from "../format.ts"
 import { person } from "../people.ts"
-import { payloadProblem, pretty } from "../json.ts"
-import { type Reload, useLoaded } from "../load.ts"
+import { viewOfKey } from "../key-api.ts"
+import { useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
-import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
+import { At, Facts, Link, Show, Since } from "../parts/basics.tsx"
+import { BlockNotice } from "../parts/blocked-keys.tsx"
 import { DiscardButton } from "../parts/discard.tsx"
-import { DeadLetterPayload, LONGEST, Payload, PayloadField } from "../parts/payload.tsx"
+import { DeadLetterPayload, LONGEST, Payload } from "../parts/payload.tsx"
 import { PlanForm } from "../parts/plan-form.tsx"
+import { RepairForm } from "../parts/repair-form.tsx"
 import { Traceback } from "../parts/traceback.tsx"
 import { reasonsOf } from "./audit.tsx"
 
@@ -24,11 +26,18 @@ const linesOf = (record: DeadLetter) => (record.error ?? record.reason).trim().s
 export function DeadLetterPage() {
     const { id = "", plan, repair: repairing } = view.value.params
     const loaded = useLoaded(id, () => getDeadLetter(id, LONGEST), 10)
+    const [warning, setWarning] = useState<{ id: string; text?: string }>()
+    const repaired = (text?: string) => {
+        setWarning({ id, text })
+        return loaded.reload()
+    }
     return <Show loaded={loaded} page="This dead letter">{({ record, events, ancestry }) => <>
         <p class="path"><Link to={{ page: "dead-letters", params: {} }}>Dead letters</Link> / <Link
             to={{ page: "dead-letters", params: { queue: record.queue, group: record.consumerGroup } }}>{visibleName(record.queue)}, {groupName(record.consumerGroup)}</Link></p>
         <h1 class="mono">{visibleName(record.transactionId)}</h1>
         <p>{visible(linesOf(record)[0]!)}</p>
+        {(record.status === "pending" || record.status === "approved") && <BlockNotice of={record} />}
+        {warning?.id === id && warning.text && <p class="notice" role="status">{sentence(warning.text)}</p>}
         <div class={`split ${plan || repairing ? "chosen" : ""}`}>
             <section>
                 {record.status === "pending" && <p class="actions">
@@ -46,6 +55,7 @@ export function DeadLetterPage() {
                     ["Class", `${record.failureClass}${record.errorCode && ` · ${visible(record.errorCode)}`} · ${words(record.reason)}`],
                     ["Attempts", number(record.attempts)],
                     ["Message", <Link to={{ page: "message", params: { partition: record.partitionId, offset: String(record.offset) } }}>{visibleName(record.partition)}, offset {number(record.offset)}</Link>],
+                    ["Key", <Link to={viewOfKey(record)}>all its events</Link>],
                     ["Replayed before", record.hops > 0 && number(record.hops)],
                     ["Trace", record.traceId && <code>{visible(record.traceId)}</code>],
                     ["Retry options", !record.job && Object.entries(record.retryPolicy ?? {}).filter(([, value]) => value).map(([name, value]) => `${name} ${value}`).join(" · ")],
@@ -56,7 +66,7 @@ export function DeadLetterPage() {
             <section class="details">
                 {plan ? <PlanForm selection={{ ids: [id] }} title="Replay this message" back={() => change({ plan: undefined })} />
                     : repairing && record.payloadBytes > LONGEST ? <p>This payload is too long for this page. Correct it in a file, and send it with <code>queen dlq repair</code>.</p>
-                    : repairing ? <Repair record={record} done={loaded.reload} />
+                    : repairing ? <RepairForm key={record.id} record={record} done={repaired} />
                         : <>
                             {linesOf(record).length > 1 && <>
                                 <h2>Error</h2>
@@ -109,57 +119,4 @@ function Ancestry({ of, current }: { of: Ancestor[]; current: string }) {
             {entry.at && <span class="quiet"> to {visibleName(entry.queue ?? "")}, {visibleName(entry.partition ?? "")}, by {person(entry.actor ?? "")}, <At at={entry.at} /></span>}
         </li>)}</ol>
     </section>
-}
-
-/** Sends a corrected payload. If the queue needs an approval, another person approves exactly this text first. */
-function Repair({ record, done }: { record: DeadLetter; done: Reload }) {
-    const before = pretty(record.payloadText)
-    const [text, setText] = useState(before)
-    const [fields, setFields] = useState({ reason: "", remediation: "" })
-    const [refused, setRefused] = useState<{ status: number; text: string } | null>(null)
-    const [busy, setBusy] = useState(false)
-    const wrong = payloadProblem(text)
-    const attempt = (action: () => Promise<unknown>) => async (event: Event) => {
-        event.preventDefault()
-        setBusy(true)
-        try {
-            await action()
-        } catch (failure) {
-            setRefused({ status: (failure as { status: number }).status, text: (failure as Error).message })
-            setBusy(false)
-        }
-    }
-    const send = attempt(async () => {
-        await repair(record.id, text, fields.reason)
-        await done()
-        change({ repair: undefined })
-    })
-    const plan = attempt(async () => open({
-        page: "replay", params: { id: (await planRepair(record.id, text, fields.reason, fields.remediation || fields.reason)).planId! },
-    }))
-    const [oldLines, newLines] = [before.split("\n"), text.split("\n")]
-    const changes = [
-        ...oldLines.filter(line => !newLines.includes(line)).map(line => `- ${line}`),
-        ...newLines.filter(line => !oldLines.includes(line)).map(line => `+ ${line}`),
-    ]
-    return <form class="plan" onSubmit={send}>
-        <h2>Repair this message</h2>
-        <PayloadField text={text} change={setText} />
-        {!wrong && text !== before && <details open>
-            <summary>What changes</summary>
-            <pre class="payload">{visible(changes.join("\n"))}</pre>
-        </details>}
-        <label>Reason, for the audit log
-            <input required value={fields.reason} onInput={event => setFields({ ...fields, reason: event.currentTarget.value })} />
-        </label>
-        {refused && <Problem text={refused.text} />}
-        {refused?.status === 403 && <p>
-            Plan this repair, and let another person approve it. They see what it changes.
-        </p>}
-        <p class="actions">
-            <button class="primary" disabled={busy || !!wrong || text === before}>Send corrected message</button>
-            {refused?.status === 403 && <button type="button" disabled={busy || !!wrong} onClick={plan}>Plan this repair</button>}
-            <button type="button" data-key="Escape" onClick={() => change({ repair: undefined })}>Back</button>
-        </p>
-    </form>
 }

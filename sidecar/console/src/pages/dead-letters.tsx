@@ -8,6 +8,7 @@ import { type Reload, useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { meantPath, payloadWords, withPayloadPath } from "../payload-filter.ts"
 import { sample } from "../sample.ts"
+import { viewOfKey } from "../key-api.ts"
 import { At, Facts, Link, Runbook, Show, Since } from "../parts/basics.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { DiscardButton } from "../parts/discard.tsx"
@@ -27,8 +28,8 @@ const RETRIED = ["transient", "unknown"]
 const filterOf = (params: Params): Filter => Object.fromEntries(FILTERS.flatMap(name => (params[name] ? [[name, params[name]]] : [])))
 
 /** Returns the filter as plans and discards take it. They select only dead letters that wait for a decision. */
-function selectionOf({ group, status: _, ...others }: Filter): Selection {
-    const filter = { ...withPayloadPath(others, "payload"), ...(group && { consumerGroup: group }) } as Record<string, string>
+function selectionOf({ group, status, ...others }: Filter): Selection {
+    const filter = { ...withPayloadPath(others, "payload"), ...(group && { consumerGroup: group }), ...(status === "blocking" && { blocking: "true" }) } as Record<string, string>
     // The server refuses an empty filter, so that users do not select all dead letters by mistake.
     return { filter: Object.keys(filter).length ? filter : { from: "-infinity" } }
 }
@@ -37,7 +38,8 @@ function selectionOf({ group, status: _, ...others }: Filter): Selection {
 const errorLine = ({ job, error }: Parameters<typeof errorText>[0]) => errorText({ job, error: error?.trim().replace(/\r?\n.*/s, " …") ?? null })
 
 const keyOf = (failure: FailureGroup) => JSON.stringify([failure.fingerprint, failure.queue, failure.group])
-const isOpen = (filter: Filter) => !filter.status || filter.status === "pending"
+const isBlocking = (filter: Filter) => filter.status === "blocking"
+const isOpen = (filter: Filter) => !filter.status || filter.status === "pending" || isBlocking(filter)
 /** Only the list of messages has these filters, and it does not count their matches. */
 const isSearch = ({ job, error, payload }: Filter) => !!(job || error || payload)
 
@@ -98,6 +100,7 @@ function Failures({ filter }: { filter: Filter }) {
 
 function headline(filter: Filter, messages: number, where: string, approved = false) {
     if (!isOpen(filter)) return `${count(messages, filter.status === "all" ? "dead letter" : `${filter.status} dead letter`)}${where}`
+    if (isBlocking(filter)) return `${count(messages, "dead letter")}${where} ${messages === 1 ? "blocks its key" : "block their keys"}`
     if (messages === 0) return isSearch(filter) ? "No waiting dead letter matches" : "No dead letters wait for a decision"
     return `${count(messages, "message")}${where} ${messages === 1 ? "waits" : "wait"} ${approved ? "in an approved replay" : "for a decision"}`
 }
@@ -123,7 +126,7 @@ function DeadLetterFilter({ filter }: { filter: Filter }) {
     return <FilterLine
         words={[
             filter.queue ?? "any queue", filter.group ?? "any group", filter.class, filter.code, filter.fingerprint && "one failure",
-            isOpen(filter) ? "waiting" : filter.status === "all" ? "decided or not" : filter.status, times(filter),
+            isBlocking(filter) ? "blocking a key" : isOpen(filter) ? "waiting" : filter.status === "all" ? "decided or not" : filter.status, times(filter),
             filter.job && `job ${filter.job}`, filter.error && `error contains “${filter.error}”`, payloadWords(filter.payload),
         ]}
         all={Object.keys(filter).length ? { show: view.value.params.show } : undefined} reset={{ row: undefined, plan: undefined }}
@@ -131,7 +134,7 @@ function DeadLetterFilter({ filter }: { filter: Filter }) {
         {text("queue", "Queue")}{text("group", "Group")}
         <Choice name="class" title="Class" value={filter.class} of={[["", "any"], ...CLASSES.map((name): [string, string] => [name, name])]} />
         {text("code", "Code")}{text("fingerprint", "Fingerprint")}
-        <Choice name="status" title="Status" value={filter.status} of={[["", "waiting"], ["replayed", "replayed"], ["discarded", "discarded"], ["all", "all"]]} />
+        <Choice name="status" title="Status" value={filter.status} of={[["", "waiting"], ["blocking", "blocking a key"], ["replayed", "replayed"], ["discarded", "discarded"], ["all", "all"]]} />
         <Times {...filter} />{text("job", "Job type")}{text("error", "Error contains")}{text("payload", "Payload matches", "a text, or $.order == 9")}
     </FilterLine>
 }
@@ -254,12 +257,13 @@ function Messages({ filter }: { filter: Filter }) {
                 {unknown ? <SimilarQueues names={unknown.similar} /> : records.length === 0 ? loaded.next || loaded.previous ? <p class="empty">No dead letter on this page matches.</p> : <Empty filter={filter} /> : <table class="records" {...stable.hold}>
                     <thead><tr>
                         {isOpen(filter) && <th><span class="unseen">Select</span></th>}
-                        <th scope="col">Message</th><th scope="col">Where</th><th scope="col">Error</th><th scope="col" class="n">Failed</th>
+                        <th scope="col">{isBlocking(filter) ? "Key" : "Message"}</th><th scope="col">Where</th><th scope="col">Error</th><th scope="col" class="n">Failed</th>
                     </tr></thead>
                     <tbody>{stable.items.map(record => <tr key={record.id}>
                         {isOpen(filter) && <td class="pick"><input type="checkbox" data-select aria-label={`Select ${visibleName(record.transactionId)}`}
                             checked={ids === "all" || ids.includes(record.id)} onChange={() => toggle(record.id)} /></td>}
-                        <td class="first title mono"><Link data-row to={{ page: "dead-letter", params: { id: record.id } }}>{visibleName(record.transactionId)}</Link></td>
+                        {isBlocking(filter) ? <td class="first"><Link data-row to={viewOfKey(record)}><b>{visibleName(record.partition)}</b></Link></td>
+                            : <td class="first title mono"><Link data-row to={{ page: "dead-letter", params: { id: record.id } }}>{visibleName(record.transactionId)}</Link></td>}
                         <td class="wide">{visibleName(record.queue)}<small>{groupName(record.consumerGroup)}</small></td>
                         <td class="second">{errorLine({ job: record.job, error: record.error || record.reason })}</td>
                         <td class="n first-right"><At at={record.failedAt} /></td>

@@ -8,8 +8,9 @@ import { person } from "../people.ts"
 import { jobTypeOf } from "../json.ts"
 import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
-import { endingSentence, endingTitle, wordsOf } from "../outcomes.ts"
+import { endingSentence, endingTitle, kindOf, wordsOf } from "../outcomes.ts"
 import { typedId } from "../typed.ts"
+import { viewOfDeadLetter, viewOfKey } from "../key-api.ts"
 import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { CopyAs, CopyButton } from "../parts/copy-as.tsx"
 import { viewOfFlow } from "../parts/flows.tsx"
@@ -26,7 +27,7 @@ export function MessagePage() {
         return <>
             <p class="path">
                 <Link to={{ page: "queue", params: { name: address.queue } }}>{visibleName(address.queue)}</Link> / <Link
-                    to={{ page: "messages", params: { queue: address.queue, partition: address.partition } }}>{visibleName(address.partition)}</Link> / {number(address.offset)}
+                    to={viewOfKey(address)}>{visibleName(address.partition)}</Link> / {number(address.offset)}
             </p>
             <div class="head">
                 <h1 class="mono">{jobType && <b>{visibleName(short(jobType))} </b>}{message ? visibleName(short(message.transactionId, 200)) : `Offset ${number(address.offset)}`}</h1>
@@ -119,16 +120,18 @@ function summary(life: Life): string {
     const { message, groups, deadLetters, copies } = life
     const failed = new Set(deadLetters.map(({ group }) => group))
     const others = groups.filter(({ group }) => !failed.has(group))
-    const inState = (...states: string[]) => others.filter(({ state }) => states.includes(state))
+    const inState = (...states: string[]) => others.filter(({ state, blockedBy }) => states.includes(state) && !blockedBy)
+    const blocked = others.filter(({ blockedBy }) => blockedBy)
     const [settled, working, waiting, resting, missed] = [inState("processed"), inState("in_progress"), inState("waiting"), inState("resting"), inState("removed")]
-    const processed = settled.filter(({ outcome }) => outcome === "completed")
+    const processed = settled.filter(group => kindOf(group) === "completed")
     return [
         !message && gone(life),
         message && groups.length === 0 && "Stored. No consumer group reads this queue yet.",
         processed.length > 0 && `Processed${named("by", processed)}.`,
-        ...settled.filter(({ outcome }) => outcome !== "completed").map(endingSentence),
+        ...settled.filter(group => !processed.includes(group)).map(endingSentence),
         working.length > 0 && `In progress${named("in", working)}.`,
         waiting.length > 0 && `Waits${named("for", waiting, " for a worker")}.`,
+        blocked.length > 0 && `Waits behind a dead letter${named("in", blocked)}.`,
         resting.length > 0 && `Waits for a retry${named("in", resting)}.`,
         missed.length > 0 && `Never processed${named("by", missed)}.`,
         ...[...failed].map(group => {
@@ -209,8 +212,9 @@ function entriesOf({ address, message, groups, deadLetters, events, copies, trac
     ]
 }
 
-function stateNow({ group, state, position, leaseExpiresAt, dueAt }: Life["groups"][number], offset: number): Omit<Entry, "time"> {
+function stateNow({ group, state, position, leaseExpiresAt, dueAt, blockedBy }: Life["groups"][number], offset: number): Omit<Entry, "time"> {
     const before = position === null ? 0 : offset - position
+    if (blockedBy) return { color: "hold", title: `Blocked${inGroup({ group })}`, text: <>by an earlier <Link to={viewOfDeadLetter(blockedBy)}>dead letter</Link> of its key</> }
     switch (state) {
         case "in_progress": return { color: "work", title: `In progress${inGroup({ group })}`, text: leaseExpiresAt && <>until <At at={leaseExpiresAt} />. Then the group gets it again</> }
         case "removed": return { color: "dead", title: `Never processed${named("by", [{ group }])}`, text: "because retention has deleted it before" }

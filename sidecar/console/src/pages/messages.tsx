@@ -8,6 +8,8 @@ import { useList, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { payloadWords } from "../payload-filter.ts"
 import { whenVisible } from "../sample.ts"
+import { viewOfKey } from "../key-api.ts"
+import { byOrIn, kindOf } from "../outcomes.ts"
 import { At, Link, Problem, Show } from "../parts/basics.tsx"
 import { Choice, FilterLine, TextField, Times, times } from "../parts/filter.tsx"
 import { OutcomeTag } from "../parts/outcome.tsx"
@@ -48,6 +50,7 @@ function Head({ title, filter }: { title: ComponentChildren; filter: MessageFilt
     return <div class="head">
         <h1>{title}</h1>
         <p class="actions">
+            {filter.queue && filter.partition && <Link class="button" to={viewOfKey({ queue: filter.queue, partition: filter.partition })}>Show by group</Link>}
             <button type="button" data-key="t" aria-pressed={!!tail} disabled={!filter.queue} onClick={() => change({ tail: tail ? undefined : "1" })}>
                 {tail ? "Stop following" : "Follow new messages"}</button>
             {!push && <button type="button" disabled={!!readOnlyReason()} onClick={() => change({ push: "new" })}>Push…</button>}
@@ -121,11 +124,11 @@ function State({ of: { status, busStatus, outcomes } }: { of: Message }) {
     if (status === "dead_letter") return <span class="tag dead">dead letter</span>
     // As in the status, the default group counts only if there is no other.
     const endings = outcomes.filter(({ group }) => busStatus.totalGroups === 0 || group !== DEFAULT_GROUP)
-    if (endings.length > 0) return <>{[...new Map(endings.map(ending => [ending.outcome, ending])).values()].map(ending => {
-        const groups = endings.filter(({ outcome }) => outcome === ending.outcome).length
-        return <p key={ending.outcome}>
-            <OutcomeTag of={groups === 1 ? ending : { outcome: ending.outcome }} />
-            {groups < busStatus.totalGroups && ` ${ending.outcome === "completed" ? "by" : "in"} ${groups} of ${busStatus.totalGroups}`}
+    if (endings.length > 0) return <>{[...new Map(endings.map(ending => [kindOf(ending), ending])).values()].map(ending => {
+        const groups = endings.filter(other => kindOf(other) === kindOf(ending)).length
+        return <p key={kindOf(ending)}>
+            <OutcomeTag of={groups === 1 ? ending : { outcome: ending.outcome, ignored: ending.ignored }} />
+            {groups < busStatus.totalGroups && ` ${byOrIn(ending)} ${groups} of ${busStatus.totalGroups}`}
         </p>
     })}</>
     return <span class={status === "processing" ? "tag work" : status === "completed" ? "quiet" : ""}>{STATES[status]}</span>

@@ -10,6 +10,7 @@ import { useStableOrder } from "../load.ts"
 import { me } from "../me.ts"
 import { sample, sampleError } from "../sample.ts"
 import { At, Link, Placeholder, Since } from "../parts/basics.tsx"
+import { BlockedKeysActions, eventsWait } from "../parts/blocked-keys.tsx"
 import { History } from "../parts/chart.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { DiscardDecision } from "../parts/discard.tsx"
@@ -93,6 +94,11 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
                 {item.planId && <> <Link to={{ page: "replay", params: { id: item.planId } }}>A replay</Link> {item.severity === "info" ? "of them" : "of some"} is running.</>}</>,
             action: <Link class="button" to={{ page: "dead-letters", params: { ...place, fingerprint: item.fingerprint } }}>Look</Link>,
         }
+        case "keys_blocked": return {
+            title: `${count(item.count ?? 0, "key")} of ${where} ${item.count === 1 ? "is" : "are"} blocked`,
+            detail: <>For {since}. {eventsWait(item.waiting ?? 0)} behind {item.count === 1 ? "a dead letter" : "dead letters"}.</>,
+            action: <BlockedKeysActions {...place} keys={item.count ?? 0} />,
+        }
         case "failing": return {
             title: `${count(item.count ?? 0, "job")} of ${where} are failing${failureOf(item)}`,
             detail: <>For {since}. They will be retried.</>,
@@ -170,6 +176,9 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
     }
 }
 
+const hasBlockedKeys = ({ queue, group }: Group) =>
+    sample.value?.attention.some(item => item.kind === "keys_blocked" && item.queue === queue && item.group === group)
+
 function Groups({ groups, more }: { groups: Group[]; more: number }) {
     const others = more + Math.max(0, groups.length - WORST_GROUPS)
     const stable = useStableOrder(groups.slice(0, WORST_GROUPS), entry => JSON.stringify([entry.queue, entry.group]))
@@ -185,7 +194,7 @@ function Groups({ groups, more }: { groups: Group[]; more: number }) {
             <tbody>
                 {stable.items.map(entry => <tr key={JSON.stringify([entry.queue, entry.group])}>
                     <td class="first"><Link data-row to={{ page: "queue", params: { name: entry.queue, group: entry.group ?? undefined } }}>{visibleName(entry.queue)}</Link></td>
-                    <td class="second">{entry.group === null ? <span class="quiet">no group</span> : groupName(entry.group)} <ReasonTag of={entry} /></td>
+                    <td class="second">{entry.group === null ? <span class="quiet">no group</span> : groupName(entry.group)} <ReasonTag of={entry} /> {hasBlockedKeys(entry) && <span class="tag hold">blocked keys</span>}</td>
                     <td class="n second-right">{number(entry.waiting)}</td>
                     <td class="n wide rate">{rate(entry.inPerSecond)}</td>
                     <td class="n wide rate">{rate(entry.outPerSecond)}</td>

@@ -8,7 +8,9 @@ import { LATE_SECONDS, REASONS } from "../job-texts.ts"
 import { type Paging, type Reload, useList, useStableOrder } from "../load.ts"
 import { me, readOnlyReason } from "../me.ts"
 import { sample } from "../sample.ts"
+import { viewOfKey } from "../key-api.ts"
 import { At, Link, Runbook, Show } from "../parts/basics.tsx"
+import { BlockedKeysActions } from "../parts/blocked-keys.tsx"
 import { History } from "../parts/chart.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
@@ -68,7 +70,11 @@ function Groups({ page: { queue, groups, options, group: chosen }, reload }: { p
     const stable = useStableOrder(groups, entry => entry.group)
     const { params } = view.value
     const before = (group: string) => sample.value?.groups.find(entry => entry.queue === queue && entry.group === group)?.behindSeconds10 ?? null
+    const blocked = sample.value?.attention.filter(item => item.kind === "keys_blocked" && item.queue === queue)
     return <section>
+        {blocked?.map(({ group, count: keys = 0 }) => <div key={group} class="problem head">
+            <b>{groupName(group!)} has {count(keys, "blocked key")}.</b><BlockedKeysActions queue={queue} group={group!} keys={keys} />
+        </div>)}
         <table class="groups reading" {...stable.hold}>
             <thead><tr>
                 <th scope="col" class="with-reason">Group</th><th scope="col" class="n">Waiting</th><th scope="col" class="n rate">In progress</th>
@@ -143,7 +149,7 @@ function Partitions({ page, paging }: { page: Page; paging: Paging }) {
                 <th scope="col" class="n">Dead letters</th><th scope="col" class="n">Last message</th>
             </tr></thead>
             <tbody>{stable.items.map(partition => <tr key={partition.partitionId}>
-                <td class="first"><Link data-row to={{ page: "messages", params: { queue: page.queue, partition: partition.partition } }}>{visibleName(partition.partition)}</Link></td>
+                <td class="first"><Link data-row to={viewOfKey({ queue: page.queue, partition: partition.partition })}>{visibleName(partition.partition)}</Link></td>
                 <td class="n second-right">{number(partition.waiting)}</td>
                 <td class="n first-right">{behind(partition.behindSeconds)}</td>
                 <td class="n wide">{partition.deadLetters > 0 && number(partition.deadLetters)}</td>

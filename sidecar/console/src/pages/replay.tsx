@@ -9,6 +9,7 @@ import { person } from "../people.ts"
 import { type Loaded, useList, useLoaded } from "../load.ts"
 import { me, readOnlyReason } from "../me.ts"
 import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
+import { freedKeys } from "../parts/blocked-keys.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { PauseButton } from "../parts/group.tsx"
@@ -96,6 +97,7 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
                     ["Destination", target(plan)],
                     ["Speed", !plan.repairHash && `${number(plan.rate)} a second, about ${duration(Math.max(1, plan.planned / plan.rate))}${first && first < plan.planned ? `; ${number(first)} go first` : ""}`],
                     ["Fixed by", visible(plan.remediation)],
+                    ["Keys", check.data && freedKeys(check.data)],
                     ["Order", check.data && orderOf(check.data)],
                     ["Effect", check.data && effectOf(check.data)],
                 ]} />
@@ -231,8 +233,8 @@ async function planAgain(plan: PlanStatus) {
         const { records } = await getPlanRecords(plan.planId, "planned")
         open({ page: "dead-letters", params: { show: "messages", plan: "1", ids: records.map(record => record.dlqId).join(",") } })
     } else {
-        const { consumerGroup, ...filter } = plan.selection as Params
-        open({ page: "dead-letters", params: { ...filter, group: consumerGroup, show: "messages", plan: "1" } })
+        const { consumerGroup, blocking, ...filter } = plan.selection as Params
+        open({ page: "dead-letters", params: { ...filter, group: consumerGroup, status: String(blocking) === "true" ? "blocking" : undefined, show: "messages", plan: "1" } })
     }
 }
 

@@ -6,6 +6,7 @@ import { getFlow } from "../job-api.ts"
 import { jobName } from "../job-texts.ts"
 import { savedViews, saveView } from "../saved-views.ts"
 import { trimmed, typedId } from "../typed.ts"
+import { viewOfKey } from "../key-api.ts"
 import { Link } from "./basics.tsx"
 import { viewOfFlow } from "./flows.tsx"
 import { viewOfJob } from "./job.tsx"
@@ -59,7 +60,7 @@ async function find(text: string): Promise<Found> {
         ...(failures?.failures.length ? [{ kind: "Failure", text: failures.failures[0]!.error ?? fingerprint, to: { page: "dead-letters", params: { fingerprint, status: "all" } } }] : []),
         ...queues.filter(queue => queue.text !== text),
         ...names.groups.map(({ queue, group }): Result => ({ kind: "Group", text: groupName(group), where: queue, to: { page: "queue", params: { name: queue, group } } })),
-        ...names.partitions.map(({ queue, partition }): Result => ({ kind: "Partition", text: partition, where: queue, to: { page: "messages", params: { queue, partition } } })),
+        ...names.partitions.map((key): Result => ({ kind: "Partition", text: key.partition, where: key.queue, to: viewOfKey(key) })),
         ...(jobs?.schedules ?? []).map(({ queue, name }): Result => ({ kind: "Cron", text: name, where: queue, to: { page: "jobs", params: { show: "cron", queue } } })),
         ...schedules.ended.filter(({ name }) => name.toLowerCase().includes(text.toLowerCase())).slice(0, 5)
             .map(({ queue, name }): Result => ({ kind: "Ended cron", text: name, where: queue, to: { page: "jobs", params: { show: "cron", queue } } })),

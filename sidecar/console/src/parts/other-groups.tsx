@@ -28,6 +28,6 @@ export function OnlyFailedGroups({ of }: { of: Partial<Pick<PlanStatus, "replayT
     if (of.replayTo !== "group" || !of.failedGroups?.count) return null
     return <p>
         Delivered only to <Names of={of.failedGroups} />{of.failedGroups.count > 1 && ", each its own"}. No other group gets it.
-        {of.repairHash && " A group that starts later, as for a rebuild, gets the original. Only a repair for all groups reaches it."}
+        {of.repairHash && " A group that starts later gets the original, unless the dead letter blocks its key and the new group uses rebuildOf."}
     </p>
 }

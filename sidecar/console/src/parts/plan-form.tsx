@@ -2,20 +2,23 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks"
 import { open } from "../address.ts"
 import { DEFAULT_MAX_RECORDS, HIGHEST_MAX_RECORDS, type PlanRequest, type PlannedReplay, type Selection, getPlans, planReplay, tryPlan } from "../api.ts"
 import { planCommands } from "../commands.ts"
-import { count, duration, failedSpan, number, visible, visibleName } from "../format.ts"
+import { count, duration, failedSpan, number, sentence, visible, visibleName } from "../format.ts"
 import { useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { sample } from "../sample.ts"
 import { trimmed, typedDecimal, typedInteger } from "../typed.ts"
 import { Link, Problem } from "./basics.tsx"
+import { freedKeys } from "./blocked-keys.tsx"
 import { CopyAs } from "./copy-as.tsx"
 import { ConflatingGroups, OnlyFailedGroups, OtherGroups } from "./other-groups.tsx"
 
 const TYPING_PAUSE = 400
+/** The default of `queen dlq replay --blocking`, because each blocked key waits for its turn. */
+const BLOCKED_KEYS_RATE = "1000"
 
 /** Plans a replay. The summary is the server's answer to a dry run of the same request. */
 export function PlanForm({ selection, title, back }: { selection: Selection; title: string; back: () => void }) {
-    const [form, setForm] = useState({ reason: "", remediation: "", rate: "10", canary: "10", toQueue: "", toPartition: "", replayTo: "", leaveOut: false })
+    const [form, setForm] = useState({ reason: "", remediation: "", rate: selection.filter?.blocking ? BLOCKED_KEYS_RATE : "10", canary: "10", toQueue: "", toPartition: "", replayTo: "", leaveOut: false })
     const [refused, setRefused] = useState("")
     const [busy, setBusy] = useState(false)
     const first = useRef<HTMLInputElement>(null)
@@ -105,6 +108,8 @@ function PlanSummary({ result, request, children }: { result: PlannedReplay; req
     return <section class="summary" aria-live="polite">
         <h3>What this does</h3>
         <p><b>{count(planned, "message")}</b> {planned === 1 ? "goes" : "go"} {target}{rate > 0 && `, ${number(rate)} a second: about ${duration(Math.max(1, planned / rate))}`}.</p>
+        {freedKeys(result) && <p>{freedKeys(result)}</p>}
+        {result.warnings?.map(warning => <p key={warning} class="hold">{sentence(warning)}</p>)}
         {span && <p>{span}</p>}
         {first > 0 && first < planned && <p>{number(first)} {first === 1 ? "goes" : "go"} first. Then the replay stops until a person continues it.</p>}
         <p>{needsApproval ? "Another person has to approve it." : "Nothing moves before you start it."}</p>

@@ -1,0 +1,101 @@
+import { useState } from "preact/hooks"
+import { change, open } from "../address.ts"
+import { type DeadLetter, planRepair, repair, tryPlan } from "../api.ts"
+import { revealDeadLetter } from "../dead-letter-api.ts"
+import { count, groupName, visible, visibleName } from "../format.ts"
+import { payloadProblem, pretty } from "../json.ts"
+import { viewOfKey } from "../key-api.ts"
+import { useLoaded } from "../load.ts"
+import { readOnlyReason } from "../me.ts"
+import { Link, Problem } from "./basics.tsx"
+import { OtherGroups } from "./other-groups.tsx"
+import { LONGEST, PayloadField } from "./payload.tsx"
+
+interface RepairProps {
+    record: DeadLetter
+    /** Gets the server's warning if the repair comes after newer events. */
+    done: (warning?: string) => Promise<unknown>
+}
+
+/** Sends a corrected payload. If the queue needs an approval, another person approves exactly this text first. */
+export function RepairForm({ record, done }: RepairProps) {
+    const [revealed, setRevealed] = useState<string>()
+    const before = revealed ?? pretty(record.payloadText)
+    const [text, setText] = useState(before)
+    const [fields, setFields] = useState({ reason: "", remediation: "" })
+    const [refused, setRefused] = useState<{ status: number; text: string } | null>(null)
+    const [busy, setBusy] = useState(false)
+    const wrong = payloadProblem(text)
+    const attempt = (action: () => Promise<unknown>) => async (event: Event) => {
+        event.preventDefault()
+        setBusy(true)
+        try {
+            await action()
+        } catch (failure) {
+            setRefused({ status: (failure as { status: number }).status, text: (failure as Error).message })
+            setBusy(false)
+        }
+    }
+    const send = attempt(async () => {
+        const { warning } = await repair(record.id, text, fields.reason)
+        await done(warning)
+        change({ repair: undefined })
+    })
+    const plan = attempt(async () => open({
+        page: "replay", params: { id: (await planRepair(record.id, text, fields.reason, fields.remediation || fields.reason)).planId! },
+    }))
+    const reveal = attempt(async () => {
+        const payload = await revealDeadLetter(record.id)
+        if (payload.length > LONGEST) throw new Error("This payload is too long for this page. Correct it in a file, and send it with queen dlq repair.")
+        setRevealed(pretty(payload))
+        setText(pretty(payload))
+        setRefused(null)
+        setBusy(false)
+    })
+    const [oldLines, newLines] = [before.split("\n"), text.split("\n")]
+    const changes = [
+        ...oldLines.filter(line => !newLines.includes(line)).map(line => `- ${line}`),
+        ...newLines.filter(line => !oldLines.includes(line)).map(line => `+ ${line}`),
+    ]
+    return <form class="plan" onSubmit={send}>
+        <h2>Repair this message</h2>
+        <Order of={record} />
+        {record.redaction !== "none" && revealed === undefined && <p class="actions">
+            <button type="button" disabled={busy || !!readOnlyReason()} onClick={reveal}>Show in full</button>
+            <small>{readOnlyReason() || `${text === before ? "" : "This replaces your changes. "}The audit log records that you have read it.`}</small>
+        </p>}
+        <PayloadField text={text} change={setText} />
+        {!wrong && text !== before && <details open>
+            <summary>What changes</summary>
+            <pre class="payload">{visible(changes.join("\n"))}</pre>
+        </details>}
+        <label>Reason, for the audit log
+            <input required value={fields.reason} onInput={event => setFields({ ...fields, reason: event.currentTarget.value })} />
+        </label>
+        {refused && <Problem text={refused.text} />}
+        {refused?.status === 403 && <p>
+            Plan this repair, and let another person approve it. They see what it changes.
+        </p>}
+        <p class="actions">
+            <button class="primary" disabled={busy || !!wrong || text === before}>Send corrected message</button>
+            {refused?.status === 403 && <button type="button" disabled={busy || !!wrong} onClick={plan}>Plan this repair</button>}
+            <button type="button" data-key="Escape" onClick={() => change({ repair: undefined })}>Back</button>
+        </p>
+    </form>
+}
+
+/** Says where the repair comes among the events of its key. */
+function Order({ of: record }: { of: DeadLetter }) {
+    const { data, error } = useLoaded(readOnlyReason() || record.status !== "pending" ? null : record.id,
+        () => tryPlan({ ids: [record.id], reason: "order check", remediation: "order check" }))
+    const later = data?.overtaken.sample[0]?.later
+    if (error) return <p class="hold">Whether newer events were handled could not be checked.</p>
+    return <>
+        {!!later && <p class="notice" role="status"><span>
+            <b>{groupName(record.consumerGroup)} has already handled {count(later, "newer event")} of this key.</b> The repair comes last, and may overwrite
+            newer data. See <Link to={viewOfKey(record)}>what happened to {visibleName(record.partition)}</Link>.
+        </span></p>}
+        {!!data?.blockedKeys && <p class="quiet">In {groupName(record.consumerGroup)}, the repair takes the place of this event, so the key keeps its order.</p>}
+        <OtherGroups of={data?.otherGroups} />
+    </>
+}
