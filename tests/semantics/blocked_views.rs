@@ -167,3 +167,20 @@ async fn verify_finds_a_key_that_is_stuck_or_hidden() {
     assert_eq!(db.pop("'q', 'g', partition => 'k'").await.ids, "b");
     assert_eq!(db.rows("SELECT problem FROM queen.verify()").await, "");
 }
+
+#[tokio::test]
+async fn a_failed_replay_does_not_look_completed_after_a_seek_past_the_next_one() {
+    for (reads_again, outcomes) in [(false, "dead dead skipped"), (true, "skipped skipped skipped")] {
+        let db = Db::new().await;
+        db.block_first_of(&["a"]).await;
+        db.replay_open().await;
+        db.settle_next("dlq").await;
+        db.replay_open().await;
+        if reads_again {
+            db.run(REWIND).await;
+        }
+        db.pop(POP).await;
+        db.run("SELECT queen.seek('q', 'g', to_end => true)").await;
+        assert_eq!(db.of_each_message("g", "o.outcome").await, outcomes);
+    }
+}

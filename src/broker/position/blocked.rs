@@ -7,7 +7,8 @@ use crate::pg::values::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::substitute::{Substitute, Substitutes};
-use crate::tables::{dead_letter_state, delivery_hint, ignored_event, segment};
+use crate::tables::{dead_letter_state, delivery_hint, ignored_event, outcome, segment};
+use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
 
@@ -158,6 +159,12 @@ pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: i64) {
     if let Some(unfinished) = cursor.replay_at.and_then(|offset| key.of_replay(offset)).filter(|one| one.place <= upto)
     {
         key.update(unfinished.untaken());
+        // An earlier replay is the last one again. If this reading has never got it, it must not look completed.
+        if let Some(earlier) = key.in_place(unfinished.place).and_then(|last| last.replay_at)
+            && outcome::find(key.tables, key.group.gid, key.pid, earlier).is_none()
+        {
+            outcome::record(key.tables, key.group.gid, key.pid, earlier, earlier, Outcome::Skipped, None);
+        }
     }
 }
 
