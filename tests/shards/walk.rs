@@ -26,7 +26,7 @@ const LISTS: &str = "health prometheus statusNow getStatus statusQueues refreshS
 const FILTERED_LISTS: &str = "statusQueues workload";
 
 /// Commands that need the shard of `{queue}`.
-const COMMANDS: [&str; 26] = [
+const COMMANDS: [&str; 28] = [
     "list --queue {queue}",
     "stats --queue {queue}",
     "events --queue {queue}",
@@ -38,6 +38,8 @@ const COMMANDS: [&str; 26] = [
     "plan --status {plan}",
     "plan --queue {queue} --reason r --remediation r",
     "plan --id {id} --reason r --remediation r",
+    "replay --queue {queue} --blocking --reason r --remediation r",
+    "replay --plan {plan}",
     "approve {plan}",
     "run {plan}",
     "widen {plan}",
