@@ -12477,7 +12477,10 @@ SELECT g.qid,
            - CASE WHEN g.expires_at > clock.now AND EXISTS (SELECT FROM queen.group_replay) THEN
                  (SELECT count(*) FROM queen.group_replay r
                    WHERE r.qid = g.qid AND r.pid = g.pid AND r.consumer_group <> g.consumer_group
-                     AND r.at_offset > x.settled AND r.at_offset <= l.leased_upto)
+                     AND r.at_offset > x.settled AND r.at_offset <= l.leased_upto
+                     AND NOT EXISTS (SELECT FROM queen.substitute u
+                                      WHERE (u.qid, u.consumer_group, u.pid, u.replay_at) = (g.qid, g.consumer_group, g.pid, r.at_offset)
+                                        AND NOT (SELECT s.conflation FROM queen.subscription s WHERE s.gid = g.gid) OFFSET 0))
              ELSE 0 END AS processing,
        coalesce(g.retries, 0) AS retries,
        clock.now,
@@ -12871,9 +12874,17 @@ SELECT c.gid, c.pid, c.seq, c.blocked_by,
                         - (SELECT count(*) FROM (
                                SELECT r.at_offset FROM queen.group_replay r
                                 WHERE r.qid = g.qid AND r.pid = c.pid AND r.at_offset > a.upto AND r.consumer_group <> g.name
+                               EXCEPT
+                               SELECT u.replay_at FROM queen.substitute u
+                                WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.name, c.pid) AND u.replay_at > a.upto
+                                UNION
+                               -- These are dead letters already.
+                               SELECT u.place FROM queen.substitute u
+                                WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.name, c.pid) AND u.place > a.upto
+                                  AND u.replay_at IS NULL AND NOT u.taken
                                 UNION
                                SELECT u.replay_at FROM queen.substitute u
-                                WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.name, c.pid) AND u.replay_at > a.upto AND u.taken) replays)
+                                WHERE (u.qid, u.consumer_group, u.pid) = (g.qid, g.name, c.pid) AND u.replay_at > a.upto AND u.taken) passed)
                    FROM (SELECT base, frames FROM queen.segment WHERE pid = c.pid ORDER BY base DESC LIMIT 1) s,
                         (SELECT greatest(c.committed, max(upto)) AS upto FROM queen.trimmed WHERE pid = c.pid) a,
                         queen.subscription g

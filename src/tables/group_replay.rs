@@ -24,6 +24,15 @@ pub fn insert(tables: &Tables, replays: &[(i64, i64, i64, &str)]) {
     }
 }
 
+/// Returns partition and offset of the replays for a group's name.
+pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
+    let table = tables.group_replay().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(group.qid))], Visibility::CommittedNow);
+    std::iter::from_fn(|| scan.forward().map(|row| (row.text(3) == group.name).then(|| (row.int8(1), row.int8(2)))))
+        .flatten()
+        .collect()
+}
+
 /// This rarely reads a row.
 pub fn may_be_in(tables: &Tables, qid: i64) -> bool {
     thread_local! {

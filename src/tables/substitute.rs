@@ -6,6 +6,7 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
+use crate::tables::dead_letter_state;
 use crate::tables::rare_feature::{self, Users};
 use crate::tables::subscription::Subscription;
 use std::ops::RangeInclusive;
@@ -34,6 +35,16 @@ impl Substitute {
 
     pub fn replay(place: i64, dlq_id: u128, offset: i64) -> Self {
         Self { replay_at: Some(offset), is_taken: false, ..Self::empty(place, Some(dlq_id)) }
+    }
+
+    /// The replay has come from another key, so its own offset is its place.
+    pub fn arrival(dlq_id: u128, offset: i64) -> Self {
+        Self::replay(offset, dlq_id, offset)
+    }
+
+    /// The group never gets this replay, because no cursor reaches its place.
+    pub fn disowned(offset: i64) -> Self {
+        Self { replay_at: Some(offset), ..Self::empty(-1, None) }
     }
 
     /// The dead letter will block the key when the cursor reaches this place.
@@ -143,6 +154,17 @@ impl<'a> Substitutes<'a> {
         taken.max_by_key(|one| one.replay_at.unwrap_or(i64::MAX))
     }
 
+    /// Returns whether a pop that reaches the place takes this replay. One whose own offset has become a place stays there.
+    pub fn can_take(self, one: &Substitute) -> bool {
+        !one.is_taken && one.replay_at.is_some_and(|offset| self.read(BY_PLACE, offset..=offset, 1).is_empty())
+    }
+
+    /// Returns the offset of the message that a pop would deliver in a place.
+    pub fn occupant(self, place: i64) -> Option<i64> {
+        let decisions = self.of_places(place..=place).into_iter().filter(|one| one.is_taken || self.can_take(one));
+        decisions.map(|one| one.replay_at).max_by_key(|offset| offset.unwrap_or(i64::MAX)).unwrap_or(Some(place))
+    }
+
     /// Returns the dead letter for which a place is reserved.
     pub fn reserved_for(self, place: i64) -> Option<u128> {
         self.of_places(place..=place).iter().find_map(Substitute::reserved_for)
@@ -204,11 +226,13 @@ impl<'a> Substitutes<'a> {
 }
 
 /// Deletes the rows whose original and replay are both gone, now that retention deletes these offsets. An untaken row stays
-/// until the next time, because a pop could not take it while this transaction may still roll back.
+/// until the next time, because a pop could not take it while this transaction may still roll back. A reservation stays
+/// while its dead letter is open.
 pub fn remove_expired(tables: &Tables, qid: i64, pid: i64, deleted: RangeInclusive<i64>) {
     let (first, last) = deleted.into_inner();
     remove_if(tables, (qid, pid), last, |one| {
-        one.replay_at.unwrap_or(one.place) <= if one.is_taken { last } else { first - 1 }
+        let is_gone = one.replay_at.unwrap_or(one.place) <= if one.is_taken { last } else { first - 1 };
+        is_gone && !one.reserved_for().is_some_and(|id| dead_letter_state::is_open(tables, id))
     });
 }
 

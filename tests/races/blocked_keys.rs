@@ -69,6 +69,8 @@ struct Key {
     events: Vec<char>,
     next: usize,
     dead_letter: Option<char>,
+    /// The events as they were when the lease began, if a decision has changed them since.
+    leased_events: Option<Vec<char>>,
     is_leased: bool,
     is_blocked: bool,
     is_option_off: bool,
@@ -85,10 +87,19 @@ impl Key {
         key.completed
     }
 
+    /// Returns whether the decision stands in the place of the dead event, which is always the first.
+    fn decide(&mut self) -> bool {
+        self.leased_events = self.is_leased.then(|| self.events.clone());
+        std::mem::take(&mut self.is_blocked) || (self.next == 0 && !self.is_option_off)
+    }
+
     fn apply(&mut self, call: Call) {
         match call {
             Lease => self.is_leased = true,
             Fail if std::mem::take(&mut self.is_leased) => {
+                if let Some(events) = self.leased_events.take() {
+                    self.events = events;
+                }
                 self.dead_letter = Some(self.events[self.next]);
                 self.is_blocked = !self.is_option_off;
                 self.next += usize::from(self.is_option_off);
@@ -102,14 +113,13 @@ impl Key {
             Replay | Repair => {
                 let Some(dead) = self.dead_letter.take() else { return };
                 let event = if call == Repair { '9' } else { dead };
-                match std::mem::take(&mut self.is_blocked) {
+                match self.decide() {
                     true => self.events[self.next] = event,
                     false => self.events.push(event),
                 }
             }
             Discard | Purge => {
-                self.dead_letter = None;
-                if std::mem::take(&mut self.is_blocked) {
+                if self.dead_letter.take().is_some() && self.decide() {
                     self.events.remove(self.next);
                 }
             }

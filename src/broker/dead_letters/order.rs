@@ -84,7 +84,13 @@ pub fn warning(record: &Record, to: Destination<'_>) -> Result<Option<&'static s
     let (tables, letter) = (Tables::default(), Place::from(record));
     let Some((rows, cursor)) = ordered_reader(&tables, record.tenant, &letter)? else { return Ok(None) };
     let (consumer, pid) = (rows.consumer(&tables), rows.partition.pid);
-    if cursor.blocked_by == Some(record.id) || consumer.substitutes().reserved_for(record.offset) == Some(record.id) {
+    // A leased message may yet be completed, and its replay then comes last.
+    let leased_upto = cursor.lease.as_ref().filter(|_| !cursor.is_held_up()).map(|lease| lease.batch_end);
+    let is_ahead = || consumer.place_ahead(record.offset) > leased_upto;
+    if cursor.blocked_by == Some(record.id)
+        || consumer.substitutes().reserved_for(record.offset) == Some(record.id)
+        || is_ahead()
+    {
         return Ok(None);
     }
     let place = place_of(&consumer, &letter);

@@ -220,12 +220,12 @@ pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> 
         replays.iter().map(|one| &**one).filter(|one| !one.replayed.duplicate)
     {
         listed.iter().for_each(|dead| flow_member::add_replay(tables, dead, &replayed.queue, replayed.message_id));
-        let keeps_key = replayed.partition_id == letter.partition_id;
-        unblock::after_closing(
-            tables,
-            letter,
-            if keeps_key { Closing::Replayed(replayed.offset) } else { Closing::Skipped },
-        );
+        let closing = match replayed.partition_id {
+            same if same == letter.partition_id => Closing::Replayed(replayed.offset),
+            partition_id if replayed.only_for.is_some() => Closing::Moved { partition_id, offset: replayed.offset },
+            _ => Closing::Skipped,
+        };
+        unblock::after_closing(tables, letter, closing);
     }
     Ok(())
 }

@@ -4,10 +4,11 @@ use crate::broker::position::blocked;
 use crate::pg::rows::table::Tables;
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::substitute::{self, Substitute, Substitutes};
-use crate::tables::{outcome, segment};
+use crate::tables::{group_replay, outcome, segment};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::cut;
 use queen_core::options::GroupOptions;
+use std::collections::HashSet;
 
 /// Makes a group that this transaction has created a rebuild of `source_name`. Returns a warning for the subscriber.
 pub(super) fn begin(
@@ -20,12 +21,8 @@ pub(super) fn begin(
     // Count first, so that a key which is freed meanwhile is copied or warned of.
     let blocked_keys = source.as_ref().map_or(0, |source| blocked::count_keys(tables, source.gid));
     let decisions = substitute::of_group(tables, group.qid, source_name);
-    for &(pid, one) in &decisions {
-        pgrx::check_for_interrupts!();
-        if one.is_taken || source.as_ref().is_some_and(|group| is_on_its_way(Substitutes { tables, group, pid }, one)) {
-            copy(Substitutes { tables, group, pid }, one);
-        }
-    }
+    forget_namesake(tables, group, &decisions);
+    copy(tables, group, &decisions);
     let source_blocks = source.as_ref().map_or(!decisions.is_empty(), Subscription::blocks_on_dead_letter);
     if source_blocks {
         own.declare_blocking(source_blocks);
@@ -54,21 +51,35 @@ pub(super) fn check_existing(own: &GroupOptions, source_name: &str) -> Option<St
     })
 }
 
-/// Returns whether the source's next pop will take a replay, or has done so since the row was read.
-fn is_on_its_way(source: Substitutes<'_>, untaken: Substitute) -> bool {
-    let Some((offset, id)) = untaken.replay_at.zip(untaken.dlq_id) else { return false };
-    blocked::place_awaiting(source, id, untaken.place).is_some()
-        || source.of_replay(offset).is_some_and(|now| now.is_taken)
+/// A dropped group of the same name may have left decisions, and replays that were only for it.
+fn forget_namesake(tables: &Tables, group: &Subscription, decisions: &[(i64, Substitute)]) {
+    for (pid, old) in substitute::of_group(tables, group.qid, &group.name) {
+        pgrx::check_for_interrupts!();
+        Substitutes { tables, group, pid }.delete(old);
+    }
+    let inherited: HashSet<_> = decisions.iter().filter_map(|(pid, one)| Some((*pid, one.replay_at?))).collect();
+    for (pid, offset) in group_replay::of_group(tables, group).into_iter().filter(|one| !inherited.contains(one)) {
+        pgrx::check_for_interrupts!();
+        insert_taken(Substitutes { tables, group, pid }, Substitute::disowned(offset));
+    }
 }
 
-/// A dropped group of the same name may have left the same row.
-fn copy(key: Substitutes<'_>, decision: Substitute) {
-    let Substitute { place, replay_at, .. } = decision;
-    match key.of_places(place..=place).into_iter().find(|own| own.replay_at == replay_at) {
-        Some(own) if own.is_taken => {}
-        Some(own) => key.update(own.taken()),
-        None => key.insert(decision.taken()),
+/// Takes each replay that a second reading of the source [would take](Substitutes::can_take).
+fn copy(tables: &Tables, group: &Subscription, decisions: &[(i64, Substitute)]) {
+    let places: HashSet<_> = decisions.iter().map(|(pid, one)| (*pid, one.place)).collect();
+    for &(pid, one) in decisions.iter().filter(|(_, one)| one.reserved_for().is_none()) {
+        pgrx::check_for_interrupts!();
+        let key = Substitutes { tables, group, pid };
+        match one.replay_at {
+            Some(offset) if !one.is_taken && places.contains(&(pid, offset)) => key.insert(one),
+            _ => insert_taken(key, one),
+        }
     }
+}
+
+fn insert_taken(key: Substitutes<'_>, decision: Substitute) {
+    let Substitute { place, replay_at, .. } = decision;
+    key.insert(decision.taken());
     // Without its original, a replay has no place, and must not look completed.
     if let Some(offset) = replay_at
         && (place..offset).contains(&segment::trimmed(key.tables, key.pid))

@@ -36,7 +36,7 @@ impl<'a> Consumer<'a> {
         Substitutes { tables: self.tables, group: self.group, pid: self.partition.pid }
     }
 
-    /// Returns what a final failure means now. The caller has locked an ordered cursor.
+    /// Returns what a final failure means now. The position must not be a parallel one.
     pub fn followers_of_dead_letter(&self) -> Followers {
         let has_key = self.partition.name != DEFAULT_PARTITION && !priority::is_reserved(&self.partition.name);
         let blocks = |group: &Subscription| group.blocks_on_dead_letter() && !Consumer { group, ..*self }.may_share();
@@ -95,6 +95,22 @@ impl<'a> Consumer<'a> {
         })
     }
 
+    /// Returns the place in which a blocking group will get the dead message at `offset` again, after a seek back or a drop.
+    pub fn place_ahead(&self, offset: i64) -> Option<i64> {
+        if self.followers_of_dead_letter() == Followers::GoOn {
+            return None;
+        }
+        let reached = match self.position() {
+            Position::Ordered(cursor) => cursor.committed.max(segment::trimmed(self.tables, self.partition.pid)),
+            Position::Unread => self.start(),
+            Position::Parallel(_) => return None,
+        };
+        let key = self.substitutes();
+        let replay = key.of_replay(offset).filter(|one| one.is_taken || (one.place > reached && key.can_take(one)));
+        let place = replay.map_or(offset, |one| one.place);
+        (place > reached && key.occupant(place) == Some(offset)).then_some(place)
+    }
+
     /// Returns the place at which the cursor is held up.
     pub fn held_place(&self) -> Option<i64> {
         if !self.group.may_have_blocked_keys() && !self.substitutes().may_exist() {
@@ -133,16 +149,23 @@ pub fn place_awaiting(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option
     (cursor.blocked_by == Some(dlq_id)).then_some(cursor.committed)
 }
 
-/// Lets a replay stand in its place from now on.
-pub fn take(key: Substitutes<'_>, replay: Substitute) {
-    key.update(replay.taken());
-    for outdated in key.of_places(replay.place..=replay.place).into_iter().filter(Substitute::is_empty) {
-        key.delete(outdated);
+/// Lets the replays of a place stand in it from now on. The last decision supersedes the others.
+pub fn take(key: Substitutes<'_>, place: i64) {
+    for replay in key.of_places(place..=place).into_iter().filter(|one| key.can_take(one)) {
+        key.update(replay.taken());
     }
 }
 
-/// Prepares for a locked cursor to start anew behind the offset `upto`. A replay that it waits for comes in its place if that
-/// lies ahead, and otherwise at its own offset.
+/// A message that was discarded during its lease can fail again. A replay then overrules the discard.
+pub fn overrule_discards(key: Substitutes<'_>, decision: Substitute) {
+    if decision.replay_at.is_some() {
+        let rows = key.of_places(decision.place..=decision.place);
+        rows.into_iter().filter(Substitute::is_empty).for_each(|outdated| key.delete(outdated));
+    }
+}
+
+/// Prepares for a locked cursor to start anew behind the offset `upto`. An unfinished replay is left untaken, so that it
+/// comes at its own offset if no pop reaches its place.
 pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: i64) {
     let mut awaited = Vec::from_iter(cursor.blocked_by.map(|id| (cursor.committed, id)));
     for one in key.of_places(cursor.committed.min(upto) + 1..=i64::MAX) {
@@ -151,16 +174,14 @@ pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: i64) {
             key.delete(one);
         }
     }
-    for (place, id) in awaited {
-        if let Some(replay) = key.decision(place, id).filter(|one| place > upto && !one.is_taken) {
-            take(key, replay);
-        }
+    for decision in awaited.into_iter().filter_map(|(place, id)| key.decision(place, id)) {
+        overrule_discards(key, decision);
     }
-    if let Some(unfinished) = cursor.replay_at.and_then(|offset| key.of_replay(offset)).filter(|one| one.place <= upto)
-    {
+    if let Some(unfinished) = cursor.replay_at.and_then(|offset| key.of_replay(offset)) {
         key.update(unfinished.untaken());
         // An earlier replay is the last one again. If this reading has never got it, it must not look completed.
-        if let Some(earlier) = key.in_place(unfinished.place).and_then(|last| last.replay_at)
+        if unfinished.place <= upto
+            && let Some(earlier) = key.in_place(unfinished.place).and_then(|last| last.replay_at)
             && outcome::find(key.tables, key.group.gid, key.pid, earlier).is_none()
         {
             outcome::record(key.tables, key.group.gid, key.pid, earlier, earlier, Outcome::Skipped, None);

@@ -4,7 +4,7 @@ use super::History;
 use super::deliveries::Taken;
 use super::pops::Pop;
 use crate::connection::Json;
-use crate::reference::blocks::{self, Death, Move, OPTION, Substitute};
+use crate::reference::blocks::{Death, Move, OPTION, Substitute};
 use crate::reference::failures::is_undeliverable;
 use crate::reference::outcomes::Outcome;
 use crate::reference::position::Position;
@@ -116,20 +116,35 @@ impl History {
             let decision = Substitute { place: floor, replay, death, is_taken: replay.is_none() };
             self.change_substitutes(&place, move |all| all.push(decision));
             self.reach("a key goes on without a replay", replay.is_none());
+        } else if let Some(place) = state.places().into_iter().find(|at| at.partition_id == key.0 && at.group == key.2)
+            && state.death_blocks(&place)
+            && state.dead_letters[key].status == "pending"
+            && let Some(ahead) = state.position(&place).place_ahead(key.1)
+        {
+            let death = Death { offset: key.1, serial: self.trace.len() };
+            let decision = Substitute { place: ahead, replay, death, is_taken: replay.is_none() };
+            self.change_substitutes(&place, move |all| all.push(decision));
         }
     }
 
-    /// Before a seek or a drop: an unfinished replay comes in its place if that lies behind `floor`, and else at its own offset.
-    pub(super) fn leave_position(&mut self, place: &Place, floor: i64) {
-        let position = self.state().position(place);
-        self.reach("a seek or a drop frees a key", position.is_held_up());
-        match (position.awaited_replay(), position.replay) {
-            (Some(replay), _) if position.floor > floor => {
-                self.change_substitutes(place, move |all| blocks::take(all, replay))
-            }
-            (_, Some(replay)) if position.floor <= floor => self.untake(place, replay),
-            _ => {}
+    /// Stores what a position has taken or overruled in the place at which it stands.
+    fn keep_substitutes(&mut self, place: &Place, position: &Position) {
+        let (before, after) = (self.state().position(place).substitutes, position.substitutes.clone());
+        if before != after {
+            self.change_substitutes(place, move |all| {
+                all.retain(|one| !before.contains(one));
+                all.extend(&after);
+            });
         }
+    }
+
+    /// Before a seek or a drop, which leave an unfinished replay untaken.
+    pub(super) fn leave_position(&mut self, place: &Place) {
+        let mut position = self.state().position(place);
+        self.reach("a seek or a drop frees a key", position.is_held_up());
+        position.overrule_discards();
+        self.keep_substitutes(place, &position);
+        position.replay.into_iter().for_each(|replay| self.untake(place, replay));
     }
 
     /// A parallel position that begins behind `floor` follows no decisions.
@@ -190,6 +205,7 @@ impl History {
             }
             ensure!(!state.is_blocked(place), "order: the pop goes on in {place}, which is blocked: {cursor:?}");
             if let Some(made) = position.advance(partition) {
+                self.keep_substitutes(place, &position);
                 self.note_move(place, made);
                 self.write_position(place, position);
                 continue;
@@ -213,7 +229,6 @@ impl History {
 
     fn note_move(&mut self, place: &Place, made: Move) {
         match made {
-            Move::TakesReplay(replay) => self.change_substitutes(place, move |all| blocks::take(all, replay)),
             Move::SkipsOriginal(offset) => {
                 self.end_as(place, offset, [Outcome::Skipped]);
                 self.reach("a second reading follows a decision", true);

@@ -55,7 +55,7 @@ impl History {
             let floor = partition.offset_before(time.unwrap_or(i64::MAX)).max(partition.start - 1);
             let is_parallel = state.position(&place).is_parallel;
             self.end_up_to(&place, &Position::after(floor), |_| Outcome::Skipped);
-            self.leave_position(&place, floor);
+            self.leave_position(&place);
             if is_parallel {
                 self.untake_after(&place, floor);
             }
@@ -144,7 +144,7 @@ impl History {
         ensure!(cursors >= places.len() as i64, "the drop has removed {cursors} of {} cursors", places.len());
         self.hold(Hold::Group(queue, group));
         for place in places {
-            self.leave_position(&place, state.partition(&place).start - 1);
+            self.leave_position(&place);
             self.hold(Hold::Position(place.clone()));
             self.change(move |state| {
                 state.change_group(queue, id, |group| {

@@ -123,7 +123,7 @@ impl History {
         let had_messages = state.places_of_group(queue, name).iter().any(has_waiting);
         ensure!(had_messages, "the group {name} of {queue} is dropped as idle, although no message has waited for it");
         for place in state.places_of_group(queue, name) {
-            self.leave_position(&place, state.partition(&place).start - 1);
+            self.leave_position(&place);
         }
         let id = group.id;
         self.change(move |state| state.drop_group(queue, name, id));

@@ -192,9 +192,12 @@ impl Play {
     }
 
     /// The view has exactly the blocked keys, each with its open dead letter and the events behind it.
+    /// After a seek back, an unfinished replay counts besides its original.
     fn check_blocked_keys(&self) {
         let shown = self.db.read(
-            r#"SELECT json_agg(json_build_array(b.consumer_group, b.partition, d.at_offset, b.waiting)
+            r#"SELECT json_agg(json_build_array(b.consumer_group, b.partition, d.at_offset, b.waiting - (
+                          SELECT count(u.replay_at) FROM queen.substitute u JOIN queen.partition p USING (pid)
+                           WHERE (u.consumer_group, p.partition_id) = (b.consumer_group, b.partition_id) AND NOT u.taken))
                                ORDER BY b.consumer_group, b.partition)
                  FROM queen.blocked_keys b LEFT JOIN queen.dead_letter_record d ON d.id = b.dlq_id AND d.status = 'pending'"#,
         );

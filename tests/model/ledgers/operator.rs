@@ -1,7 +1,7 @@
 //! The calls of an operator, and what each changes in the accounts.
 
 use super::account::{Account, Event};
-use super::{AUDIT, KEYS, LEDGER, Play, event_of};
+use super::{AUDIT, KEYS, LEDGER, NO_KEY, Play, event_of};
 use crate::connection::Json;
 use crate::reference::Name;
 use serde_json::{Value, json};
@@ -23,6 +23,18 @@ impl Play {
         self.dead_letters(name).into_iter().filter(|dead| self.is_blocking(name, dead)).collect()
     }
 
+    /// Returns the place of a dead event that a blocking group will read again. A pop that has begun a replay has reached its place.
+    fn place_ahead(&self, name: Name, dead: &Value) -> Option<i64> {
+        let (group, key) = (&self.groups[name], dead["partition"].text());
+        let (place, event) = group.accounts[key].owed().find(|(_, event)| dead["at_offset"] == event.offset)?;
+        let begun = self.db.read_rows(&format!(
+            "SELECT pid FROM queen.group_position g JOIN queen.partition p USING (pid)
+              WHERE (g.consumer_group, p.name, g.replay_at) = ('{name}', '{key}', {})",
+            event.offset
+        ));
+        (group.blocks && key != NO_KEY && begun.is_empty()).then_some(place)
+    }
+
     fn last_event(&self, key: &str) -> Event {
         let rows = self.db.read_rows(&format!(
             r#"SELECT payload, "offset" FROM queen.messages('q', partition => '{key}', max_rows => 1000) ORDER BY 2 DESC LIMIT 1"#
@@ -37,6 +49,10 @@ impl Play {
         for other in Vec::from_iter(self.groups.keys().copied()) {
             if other == name && is_blocking {
                 self.account(name, key).decide(Some(event.clone()));
+            } else if other == name
+                && let Some(place) = self.place_ahead(name, dead)
+            {
+                self.account(name, key).replace(place, Some(event.clone()));
             } else if other == name || is_for_all {
                 self.account(other, key).append(&event, !is_for_all);
             }
@@ -47,6 +63,10 @@ impl Play {
         let open = if self.random.once_in(6) { self.dead_letters(name) } else { self.blocking_dead_letters(name) };
         let Some(dead) = self.random.any(&open) else { return };
         let (id, key, is_blocking) = (dead["id"].text(), dead["partition"].text(), self.is_blocking(name, &dead));
+        // The histories and the races decide about leased events.
+        if !is_blocking && self.place_ahead(name, &dead).is_some() {
+            self.complete_all(name);
+        }
         match self.random.below(10) {
             0 | 1 => {
                 self.call(&format!("dlq_move_v1('{id}')"));
@@ -79,6 +99,8 @@ impl Play {
                 self.call(&call);
                 if is_blocking {
                     self.account(name, key).decide(None);
+                } else if let Some(place) = self.place_ahead(name, &dead) {
+                    self.account(name, key).replace(place, None);
                 }
                 self.reach("a discard frees a key", is_blocking);
             }

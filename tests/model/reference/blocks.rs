@@ -24,27 +24,59 @@ pub struct Substitute {
     /// `None` after a discard.
     pub replay: Option<i64>,
     pub death: Death,
-    /// Otherwise the replay comes at its own offset.
+    /// Otherwise the replay comes at its own offset, unless a pop reaches the place.
     pub is_taken: bool,
 }
 
 /// What a pop does on its way to the next message.
 #[derive(Clone, Copy)]
 pub enum Move {
-    TakesReplay(i64),
     SkipsOriginal(i64),
     GoesOn,
 }
 
-pub fn take(substitutes: &mut Vec<Substitute>, replay: i64) {
-    if let Some(taken) = substitutes.iter_mut().find(|one| one.replay == Some(replay)) {
-        taken.is_taken = true;
-        let place = taken.place;
-        substitutes.retain(|one| one.place != place || one.replay.is_some());
-    }
-}
-
 impl Position {
+    /// A replay whose own offset has become a place stays there.
+    fn can_take(&self, one: &Substitute) -> bool {
+        !one.is_taken && one.replay.is_some_and(|replay| self.substitutes.iter().all(|other| other.place != replay))
+    }
+
+    fn take(&mut self, place: i64) {
+        let taken = |one: &Substitute| Substitute {
+            is_taken: one.is_taken || (one.place == place && self.can_take(one)),
+            ..*one
+        };
+        self.substitutes = self.substitutes.iter().map(taken).collect();
+    }
+
+    /// Returns the offset of the message that a pop would deliver in a place.
+    fn occupant(&self, place: i64) -> Option<i64> {
+        let decisions =
+            self.substitutes.iter().filter(|one| one.place == place && (one.is_taken || self.can_take(one)));
+        decisions.max_by_key(|one| one.replay.unwrap_or(i64::MAX)).map_or(Some(place), |one| one.replay)
+    }
+
+    /// Returns the place in which the group is yet to get the message at `offset`.
+    pub fn place_ahead(&self, offset: i64) -> Option<i64> {
+        let mut places = self
+            .substitutes
+            .iter()
+            .filter(|one| one.replay == Some(offset))
+            .map(|one| one.place)
+            .chain(self.place_of_replay(offset).is_none().then_some(offset));
+        places.find(|&place| place > self.floor && place >= self.first_stored).and_then(|place| {
+            let stays = self.substitutes.iter().any(|one| one.place == offset);
+            Some(if stays { offset } else { place }).filter(|&place| self.occupant(place) == Some(offset))
+        })
+    }
+
+    /// The replay of the blocking dead letter overrules an earlier discard.
+    pub fn overrule_discards(&mut self) {
+        if self.awaited_replay().is_some() {
+            self.substitutes.retain(|one| one.place != self.floor || one.replay.is_some());
+        }
+    }
+
     pub fn is_held_up(&self) -> bool {
         self.blocked_by.is_some() || self.replay.is_some()
     }
@@ -85,12 +117,22 @@ impl Position {
     pub fn advance(&mut self, partition: &Partition) -> Option<Move> {
         if self.blocked_by.is_some() {
             self.replay = self.awaited_replay();
+            self.overrule_discards();
+            self.take(self.floor);
             self.blocked_by = None;
-            self.replay.into_iter().for_each(|replay| take(&mut self.substitutes, replay));
-            return Some(self.replay.map_or(Move::GoesOn, Move::TakesReplay));
+            return Some(Move::GoesOn);
         }
         if self.replay.is_some() {
             self.replay.take_if(|replay| *replay < partition.start)?;
+            self.start_afresh();
+            return Some(Move::GoesOn);
+        }
+        // An unfinished replay keeps its turn when retention deletes the original.
+        let owed = self.substitutes.iter().filter(|one| self.can_take(one) && one.replay >= Some(partition.start));
+        let deleted = owed.map(|one| one.place).filter(|place| (self.floor + 1..partition.start).contains(place)).min();
+        if let Some(place) = deleted.filter(|_| self.has_cursor) {
+            self.take(place);
+            (self.floor, self.replay) = (place, self.occupant(place));
             self.start_afresh();
             return Some(Move::GoesOn);
         }
@@ -98,6 +140,7 @@ impl Position {
         let made = match self.place_of_replay(next) {
             Some(_) => Move::GoesOn,
             None => {
+                self.take(next);
                 self.replay = self.substitute_in(next)?.replay;
                 Move::SkipsOriginal(next)
             }
@@ -112,7 +155,7 @@ impl Position {
         if let Some(replay) = self.replay {
             return vec![partition.message(replay).clone()];
         }
-        let is_plain = |offset| self.place_of_replay(offset).is_none() && self.substitute_in(offset).is_none();
+        let is_plain = |offset| self.place_of_replay(offset).is_none() && self.occupant(offset) == Some(offset);
         let later = partition.since(partition.start.max(self.floor + 1));
         later.iter().take_while(|message| is_plain(message.offset)).cloned().collect()
     }

@@ -149,3 +149,12 @@ async fn a_push_to_a_blocked_key_ends_no_wait_and_leaves_no_due_hint() {
     db.run(REPLAY).await;
     assert_eq!(db.rows(HAS_DUE_EVENTS).await, "t");
 }
+
+#[tokio::test]
+async fn the_other_dead_letters_of_a_batch_do_not_count_as_waiting() {
+    let db = Db::new().await;
+    start(&db, "{}").await;
+    db.run(FAIL_BATCH).await;
+    publish(&db, "k", "d").await;
+    assert_eq!(db.rows("SELECT b.waiting, g.pending FROM queen.blocked_keys b, queen.consumer_groups g").await, "1|1");
+}

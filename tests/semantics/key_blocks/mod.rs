@@ -7,6 +7,7 @@ mod options;
 mod rebuilds;
 mod replays;
 mod retention;
+mod rewinds;
 mod transactions;
 
 use crate::support::{Batch, Db};
@@ -14,6 +15,9 @@ use serde_json::{Value, json};
 
 const REPLAY: &str = "SELECT queen.dlq_move_v1(id) ->> 'result' FROM queen.dlq('q', 'g')";
 const REWIND: &str = "SELECT queen.seek('q', 'g', to_timestamp => '-infinity')";
+const FAIL_BATCH: &str = r#"SELECT queen.fail_once(lease_id, array_agg(message_id), '{"error": "early"}')
+    FROM queen.pop('q', 'g', 9) GROUP BY lease_id"#;
+const RELEASE_NEXT: &str = "SELECT queen.release(lease_id) FROM queen.pop('q', 'g')";
 const HAS_DUE_EVENTS: &str = "CALL queen.wait('q', 'g', 0)";
 const OPEN_DEAD_LETTERS: &str = "SELECT string_agg(payload ->> 'n', ' ' ORDER BY \"offset\") FROM queen.dlq('q', 'g')";
 

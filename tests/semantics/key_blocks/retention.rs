@@ -65,3 +65,38 @@ async fn a_replay_comes_once_although_its_deletion_is_rolled_back() {
     housekeeping.run("ROLLBACK").await;
     assert_eq!([db.ack(&replay, &replay.ids, "completed").await, drain(&db, "g").await], ["ok released", "b c"]);
 }
+
+#[tokio::test]
+async fn the_dead_letters_of_a_batch_keep_their_turns_without_their_originals() {
+    let db = Db::new().await;
+    let replay = |name: &str| format!("{REPLAY} WHERE transaction_id = '{name}'");
+    start(&db, r#"{"retentionSeconds": 60}"#).await;
+    db.run(FAIL_BATCH).await;
+    for name in ["lost", "d"] {
+        maintain_after(&db, 100).await;
+        publish(&db, "k", name).await;
+    }
+    assert_eq!(db.stored_ids("q").await, "d");
+    for (name, expected) in [("c", ""), ("a", "a"), ("b", "b c d")] {
+        db.run(&replay(name)).await;
+        assert_eq!(drain(&db, "g").await, expected);
+    }
+    assert_nothing_is_held_up(&db).await;
+}
+
+#[tokio::test]
+async fn an_unfinished_repair_outlasts_its_original_after_a_seek_or_a_drop() {
+    let db = Db::new().await;
+    for (back, expected) in [(REWIND, "A d"), ("SELECT queen.drop_consumer_group('g')", "d A")] {
+        for state in ["", RELEASE_NEXT] {
+            start_blocked(&db, r#"{"retentionSeconds": 60}"#).await;
+            db.run("SELECT pg_sleep(100)").await;
+            publish(&db, "k", "d").await;
+            db.run(&format!("{}; {state}; {back}", repair("A"))).await;
+            maintain_after(&db, 1).await;
+            assert!(db.stored_ids("q").await.starts_with("d repair:"));
+            assert_eq!(drain(&db, "g").await, expected, "{state}; {back}");
+            assert_nothing_is_held_up(&db).await;
+        }
+    }
+}

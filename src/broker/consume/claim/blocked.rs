@@ -27,9 +27,10 @@ pub(super) fn try_resume(
         return Err(Revisit::Soon);
     }
     cursor.blocked_by = None;
-    if let Some(replay) = decision.filter(|one| !one.is_taken) {
-        blocked::take(key, replay);
-        cursor.replay_at = replay.replay_at;
+    if let Some(decision) = decision {
+        blocked::overrule_discards(key, decision);
+        blocked::take(key, decision.place);
+        cursor.replay_at = decision.replay_at.filter(|_| !decision.is_taken);
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Keeps a pop from the messages that its group does not get at their own offsets.
 
 use super::{Messages, Range, Reader};
+use crate::broker::position::blocked;
+use crate::tables::substitute::Substitute;
 use crate::tables::{group_replay, outcome};
 use queen_core::jobs::outcome::Outcome;
 
@@ -53,22 +55,42 @@ impl Reader<'_> {
     fn pass_original(&self, range: &mut Range<'_>, found: &mut Messages) -> bool {
         let key = self.consumer.substitutes();
         let rows = key.of_places(found.first..=found.last);
-        let Some(place) = rows.iter().find(|one| one.is_taken || one.reserved_for().is_some()).map(|one| one.place)
-        else {
-            return false;
-        };
+        let is_replaced = |one: &&Substitute| one.is_taken || one.reserved_for().is_some() || key.can_take(one);
+        let Some(place) = rows.iter().find(is_replaced).map(|one| one.place) else { return false };
         if place > found.first {
             found.narrow(found.first, place - 1);
             return false;
         }
+        self.enter(range, place);
+        if !matches!(range.detour, Some(Detour::Block(_))) {
+            outcome::record(key.tables, key.group.gid, key.pid, place, place, Outcome::Skipped, None);
+        }
+        true
+    }
+
+    /// Moves the range to the first place up to `trimmed` that has outlasted its original, because a dead letter or an
+    /// unfinished replay belongs there. Returns whether there is one.
+    pub(super) fn enter_deleted_place(&self, range: &mut Range<'_>, trimmed: i64) -> bool {
+        if range.reading != Reading::InOrder {
+            return false;
+        }
+        let key = self.consumer.substitutes();
+        let is_owed =
+            |one: &Substitute| one.reserved_for().is_some() || (one.replay_at > Some(trimmed) && key.can_take(one));
+        let Some(owed) = key.of_places(range.after + 1..=trimmed).into_iter().find(is_owed) else { return false };
+        self.enter(range, owed.place);
+        true
+    }
+
+    fn enter(&self, range: &mut Range<'_>, place: i64) {
+        let key = self.consumer.substitutes();
         range.skip_to(place);
-        if let Some(&reservation) = rows.iter().find(|one| one.place == place && one.reserved_for().is_some()) {
+        if let Some(reservation) = key.of_places(place..=place).into_iter().find(|one| one.reserved_for().is_some()) {
             key.delete(reservation);
             range.detour = reservation.dlq_id.map(Detour::Block);
         } else {
-            outcome::record(key.tables, key.group.gid, key.pid, place, place, Outcome::Skipped, None);
+            blocked::take(key, place);
             range.detour = key.in_place(place).and_then(|last| last.replay_at).map(Detour::Replay);
         }
-        true
     }
 }
