@@ -137,6 +137,11 @@ BEGIN
         ELSIF f.kind <> 'local' THEN
             PERFORM queen_shards.make_function(f.p, f.kind, f.shards, f.detail, settings);
         END IF;
+        -- The shards see only the router's login, so no grant would limit a service.
+        IF f.kind NOT IN ('local', 'refused') THEN
+            EXECUTE format('REVOKE ALL ON ROUTINE %s FROM %s', (f.p).oid::regprocedure,
+                           (SELECT string_agg(s.role::text, ', ') FROM queen.service_role s));
+        END IF;
     END LOOP;
     PERFORM queen_shards.make_view(c.oid, c.relname, settings)
        FROM pg_class c

@@ -107,6 +107,24 @@ BEGIN
 END
 $roles$;
 
+-- The members of queen_service may do only what queen.grant allows them. An update runs this block, too.
+DO $service$
+BEGIN
+    IF pg_catalog.to_regrole('queen_service') IS NULL THEN
+        CREATE ROLE queen_service NOLOGIN;
+    ELSIF EXISTS (SELECT FROM pg_catalog.pg_roles r
+                   WHERE r.rolname OPERATOR(pg_catalog.=) 'queen_service'
+                     AND (r.rolcanlogin OR r.rolsuper
+                          OR EXISTS (SELECT FROM pg_catalog.pg_auth_members m WHERE m.member OPERATOR(pg_catalog.=) r.oid))) THEN
+        RAISE WARNING 'queen uses the existing role "queen_service" for services, but it can log in or has other roles'
+              USING DETAIL = 'It keeps its other roles, and every service that you add to it inherits them.',
+                    HINT = 'Before you use queen.grant, move your application to another login, and revoke the other roles of queen_service.';
+    END IF;
+EXCEPTION WHEN duplicate_object OR unique_violation THEN
+    NULL;   -- Another database has just created it.
+END
+$service$;
+
 -- Allow the sidecar to set queen.actor, because it authenticates its users, and the audit log must contain their names.
 DO $actor$
 BEGIN
@@ -136,4 +154,4 @@ COMMENT ON SCHEMA queen IS
 'queen, a message broker: queues with ordered partitions, consumer groups, leases and dead letters. SELECT queen.help() lists all functions.';
 REVOKE ALL ON SCHEMA queen FROM PUBLIC;
 GRANT USAGE ON SCHEMA queen
-   TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar;
+   TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar, queen_service;

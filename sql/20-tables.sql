@@ -293,7 +293,8 @@ CREATE TABLE queen.first_poll (
     namespace      text COLLATE "C",
     task           text COLLATE "C",
     at             timestamptz NOT NULL,
-    newest_qid     bigint NOT NULL         -- queues with a higher id did not exist yet
+    newest_qid     bigint NOT NULL,        -- queues with a higher id did not exist yet
+    queue_names    text                    -- of a service: the patterns of its grants, one in each line
 ) USING heap;
 CREATE INDEX first_poll_group_idx ON queen.first_poll (tenant, consumer_group, dropped_qid);
 ALTER TABLE queen.first_poll SET (vacuum_truncate = off);
@@ -1147,6 +1148,33 @@ CREATE TABLE queen.compatible_release (
 CREATE INDEX compatible_release_idx ON queen.compatible_release (release);
 ALTER TABLE queen.compatible_release REPLICA IDENTITY FULL;
 
+-- What services may do. The type regrole follows a rename, and a dump has the role's name.
+-- Bounded by: ends with queen.revoke, or with its role
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.queue_grant (
+    tenant         uuid NOT NULL,
+    role           regrole NOT NULL,
+    privilege      text COLLATE "C" NOT NULL,
+    queue          text COLLATE "C" NOT NULL,  -- a name, or a prefix and a star
+    consumer_group text COLLATE "C" NOT NULL,  -- likewise, and only the star for push
+    granted_by     text NOT NULL,
+    granted_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),
+    CONSTRAINT queue_grant_pkey PRIMARY KEY (tenant, role, privilege, queue, consumer_group)
+) USING heap;
+
+-- The role queen_service, so that its members stay limited if it is renamed. A subscription may add the same row again.
+-- Bounded by: a fixed size
+-- Dumped: no
+CREATE TABLE queen.service_role (
+    role regrole NOT NULL
+) USING heap;
+CREATE INDEX service_role_idx ON queen.service_role (role);
+ALTER TABLE queen.service_role REPLICA IDENTITY FULL;
+DO $service_role$
+BEGIN
+  INSERT INTO queen.service_role SELECT pg_catalog.to_regrole('queen_service') EXCEPT SELECT s.role FROM queen.service_role s;
+END $service_role$;
+
 -- The tables that a restore has loaded into this database. See note_restore.sql.
 -- Bounded by: a fixed size
 -- Dumped: no
@@ -1232,4 +1260,6 @@ BEGIN
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');
   END LOOP;
+  -- A dropped role would be dumped as its number, which another role can have in the new cluster.
+  PERFORM pg_catalog.pg_extension_config_dump('queen.queue_grant', 'WHERE role::text !~ ''^[0-9]+$''');
 END $$;

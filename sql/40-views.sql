@@ -832,6 +832,25 @@ COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
 COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member, also of a flow within it.';
 GRANT SELECT ON queen.flows TO queen_viewer, queen_sidecar;
 
+CREATE VIEW queen.grants WITH (security_barrier) AS
+SELECT r.rolname::text AS role,
+       g.privilege,
+       g.queue,
+       CASE WHEN g.privilege <> 'push' THEN g.consumer_group END AS consumer_group,
+       g.granted_by,
+       g.granted_at
+  FROM queen.queue_grant g
+  JOIN pg_catalog.pg_roles r ON r.oid = g.role
+ WHERE g.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.grants IS 'What queen.grant has allowed the services of the current tenant. Roles that reach all queues are not listed.';
+COMMENT ON COLUMN queen.grants.role IS 'The role that has the grant. Its members inherit it.';
+COMMENT ON COLUMN queen.grants.privilege IS 'push, consume or declare.';
+COMMENT ON COLUMN queen.grants.queue IS 'The name of a queue, or a prefix followed by a star.';
+COMMENT ON COLUMN queen.grants.consumer_group IS 'The name of a group, or a prefix followed by a star. NULL for push.';
+COMMENT ON COLUMN queen.grants.granted_by IS 'Who has granted it, as in the audit log.';
+COMMENT ON COLUMN queen.grants.granted_at IS 'When it was granted.';
+GRANT SELECT ON queen.grants TO queen_viewer, queen_sidecar;
+
 CREATE VIEW queen.workers WITH (security_barrier) AS
 SELECT DISTINCT ON (w.name, w.consumer_group)
        w.name,

@@ -3,6 +3,7 @@
 use crate::broker::groups::pause;
 use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::pending;
+use crate::broker::rights::caller;
 use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction::{self, Callbacks};
@@ -65,4 +66,5 @@ fn forget_transaction() {
     tables::cursor::forget_own_leases();
     tables::group_activity::forget_transaction();
     pause::clear_failures();
+    caller::forget_transaction();
 }

@@ -26,6 +26,7 @@ pub extern "C-unwind" fn _PG_init() {
     settings::declare();
     pg::rows::table_layout::register();
     pg::rows::invalidation::register();
+    pg::calls::roles::register();
     pg::process::extension_version::register();
     pg::commit::statement_snapshot::register();
     commit::register();

@@ -26,6 +26,15 @@ JOB = (
     "SELECT 1 / count(*) FROM queen.pop('q', lease_seconds => 3600) p, "
     "queen.ack(p.partition_id, p.transaction_id, lease_id => p.lease_id) a WHERE a.success"
 )
+ROLES = {
+    "superuser": ["CREATE ROLE caller SUPERUSER"],
+    "wide": ["CREATE ROLE caller IN ROLE queen_producer, queen_consumer"],
+    "service": [
+        "CREATE ROLE caller IN ROLE queen_service",
+        "SELECT queen.grant('push, consume, declare', 'billing.*', 'caller')",
+        "SELECT queen.grant('push, consume', 'q', 'caller', '__QUEUE_MODE__')",
+    ],
+}
 
 
 @dataclass
@@ -42,13 +51,13 @@ class Call:
 class Cluster:
     """A new cluster of one PostgreSQL, in which single backends run without a postmaster."""
 
-    def __init__(self, bin_folder: Path, folder: Path) -> None:
-        """Create the cluster and the extension."""
+    def __init__(self, bin_folder: Path, folder: Path, role: str = "superuser") -> None:
+        """Create the cluster, the extension, and the role that makes the counted calls."""
         self.bin_folder, self.folder = bin_folder, folder
         if os.geteuid() == 0:
             shutil.chown(folder, "postgres")
         self.run([str(bin_folder / "initdb"), "--no-sync", "--locale=C", "--encoding=UTF8", "-D", "data"])
-        self.backend(["CREATE EXTENSION queen"])
+        self.backend(["CREATE EXTENSION queen", *ROLES[role]])
 
     def run(self, command: list[str], script: str = "") -> str:
         """Run a program, as user postgres if this is root, and return its output."""
@@ -94,7 +103,7 @@ class Cluster:
         """Run the calls in one backend, and return the mean instructions of each."""
         script: list[str] = []
         for n, call in enumerate(calls.values()):
-            script += [*call.preparation, f"PREPARE c{n} AS {call.sql}"]
+            script += ["RESET ROLE", *call.preparation, "SET ROLE caller", f"PREPARE c{n} AS {call.sql}"]
             # The first calls fill the caches. Callgrind writes a file whenever pg_trigger_depth() is called.
             for repeats in (max(2, call.repeats // 10), call.repeats):
                 script += [*[f"EXECUTE c{n}"] * repeats, "SELECT pg_trigger_depth()"]
@@ -125,10 +134,15 @@ def main() -> None:
     """Print a line for each call, with a column for each build."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("builds", nargs="+", type=Path, help="the bin folder of a PostgreSQL with queen installed")
+    parser.add_argument("--roles", nargs="+", choices=ROLES, help="who makes the calls, for each build")
+    arguments = parser.parse_args()
+    roles = arguments.roles or ["superuser"] * len(arguments.builds)
+    if len(roles) != len(arguments.builds):
+        parser.error("--roles needs one role for each build")
     columns = []
-    for build in parser.parse_args().builds:
+    for build, role in zip(arguments.builds, roles, strict=True):
         with tempfile.TemporaryDirectory(prefix="queen-instructions-") as folder:
-            cluster = Cluster(build.resolve(), Path(folder))
+            cluster = Cluster(build.resolve(), Path(folder), role)
             column: dict[str, int] = {}
             for kind, parallel in (("parallel", "all"), ("ordered", "none")):
                 column |= {f"{kind}: {call}": instructions for call, instructions in cluster.count(parallel).items()}

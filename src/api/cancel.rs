@@ -2,6 +2,7 @@
 
 use crate::api::arguments;
 use crate::broker::outcomes::job_id::Job;
+use crate::broker::rights;
 use crate::broker::settle::cancel;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::arguments;
@@ -23,6 +24,7 @@ arguments! {
 pub fn cancel(call: &Call, args: CancelArguments<'_>) -> Result<Datum> {
     let group = arguments::group(args.consumer_group)?;
     names::check_queue(args.queue)?;
+    rights::require_push(args.queue)?;
     let result =
         cancel::cancel(&Tables::default(), &Job::new(settings::tenant()?, args.queue, args.message_id, Some(group)))?;
     Ok(call.value(Value::Text(result.as_str())))

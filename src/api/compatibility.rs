@@ -1,5 +1,6 @@
 //! SQL functions that read and choose the behaviour and the defaults of the database.
 
+use crate::broker::rights::{self, Right};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
@@ -79,6 +80,7 @@ arguments! {
 }
 
 pub fn defaults(call: &Call, args: DefaultsArguments<'_>) -> Result<Datum> {
+    args.queue.map(|name| rights::require(&Right::ALL, name, None)).transpose()?;
     let queue =
         args.queue.map(|name| queue::find(&Tables::default(), settings::tenant()?, name)).transpose()?.flatten();
     let defaults = queue.map_or_else(compatible_release::defaults, |queue| queue.setup.defaults);

@@ -5,6 +5,7 @@ use crate::api::push::{null_payload, report_missing_workers};
 use crate::broker::produce::cron;
 use crate::broker::produce::message::Push;
 use crate::broker::produce::push::checked;
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
@@ -88,6 +89,7 @@ arguments! {
 
 fn key<'a>(args: &NameArguments<'a>) -> Result<Key<'a>> {
     names::check_queue(args.queue)?;
+    rights::require_push(args.queue)?;
     check_name(args.name)?;
     Ok(Key { tenant: settings::tenant()?, queue: args.queue, name: args.name })
 }

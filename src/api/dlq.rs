@@ -3,6 +3,7 @@
 use crate::api::arguments;
 use crate::api::payloads::{PayloadArguments, Payloads};
 use crate::broker::dead_letters::view::{PayloadReader, Redaction};
+use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Timestamp, arguments};
 use crate::pg::calls::function_call::Call;
@@ -153,6 +154,7 @@ arguments! {
 pub fn count_blocked_keys(call: &Call, args: BlockedKeysArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let (tables, tenant, name) = (Tables::default(), settings::tenant()?, arguments::group(args.consumer_group)?);
+    rights::require_consume(args.queue, name)?;
     let group =
         queue::find(&tables, tenant, args.queue)?.and_then(|queue| subscription::find(&tables, queue.qid, name));
     Ok(call.value(Value::Int8(group.map_or(0, |group| blocked_key::count(&tables, group.gid)))))

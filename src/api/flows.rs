@@ -4,6 +4,7 @@ use crate::api::push::{null_payload, report_missing_workers};
 use crate::broker::flows::{cancel, members};
 use crate::broker::produce::flows;
 use crate::broker::produce::push::checked;
+use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
@@ -11,6 +12,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::flow::{Options, Settings};
+use crate::tables::flow_state;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 use queen_core::names::DEFAULT_PARTITION;
@@ -87,6 +89,7 @@ arguments! {
 
 pub fn flow_members(call: &Call, args: MemberArguments) -> Result<Datum> {
     let (flow, mut rows) = (members::find_flow(settings::tenant()?, args.flow_id)?, call.rows());
+    rights::require_by_id("flow", rights::READ, &flow.queue, None)?;
     members::each(&flow, args.redacted == Some(true), |member, report| {
         rows.put(&[
             Value::Uuid(member.member_id),
@@ -99,6 +102,29 @@ pub fn flow_members(call: &Call, args: MemberArguments) -> Result<Datum> {
             Value::opt_text(report.error.as_deref()),
         ]);
     })?;
+    rows.done()
+}
+
+arguments! {
+    pub struct StateArguments {
+        id: Option<u128>,
+    }
+}
+
+pub fn flow_state(call: &Call, args: StateArguments) -> Result<Datum> {
+    let mut rows = call.rows();
+    if let Some(flow) = args.id.and_then(flow_state::find) {
+        rights::require_by_id("flow", rights::READ, &flow.queue, None)?;
+        let first = [
+            Value::opt_uuid(args.id),
+            Value::opt_text(flow.name.as_deref()),
+            Value::Text(&flow.queue),
+            Value::opt_uuid(flow.parent_id),
+            Value::opt_text(flow.state.as_deref()),
+        ];
+        let counts: Vec<_> = flow.counts.iter().copied().map(Value::opt_int8).collect();
+        rows.put(&[&first[..], &counts[..], &flow.times.map(Value::opt_time)[..]].concat());
+    }
     rows.done()
 }
 

@@ -39,6 +39,7 @@ pub mod push;
 pub mod push_counts;
 pub mod queue;
 pub mod replay_plan;
+pub mod rights;
 pub mod search;
 pub mod stalls;
 pub mod stored_events;

@@ -1,6 +1,7 @@
 //! The SQL functions around a handler whose work commits together with its acknowledgment.
 
 use crate::broker::once::{self, Completion, Marks};
+use crate::broker::process_once;
 use crate::broker::settle::fail_batch;
 use crate::broker::storage::original;
 use crate::error::{ErrorKind, Result, error};
@@ -26,11 +27,13 @@ arguments! {
 }
 
 impl<'a> MarkArguments<'a> {
-    fn checked(self) -> Result<Marks<'a>> {
+    fn checked(self, tables: &Tables) -> Result<Marks<'a>> {
         let Self { consumer, message_ids, consumer_group: group } = self;
         names::check_name_in_mark("consumer", consumer)?;
         names::check_name_in_mark("consumer group", group)?;
-        Ok(Marks { tenant: settings::tenant()?, consumer, group, message_ids: without_nulls(message_ids)? })
+        let marks = Marks { tenant: settings::tenant()?, consumer, group, message_ids: without_nulls(message_ids)? };
+        process_once::require_right(tables, marks.tenant, consumer, Some(group), &marks.message_ids)?;
+        Ok(marks)
     }
 }
 
@@ -40,7 +43,8 @@ fn without_nulls(message_ids: Vec<Option<u128>>) -> Result<Vec<u128>> {
 }
 
 pub fn begin_once(call: &Call, args: MarkArguments<'_>) -> Result<Datum> {
-    let is_new = once::which_are_new(&Tables::default(), &args.checked()?);
+    let tables = Tables::default();
+    let is_new = once::which_are_new(&tables, &args.checked(&tables)?);
     let answer = json!({"transaction": transaction::full_id().to_string(), "isNew": is_new});
     Ok(call.value(Value::Text(&answer.to_string())))
 }
@@ -73,7 +77,8 @@ pub fn finish_once(
             Completion::Lease { id: lease.lease_id, messages: messages.into() }
         }
     };
-    once::finish(&Tables::default(), begun_in, marks.checked()?, &completion)?;
+    let tables = Tables::default();
+    once::finish(&tables, begun_in, marks.checked(&tables)?, &completion)?;
     Ok(call.value(Value::Bool(true)))
 }
 

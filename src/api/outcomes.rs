@@ -8,6 +8,7 @@ use crate::broker::outcomes::offset_state::OffsetState;
 use crate::broker::outcomes::{results, schedule_runs};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::Readers;
+use crate::broker::rights;
 use crate::broker::settle::lease;
 use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
@@ -29,6 +30,7 @@ use std::time::Duration;
 fn job(queue: &str, message_id: u128, group: Option<&str>) -> Result<Job> {
     names::check_queue(queue)?;
     group.map(names::check_group).transpose()?;
+    rights::require(rights::READ, queue, group)?;
     Ok(Job::new(settings::tenant()?, queue, message_id, group))
 }
 

@@ -8,6 +8,7 @@ use crate::broker::consume::pop_notices;
 use crate::broker::consume::read::POP_BYTES;
 use crate::broker::groups::start::{Source, Wish};
 use crate::broker::queues::declare_jobs;
+use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
@@ -15,7 +16,7 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::subscription::Start;
+use crate::tables::subscription::{QUEUE_MODE, Start};
 use pgrx::pg_sys::Datum;
 use queen_core::input::subscription_mode::UNCHOSEN;
 use queen_core::names;
@@ -103,6 +104,7 @@ pub fn pop_jobs(call: &Call, args: JobsArguments<'_>) -> Result<Datum> {
     let (tables, caller) = (Tables::default(), StatementSnapshot::of_caller());
     names::check_queue(queue)?;
     let (group, batch) = (arguments::group(consumer_group)?, arguments::at_least_one(batch, "batch", 1)?);
+    rights::require_consume(queue, group)?;
     let Some(may_share) = declare_jobs::before_pop(&tables, settings::tenant()?, queue, group, wishes)? else {
         return call.rows().done();
     };
@@ -197,6 +199,7 @@ fn pop_queue<'a>(
 ) -> Result<Search<'a>> {
     names::check_queue(target.queue)?;
     let mut search = search(tables, target.consumer_group, request, options, conflation)?;
+    rights::require_consume(target.queue, target.consumer_group.unwrap_or(QUEUE_MODE))?;
     match target.partition {
         Some(partition) => {
             names::check_partition(partition)?;

@@ -27,5 +27,7 @@ pub fn process_once(call: &Call, args: ProcessOnceArguments<'_>) -> Result<Datum
         names::check_name_in_mark("consumer group", group)?;
     }
     let mark = Mark { tenant: settings::tenant()?, consumer, message_id, group: args.consumer_group };
-    Ok(call.value(Value::Bool(broker::process_once::mark_if_new(&Tables::default(), mark))))
+    let tables = Tables::default();
+    broker::process_once::require_right(&tables, mark.tenant, consumer, mark.group, &[message_id])?;
+    Ok(call.value(Value::Bool(broker::process_once::mark_if_new(&tables, mark))))
 }

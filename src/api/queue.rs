@@ -5,6 +5,8 @@ use crate::broker::housekeeping::erase::{self, Run};
 use crate::broker::queues::configure::{Governance, configure as configure_queue};
 use crate::broker::queues::declare_jobs::{declare, describe};
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
+use crate::broker::queues::service_rights;
+use crate::broker::rights::{self, Right, caller};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
@@ -30,11 +32,10 @@ arguments! {
 pub fn configure(call: &Call, args: ConfigureArguments<'_>) -> Result<Datum> {
     let changes = args.options.map_or("{}", |options| options.0);
     // The sidecar of release 0.0.1 calls this function for all its clients, admins or not.
-    let (interface, governance) = if may_execute_only_through("queen_sidecar", "queen.configure(text, jsonb, text)") {
-        (Interface::QueenMq, Governance::Refused)
-    } else {
-        (Interface::Sql, Governance::Allowed)
-    };
+    let is_sidecar =
+        caller::service().is_none() && may_execute_only_through("queen_sidecar", "queen.configure(text, jsonb, text)");
+    let (interface, governance) =
+        if is_sidecar { (Interface::QueenMq, Governance::Refused) } else { (Interface::Sql, Governance::Allowed) };
     let options = apply(args.queue, changes, args.mode, interface, governance)?;
     name_idle_options(&options, changes);
     Ok(call.value(Value::Jsonb(&options.to_json())))
@@ -105,6 +106,7 @@ fn apply(
     names::check_queue(queue)?;
     let mode = Mode::parse(mode)?;
     let changes = &*with_plain_numbers(changes);
+    service_rights::require_to_configure(queue, changes, mode)?;
     let options =
         configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface, governance)?;
     for conflict in options.conflicts(changes) {
@@ -133,6 +135,7 @@ pub fn declare_jobs(call: &Call, args: DeclareJobsArguments<'_>) -> Result<Datum
     names::check_queue(args.queue)?;
     let group = crate::api::arguments::group(args.consumer_group)?;
     let wanted = Settings::parse(args.settings.map_or("{}", |given| given.0))?;
+    service_rights::require_to_declare(args.queue, group, &wanted)?;
     let answer = declare(&Tables::default(), settings::tenant()?, args.queue, group, &wanted)?;
     Ok(call.value(Value::Jsonb(&serde_json::to_string(&answer).unwrap_or_default())))
 }
@@ -141,6 +144,7 @@ pub fn job_setup(call: &Call, args: DeclareJobsArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let group = crate::api::arguments::group(args.consumer_group)?;
     let wanted = Settings::parse(args.settings.map_or("{}", |given| given.0))?;
+    rights::require(&[Right::Consume, Right::Declare], args.queue, Some(group))?;
     Ok(call.value(Value::Jsonb(
         &describe(&Tables::default(), settings::tenant()?, args.queue, group, &wanted)?.to_string(),
     )))

@@ -5,6 +5,7 @@ use crate::api::arguments;
 use crate::api::messages::{ContentReader, StoredContent};
 use crate::broker::due_work;
 use crate::broker::produce::timer::{self, Applied};
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
@@ -30,6 +31,7 @@ arguments! {
 }
 
 pub fn cancel_timer(call: &Call, args: CancelTimerArguments<'_>) -> Result<Datum> {
+    rights::require_push(args.queue)?;
     let cancelled = tables::timer::delete(settings::tenant()?, args.queue, args.timer_key, args.transaction_id);
     Ok(call.value(Value::Bool(cancelled.is_some())))
 }

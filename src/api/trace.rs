@@ -3,6 +3,7 @@
 use crate::api::arguments;
 use crate::broker::produce::message::new_message_ids;
 use crate::broker::produce::push::check_size;
+use crate::broker::rights;
 use crate::broker::storage::partitions::partition_of;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Interval, Json, arguments, null_argument};
@@ -37,6 +38,7 @@ pub fn record_trace(call: &Call, args: RecordTraceArguments<'_>) -> Result<Datum
     let Some((partition, queue)) = partition_of(&Tables::default(), settings::tenant()?, partition_id)? else {
         return Err(error(ErrorKind::PartitionNotFound, "there is no partition with this partition_id"));
     };
+    rights::require_for_partition(&queue.name, Some(group))?;
     let created_at = clock::now();
     let trace = Trace {
         id: new_message_ids(created_at, 1),

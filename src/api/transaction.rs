@@ -3,6 +3,7 @@
 use crate::api::ack::check_statuses;
 use crate::api::timer;
 use crate::broker::produce::message::new_message_ids;
+use crate::broker::rights::caller;
 use crate::broker::transaction::{Done, Undone, run};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Json, arguments};
@@ -33,6 +34,7 @@ pub fn transaction(call: &Call, args: TransactionArguments<'_>) -> Result<Datum>
             .with_hint("Grant the caller both queen_producer and queen_consumer."));
         }
     }
+    let _caller = caller::enter_as_push_and_ack();
     let request = parse_transaction(args.operations.0)?;
     check_statuses(request.operations.iter().filter_map(|operation| match operation {
         Operation::Ack { item, .. } => Some(item),
@@ -69,7 +71,8 @@ fn respond(request: TransactionRequest<'_>, producer: Option<&str>, interface: I
             let results: serde_json::Value = results.into_iter().enumerate().map(as_json).collect();
             json!({"transactionId": transaction_id, "success": true, "results": results})
         }
-        Err(Undone { reason, error }) => {
+        Err(Undone { refusal: Some(refusal), .. }) => return Err(refusal),
+        Err(Undone { reason, error, .. }) => {
             json!({"transactionId": transaction_id, "success": false, "reason": reason, "error": error, "results": []})
         }
     };

@@ -65,6 +65,7 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     let group = arguments::group(group)?.to_owned();
     let end = end_after(timeout_ms)?;
     let wait = Wait { tenant: settings::tenant()?, queues, group, end, gather_ms: 0, client_pops: true };
+    wait.require_rights()?;
     thread_local! {
     /// Tenant and queues of the last wait, and their ids. Knowing them saves one of the two checks before the sleep.
     static LAST: Cell<(u128, Vec<String>, Vec<i64>)> = const { Cell::new((0, Vec::new(), Vec::new())) };

@@ -5,6 +5,7 @@ use crate::api::cron::read_schedule;
 use crate::broker::flows::counting;
 use crate::broker::groups::subscribers;
 use crate::broker::inspect::has_work::has_unsettled;
+use crate::broker::rights::{self, Right};
 use crate::broker::settle::lease;
 use crate::broker::settle::refusal::{self, Refusal};
 use crate::broker::workers;
@@ -46,6 +47,7 @@ pub fn report_worker(_: &Call, args: ReportArguments<'_>) -> Result<Datum> {
     let details = Details::parse(args.details.map_or("{}", |json| json.0));
     let details = details.map_err(|problem| error(ErrorKind::InvalidArgument, problem))?;
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
+    workers::require_right_to_report(&tables, tenant, args.worker, group, &queues)?;
     worker_report::replace(&tables, tenant, args.worker, group, &queues, &details);
     for queue in queues {
         subscribers::after_report(&tables, tenant, queue, group, args.worker, &details)?;
@@ -65,6 +67,7 @@ arguments! {
 pub fn has_handler(call: &Call, args: HandlerArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let group = arguments::group(args.consumer_group)?;
+    rights::require_consume(args.queue, group)?;
     let is_known =
         refusal::has_handler(&Tables::default(), settings::tenant()?, args.queue, group, args.job_type, args.worker);
     Ok(call.value(Value::Bool(is_known)))
@@ -99,6 +102,7 @@ arguments! {
 pub fn has_work(call: &Call, args: WorkArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let (tables, tenant, name) = (Tables::default(), settings::tenant()?, arguments::group(args.consumer_group)?);
+    rights::require_consume(args.queue, name)?;
     let find = || -> Result<_> {
         Ok(queue::find(&tables, tenant, args.queue)?
             .and_then(|queue| Some((subscription::find(&tables, queue.qid, name)?, queue))))
@@ -166,6 +170,7 @@ arguments! {
 
 pub fn keep_rate(call: &Call, args: KeepRateArguments<'_>) -> Result<Datum> {
     let key = key(args.worker, args.queue, None)?;
+    rights::require(&[Right::Declare], args.queue, None)?;
     let kept = workers::keep_rate(&Tables::default(), key, args.is_start, args.rate_limit, args.period_seconds)?;
     let mut rows = call.rows();
     rows.put(&[Value::Text(kept.status.as_str()), seconds(kept.again_in)]);

@@ -3,12 +3,14 @@
 use crate::broker::clock_steps;
 use crate::broker::flows::counting;
 use crate::broker::produce::timer;
+use crate::broker::rights::caller;
 use crate::pg::process::clock;
 use crate::settings;
 use std::time::Duration;
 
 /// Does a short part of it in the caller's transaction, for one tenant or all. Returns the time until the next call.
 pub fn run(tenant: Option<u128>) -> Duration {
+    let _caller = caller::enter_as_queen();
     if let step @ Some(_) = clock::step_since_last_call() {
         clock_steps::notice(step);
         // That has locked cursors, which must not wait for the partitions of timers.

@@ -15,6 +15,7 @@ pub mod position;
 pub mod process_once;
 pub mod produce;
 pub mod queues;
+pub mod rights;
 pub mod settle;
 pub mod storage;
 pub mod transaction;

@@ -4,13 +4,41 @@
 //! also uncommitted ones, and inserts its mark under the same advisory locks. It releases them at once: from then on,
 //! others find the row and wait for its transaction. A large batch therefore takes no room in the lock table.
 
+use crate::broker::rights;
+use crate::broker::storage::find_message;
+use crate::error::Result;
 use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::commit::transaction;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::processed_mark::{self, Mark};
+use crate::tables::{queue, subscription};
+use queen_core::id::PartitionTag;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// Refuses marks for the group of another service. A mark for all groups needs the right for a group with the consumer's name.
+///
+/// A mark names no queue, so the right to any group of its own queues would let a service mark the messages of a shared queue
+/// for the other readers. Such queues are therefore searched for the messages.
+pub fn require_right(tables: &Tables, tenant: u128, consumer: &str, group: Option<&str>, ids: &[u128]) -> Result<()> {
+    let owner = group.unwrap_or(consumer);
+    rights::require_group(owner)?;
+    for name in rights::consumed_only_as_others(tables, tenant, owner)? {
+        let Some(queue) = queue::find(tables, tenant, &name)? else { continue };
+        if group.is_some_and(|group| subscription::find(tables, queue.qid, group).is_none()) {
+            continue;
+        }
+        // Only ids of the oldest releases and those that queen has not made lack a tag, and their search reads every partition.
+        for &id in ids.iter().filter(|&&id| PartitionTag::of(id).is_some()) {
+            pgrx::check_for_interrupts!();
+            if find_message::in_queue(tables, queue.qid, id)?.is_some() {
+                rights::require_consume(&name, owner)?;
+            }
+        }
+    }
+    Ok(())
+}
 
 /// Returns whether a committed transaction, or this one, has stored a rival. Waits for nobody.
 pub fn is_marked(tables: &Tables, mark: Mark<'_>) -> bool {

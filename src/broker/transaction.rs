@@ -4,9 +4,10 @@
 use crate::broker::produce::pending::append_behind;
 use crate::broker::produce::push;
 use crate::broker::produce::timer::{self, Applied};
+use crate::broker::rights::caller;
 use crate::broker::settle::ack_batch::settle_all;
 use crate::broker::settle::acks;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::pg::rows::table::Tables;
 use crate::tables::subscription::QUEUE_MODE;
@@ -40,11 +41,14 @@ pub struct Undone {
     /// A short code for the reason of the rollback, such as `ack_rejected`.
     pub reason: &'static str,
     pub error: String,
+    /// The error to raise in place of an answer, if a service lacks a grant.
+    pub refusal: Option<Error>,
 }
 
 impl From<Error> for Undone {
     fn from(e: Error) -> Self {
-        Undone { reason: e.kind.verdict(), error: e.message }
+        let refusal = (e.kind == ErrorKind::PermissionDenied && caller::service().is_some()).then(|| e.clone());
+        Undone { reason: e.kind.verdict(), error: e.message, refusal }
     }
 }
 
@@ -58,7 +62,7 @@ pub fn run(
 ) -> std::result::Result<Vec<Done>, Undone> {
     attempt(|| run_operations(tenant, request, producer, interface)).map_err(|failure| match failure {
         Failure::Returned(undone) => undone,
-        Failure::Raised { message, .. } => Undone { reason: "db_error", error: message },
+        Failure::Raised { message, .. } => Undone { reason: "db_error", error: message, refusal: None },
     })
 }
 
@@ -116,7 +120,7 @@ fn run_operations(
             let transaction_id = names::cut(push.transaction_id.as_deref().unwrap_or_default(), 64);
             let error =
                 format!("QDUP transactionId \"{transaction_id}\" is already in its partition; transaction rolled back");
-            return Err(Undone { reason: "duplicate", error });
+            return Err(Undone { reason: "duplicate", error, refusal: None });
         }
         let pushed = Done::Pushed {
             queue: push.queue.into_owned(),
@@ -135,7 +139,7 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
     // Do not change the words "ack references unknown transactionId", because clients search for them in error texts.
     let unknown = if error == UNRESOLVABLE { "ack references unknown transactionId; " } else { "" };
     let error = format!("QTXN {unknown}ack of \"{transaction_id}\" was rejected: {error}; transaction rolled back");
-    Undone { reason: "ack_rejected", error }
+    Undone { reason: "ack_rejected", error, refusal: None }
 }
 
 /// Guesses the lease id for an acknowledgment that has none. An acknowledgment without a lease id applies to the

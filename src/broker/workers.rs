@@ -3,12 +3,13 @@
 use crate::broker::produce::cron::{self, Status};
 use crate::broker::produce::message::Push;
 use crate::broker::queues::declare_jobs::declare_rate;
+use crate::broker::rights::{self, Right};
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::cron::Schedule;
-use crate::tables::queue;
 use crate::tables::worker_claim::{self, Key, Stored};
+use crate::tables::{queue, worker_report};
 use queen_core::defaults::Rule;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::jobs::claims::{self, Claim, OUTRANKED_LOOK_INTERVAL};
@@ -56,6 +57,23 @@ impl Own {
         let now = clock::now();
         self.stored.claim.is_outranked(all, claims::heard_since(self.stored.reports, now), now)
     }
+}
+
+/// A report replaces the last one of its name and group, which services with different queues may share.
+pub fn require_right_to_report(
+    tables: &Tables,
+    tenant: u128,
+    worker: &str,
+    group: &str,
+    queues: &[&str],
+) -> Result<()> {
+    queues.iter().try_for_each(|queue| rights::require_consume(queue, group))?;
+    if rights::require_group(group)?.is_some() {
+        for queue in worker_report::queues_if_alive(tables, tenant, worker, group) {
+            rights::require_by_id("worker", &[Right::Consume], &queue, Some(group))?;
+        }
+    }
+    Ok(())
 }
 
 /// Declares a schedule for its next runs, unless a newer version holds. Also returns the time of its next run.

@@ -3,22 +3,27 @@
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Key, Visibility, eq};
-use crate::pg::rows::table::Tables;
+use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
-use queen_core::options::QueueOptions;
+use crate::tables::queue::Queue;
+use queen_core::rights;
 
 /// The values that the options of a queue must have. `None` stands for any.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct QueueFilter {
     pub namespace: Option<String>,
     pub task: Option<String>,
+    /// For a service, the patterns of the queues that it may consume, one in each line.
+    pub names: Option<String>,
 }
 
 impl QueueFilter {
-    pub fn matches(&self, options: &QueueOptions) -> bool {
+    pub fn matches(&self, Queue { name, options, .. }: &Queue) -> bool {
         let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);
-        fits(&self.namespace, &options.namespace) && fits(&self.task, &options.task)
+        fits(&self.namespace, &options.namespace)
+            && fits(&self.task, &options.task)
+            && self.names.as_ref().is_none_or(|patterns| patterns.lines().any(|pattern| rights::matches(pattern, name)))
     }
 }
 
@@ -27,6 +32,10 @@ pub struct Poll {
     pub at: i64,
     /// Queues with a higher id did not exist yet.
     pub newest_qid: i64,
+}
+
+fn position_of_names(table: &Table) -> Option<usize> {
+    table.position_of("queue_names", pgrx::pg_sys::TEXTOID)
 }
 
 fn keys(tenant: u128, group: &str, dropped_qid: i64) -> [Key<'_>; 3] {
@@ -40,7 +49,8 @@ pub fn of_group(tables: &Tables, tenant: u128, group: &str) -> Vec<Poll> {
     let next = || {
         let row = scan.forward()?;
         let [namespace, task] = [3, 4].map(|column| row.opt_text(column).map(str::to_owned));
-        Some(Poll { filter: QueueFilter { namespace, task }, at: row.int8(5), newest_qid: row.int8(6) })
+        let names = position_of_names(&table).and_then(|column| row.opt_text(column)).map(str::to_owned);
+        Some(Poll { filter: QueueFilter { namespace, task, names }, at: row.int8(5), newest_qid: row.int8(6) })
     };
     std::iter::from_fn(next).collect()
 }
@@ -52,13 +62,18 @@ pub fn insert(tables: &Tables, tenant: u128, group: &str, poll: &Poll) {
 fn insert_row(tables: &Tables, keys: [Key<'_>; 3], Poll { filter, at, newest_qid }: &Poll) {
     let [tenant, group, dropped] = keys.map(|key| key.value);
     let [namespace, task] = [&filter.namespace, &filter.task].map(|text| Value::opt_text(text.as_deref()));
-    let row = [tenant, group, dropped, namespace, task, Value::Time(*at), Value::Int8(*newest_qid)];
-    tables.first_poll().borrow().insert(&row);
+    let mut row = vec![tenant, group, dropped, namespace, task, Value::Time(*at), Value::Int8(*newest_qid)];
+    let table = tables.first_poll().borrow();
+    if let Some((names, column)) = filter.names.as_deref().zip(position_of_names(&table)) {
+        row.resize(column, Value::Null);
+        row.push(Value::Text(names));
+    }
+    table.insert(&row);
 }
 
 pub fn note_drop(tables: &Tables, tenant: u128, group: &str, qid: i64) {
     if !was_dropped(tables, tenant, group, qid) {
-        let filter = QueueFilter { namespace: None, task: None };
+        let filter = QueueFilter { namespace: None, task: None, names: None };
         insert_row(tables, keys(tenant, group, qid), &Poll { filter, at: clock::now(), newest_qid: 0 });
     }
 }

@@ -41,6 +41,8 @@ pub fn insert(tenant: u128, flow_id: u128, settings: Settings<'_>, job: &LastJob
 }
 
 pub struct Kept {
+    /// The queue of its last job.
+    pub queue: String,
     /// Whether it has ended, or was cancelled whole.
     pub has_ended: bool,
     pub keeps_members: bool,
@@ -51,7 +53,7 @@ pub struct Kept {
 pub fn keep(tenant: u128, flow_id: u128) -> Option<Kept> {
     thread_local! {
         static KEEP: Prepared = const { Prepared::new(
-            "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members FROM queen.flow \
+            "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members, queue FROM queen.flow \
               WHERE flow_id = $2 AND tenant IS NOT DISTINCT FROM $1 FOR KEY SHARE",
         ) };
     }
@@ -59,6 +61,7 @@ pub fn keep(tenant: u128, flow_id: u128) -> Option<Kept> {
     KEEP.with(|keep| {
         keep.query("locking a flow", &values, |row| {
             Ok(Kept {
+                queue: row[4].value()?.unwrap_or_default(),
                 has_ended: row[1].value()? == Some(true),
                 group: row[2].value()?,
                 keeps_members: row[3].value()? == Some(true),

@@ -96,6 +96,16 @@ pub fn times(tables: &Tables, tenant: u128, name: &str, group: &str) -> Option<(
     rows.max_by_key(|row| row.seen_at).map(|row| (row.started_at, row.seen_at))
 }
 
+/// Returns the queues in the last report of a worker, or none if it has stopped or is silent.
+pub fn queues_if_alive(tables: &Tables, tenant: u128, name: &str, group: &str) -> Vec<String> {
+    let table = tables.worker_report().borrow();
+    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
+    let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
+    let rows = std::iter::from_fn(|| scan.forward().map(|row| (Stored::of(&row), row.text(9).to_owned())));
+    let last = rows.max_by_key(|(row, _)| row.seen_at).filter(|(row, _)| row.is_alive(clock::now()));
+    last.map(|(_, queues)| queues.lines().map(str::to_owned).collect()).unwrap_or_default()
+}
+
 /// Silence counts only from `heard_since` on, because after an outage all workers seem silent.
 pub fn able(tables: &Tables, tenant: u128, heard_since: i64) -> Vec<Able> {
     let (table, now) = (tables.worker_report().borrow(), clock::now());

@@ -29,6 +29,7 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
     ("dlq_move_all", "is called and judged in ledgers/operator.rs"),
     ("unblock_keys", "is a part of dlq_discard, and no role may call it"),
     ("report_worker", "is called and judged in deployments.rs"),
+    ("grant revoke", "is called and judged in rights.rs"),
     ("cancel_after", "limits the logins of a router, and no role may call it"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
     ("dlq_record_reveal", "reads, and at most adds to the audit log"),

@@ -13,6 +13,7 @@ mod neighbours;
 mod options;
 mod random;
 mod reference;
+mod rights;
 mod runner;
 mod themes;
 mod time;
@@ -109,6 +110,17 @@ fn groups_affect_each_other_without_either_of_the_options() {
         let found = (0..8).find_map(|seed| first_difference(&cluster, seed, protection)).expect("a difference");
         println!("{protection:?}: {}", found.rsplit("\n\n").next().unwrap_or_default());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_can_do_exactly_what_is_granted() {
+    let cluster = start_cluster();
+    let fixed_seeds = if queen_tests::is_long() { 40 } else { 2 };
+    let mut refused_acks = 0;
+    for seed in selected_seeds().unwrap_or((0..fixed_seeds).collect()) {
+        refused_acks += rights::play(&cluster, seed).await;
+    }
+    assert!(refused_acks > 0 || selected_seeds().is_some(), "no lease has outlasted its grant");
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod encryption;
 mod recorded;
 mod roles;
 mod search_path;
+mod services;
 mod surface;
 mod tenant;
 

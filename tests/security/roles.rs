@@ -202,7 +202,7 @@ async fn only_the_six_roles_have_rights_and_none_can_grant_them() {
           CROSS JOIN aclexplode(acl) a
           WHERE a.grantee <> a.grantor
             AND (a.is_grantable OR a.privilege_type NOT IN ('EXECUTE', 'SELECT', 'USAGE')
-                 OR a.grantee::regrole::text NOT IN ('queen_producer', 'queen_consumer', 'queen_viewer', 'queen_operator', 'queen_admin', 'queen_sidecar'))",
+                 OR a.grantee::regrole::text NOT IN ('queen_producer', 'queen_consumer', 'queen_viewer', 'queen_operator', 'queen_admin', 'queen_sidecar', 'queen_service'))",
     )
     .await;
     assert_eq!(unexpected, "");
@@ -212,7 +212,7 @@ async fn only_the_six_roles_have_rights_and_none_can_grant_them() {
            FROM pg_roles WHERE rolname LIKE 'queen\\_%'",
     )
     .await;
-    assert_eq!(roles, "6|f");
+    assert_eq!(roles, "7|f", "the six for all queues, and queen_service");
 }
 
 #[tokio::test]

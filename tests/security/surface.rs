@@ -52,7 +52,7 @@ const SURFACE: &str = r#"
         UNION ALL
         SELECT format('role %s%s', r.rolname, (SELECT ' IN ' || string_agg(m.roleid::regrole::text, ' ' ORDER BY m.roleid::regrole::text)
                                                 FROM pg_auth_members m WHERE m.member = r.oid)), NULL, NULL
-          FROM pg_roles r WHERE r.rolname IN ('queen_producer', 'queen_consumer', 'queen_viewer', 'queen_operator', 'queen_admin', 'queen_sidecar'))
+          FROM pg_roles r WHERE r.rolname IN ('queen_producer', 'queen_consumer', 'queen_viewer', 'queen_operator', 'queen_admin', 'queen_sidecar', 'queen_service'))
     SELECT line.text || coalesce(' TO ' || r.names, '')
       FROM line LEFT JOIN roles r ON r.classid = line.classid AND r.objid = line.objid
      ORDER BY (line.text || coalesce(' TO ' || r.names, '')) COLLATE "C"

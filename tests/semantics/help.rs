@@ -45,7 +45,7 @@ async fn help_describes_a_function_with_arguments_example_and_roles() {
             text.contains("\n) returns push_result\n") && text.contains("\nExample: SELECT * FROM queen.push("),
             "{text}"
         );
-        assert!(text.ends_with("\nRoles: queen_producer"), "{text}");
+        assert!(text.ends_with("\nRoles: queen_producer, queen_service"), "{text}");
     }
     assert!(db.rows("SELECT queen.help('wait')").await.starts_with("CALL queen.wait(\n"));
     assert!(db.rows("SELECT queen.help('queues')").await.contains("\n    pending "));

@@ -51,6 +51,19 @@ async fn shards_keep_their_placements_and_a_router_is_replaced() {
         router.run(&format!("SELECT queen.push('{queue}', '1')")).await;
     }
 
+    // The shards would not know that the router's client is a service.
+    setup.router.create_login("billing", &["queen_service"]);
+    let open = "SELECT string_agg(proname, ' ' ORDER BY proname) FROM pg_proc p JOIN queen_shards.rule r ON r.name = proname
+                 WHERE pronamespace = 'queen'::regnamespace AND kind <> 'refused' AND has_function_privilege('billing', p.oid, 'EXECUTE')";
+    assert_eq!(router.one(open).await, "current_tenant help");
+    for (sql, state) in [
+        ("SET ROLE billing; SELECT queen.push('placed', '2')", "42501"),
+        ("SELECT queen.grant('push', 'placed', 'billing')", "0A000"),
+        ("SELECT queen.limit_to('billing')", "0A000"),
+    ] {
+        assert_eq!(crate::error_of(&router, sql).await.0, state, "{sql}");
+    }
+
     // Creating queen_shards anew keeps the placement of the queues that exist.
     for shard in &setup.shards {
         shard.psql(DATABASE, "DROP EXTENSION queen_shards CASCADE");

@@ -75,9 +75,10 @@ pub fn each_statement_ends_its_finding() {
     paste(&cluster, ODD, &insert);
     assert_eq!(cluster.psql(ODD, "SELECT sum(messages) FROM queen.queues"), "1", "the event reaches its reader");
 
-    cluster.psql(ODD, &format!("CREATE ROLE {name} LOGIN IN ROLE queen_producer"));
+    cluster.psql(ODD, &format!("CREATE ROLE {name} LOGIN IN ROLE queen_producer, queen_service"));
     let copies = format!(
         r#"SET standard_conforming_strings = on;
+           SELECT queen.grant('push', '{queue}', '{queue}');
            SELECT queen.configure('{queue}.new.failed'), queen.configure('{queue}.new', '{{"deadLetterTo": ".failed"}}');"#
     );
     paste(&cluster, ODD, &copies);

@@ -11,6 +11,7 @@ from job_checks import JOB_CHECKS
 from questions import answer, each_question
 from stored_blocks import check_blocks
 from stored_defaults import check_defaults
+from stored_grants import check_grants
 from stored_groups import check_ignored, check_starts
 from stored_outcomes import check_kept_flow, check_outcomes
 from undumped import check_undumped
@@ -221,6 +222,8 @@ def steps(db, facts):
 
     for job_check in JOB_CHECKS if "jobs" in facts else []:
         yield job_check.__name__.replace("_", " "), partial(check_jobs, job_check)
+    if "grants" in facts:
+        yield "a service keeps its grants", partial(check_grants, db)
     if "blocks" in facts:
         yield "blocked keys keep their order", partial(check_blocks, db)
     if "starts" in facts:

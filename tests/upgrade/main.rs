@@ -9,6 +9,7 @@ mod markdown;
 mod mismatch;
 mod postgres;
 mod programs;
+mod services;
 mod single_grants;
 mod stored;
 mod update;

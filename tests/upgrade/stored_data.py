@@ -11,6 +11,7 @@ from psycopg.types.json import Jsonb
 from questions import answer, each_question
 from stored_blocks import fill_blocks
 from stored_defaults import fill_defaults
+from stored_grants import fill_grants
 from stored_groups import fill_starts
 from stored_jobs import fill_jobs
 from stored_outcomes import fill_kept_flow, fill_outcomes
@@ -255,6 +256,8 @@ def fill(options):
         # First, because they run housekeeping.
         fill_kept_flow(db, facts)
         fill_starts(db, facts)
+    if db.has("has_privilege"):
+        fill_grants(db, facts)
     fill_messages(db, facts)
     fill_dead_letters(db, facts)
     fill_newer_features(db, facts)

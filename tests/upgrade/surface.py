@@ -6,6 +6,7 @@ import sys
 from database import Database
 
 ROLES = ["queen_admin", "queen_consumer", "queen_operator", "queen_producer", "queen_sidecar", "queen_viewer"]
+ROLES += ["queen_service"]
 COLUMNS = (
     "(SELECT jsonb_agg(jsonb_build_object('name', attname, 'type', format_type(atttypid, atttypmod)) ORDER BY attnum) "
     "FROM pg_attribute WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped)"

@@ -54,6 +54,7 @@ const RULES: [Rules; 5] = [
             &["broker::outcomes"],
             &["broker::storage"],
             &["broker::position"],
+            &["broker::rights"],
             &["tables"],
             &["settings"],
             &["pg"],

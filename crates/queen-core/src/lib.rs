@@ -32,6 +32,7 @@ pub mod priority;
 pub mod rate_limit;
 pub mod replay;
 pub mod request;
+pub mod rights;
 pub mod scan_start;
 pub mod secrets;
 pub mod seen_transactions;

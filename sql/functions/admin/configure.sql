@@ -16,6 +16,8 @@
 -- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
 -- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
 --
+-- A service needs the right declare, and may merge only the options that workers set: see docs/reference/rights.md.
+--
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
 --   options  A JSON object such as {"leaseTime": 120}. See docs/reference/options.md#queue-options.
@@ -35,4 +37,4 @@ CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode tex
     AS 'MODULE_PATHNAME', 'queen_configure';
 
 REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar, queen_service;

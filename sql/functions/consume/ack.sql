@@ -63,4 +63,4 @@ CREATE FUNCTION queen.ack(
     AS 'MODULE_PATHNAME', 'queen_ack';
 
 REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer, queen_service;

@@ -28,4 +28,4 @@ CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAUL
     AS 'MODULE_PATHNAME', 'queen_ack_batch';
 
 REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer, queen_service;

@@ -16,4 +16,4 @@ CREATE FUNCTION queen.ack_lease(lease_id uuid)
     AS 'MODULE_PATHNAME', 'queen_ack_lease';
 
 REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer, queen_service;

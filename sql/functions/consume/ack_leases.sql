@@ -20,4 +20,4 @@ CREATE FUNCTION queen.ack_leases(lease_ids uuid[])
     AS 'MODULE_PATHNAME', 'queen_ack_leases';
 
 REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.ack_leases(uuid[]) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_leases(uuid[]) TO queen_consumer, queen_service;

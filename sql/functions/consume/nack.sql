@@ -44,4 +44,4 @@ CREATE FUNCTION queen.nack(
     AS 'MODULE_PATHNAME', 'queen_nack';
 
 REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer, queen_service;

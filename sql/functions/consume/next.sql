@@ -51,4 +51,4 @@ CREATE PROCEDURE queen.next(
     AS 'MODULE_PATHNAME', 'queen_next';
 
 REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;
-GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
+GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer, queen_service;

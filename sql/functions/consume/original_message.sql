@@ -21,4 +21,4 @@ CREATE FUNCTION queen.original_message(partition_id uuid, "offset" bigint)
     AS 'MODULE_PATHNAME', 'queen_original_message';
 
 REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.original_message(uuid, bigint) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.original_message(uuid, bigint) TO queen_consumer, queen_service;

@@ -40,4 +40,4 @@ CREATE FUNCTION queen.pop_each(
     AS 'MODULE_PATHNAME', 'queen_pop_each';
 
 REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer, queen_service;

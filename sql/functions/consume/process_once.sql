@@ -28,4 +28,4 @@ CREATE FUNCTION queen.process_once(consumer text, message_id uuid, consumer_grou
     AS 'MODULE_PATHNAME', 'queen_process_once';
 
 REVOKE ALL ON FUNCTION queen.process_once(text, uuid, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar, queen_service;

@@ -18,4 +18,4 @@ CREATE FUNCTION queen.release(lease_id uuid)
     AS 'MODULE_PATHNAME', 'queen_release';
 
 REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar, queen_service;

@@ -20,4 +20,4 @@ CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
     AS 'MODULE_PATHNAME', 'queen_renew_lease';
 
 REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar, queen_service;

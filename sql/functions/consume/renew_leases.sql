@@ -26,4 +26,4 @@ CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
     AS 'MODULE_PATHNAME', 'queen_renew_leases';
 
 REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer, queen_service;

@@ -36,4 +36,4 @@ CREATE PROCEDURE queen.wait(
     AS 'MODULE_PATHNAME', 'queen_wait';
 
 REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
-GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar, queen_service;

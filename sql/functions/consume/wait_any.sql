@@ -30,4 +30,4 @@ CREATE PROCEDURE queen.wait_any(
     AS 'MODULE_PATHNAME', 'queen_wait_any';
 
 REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
-GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar, queen_service;

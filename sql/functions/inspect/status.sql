@@ -213,6 +213,8 @@ BEGIN
           WHERE p.tenant = me AND p.namespace <> '' AND o.namespace = '' AND coalesce(p.task = split_part(q.name, '.', 2), true)
             AND q.name NOT LIKE '%.dead' AND q.name NOT IN (SELECT c.queue FROM copies c)
             AND NOT EXISTS (SELECT FROM queen.subscription s WHERE s.qid = q.qid AND s.name = p.consumer_group)
+            AND EXISTS (SELECT FROM string_to_table(coalesce(p.queue_names, '*'), chr(10)) n(pattern)
+                         WHERE n.pattern = q.name OR (right(n.pattern, 1) = '*' AND starts_with(q.name, left(n.pattern, -1))))
           GROUP BY q.name, p.namespace, o.task ORDER BY q.name LIMIT 10)
          UNION ALL
         SELECT warning, 0, 6, m.next_at, json_build_object(

@@ -22,4 +22,4 @@ CREATE FUNCTION queen.begin_once(consumer text, message_ids uuid[], consumer_gro
     AS 'MODULE_PATHNAME', 'queen_begin_once';
 
 REVOKE ALL ON FUNCTION queen.begin_once(text, uuid[], text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer, queen_service;

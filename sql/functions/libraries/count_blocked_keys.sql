@@ -19,4 +19,4 @@ CREATE FUNCTION queen.count_blocked_keys(queue text, consumer_group text DEFAULT
     AS 'MODULE_PATHNAME', 'queen_count_blocked_keys';
 
 REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.count_blocked_keys(text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.count_blocked_keys(text, text) TO queen_consumer, queen_service;

@@ -45,4 +45,4 @@ CREATE FUNCTION queen.declare_events(
     AS 'MODULE_PATHNAME', 'queen_declare_events';
 
 REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer, queen_service;

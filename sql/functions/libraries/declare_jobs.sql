@@ -41,4 +41,4 @@ CREATE FUNCTION queen.declare_jobs(queue text, consumer_group text DEFAULT '__QU
     AS 'MODULE_PATHNAME', 'queen_declare_jobs';
 
 REVOKE ALL ON FUNCTION queen.declare_jobs(text, text, jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.declare_jobs(text, text, jsonb) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.declare_jobs(text, text, jsonb) TO queen_admin, queen_service;

@@ -21,4 +21,4 @@ CREATE FUNCTION queen.fail_once(lease_id uuid, message_ids uuid[], failure json)
     AS 'MODULE_PATHNAME', 'queen_fail_once';
 
 REVOKE ALL ON FUNCTION queen.fail_once(uuid, uuid[], json) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer, queen_service;

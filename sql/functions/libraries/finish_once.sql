@@ -36,4 +36,4 @@ CREATE FUNCTION queen.finish_once(
     AS 'MODULE_PATHNAME', 'queen_finish_once';
 
 REVOKE ALL ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) TO queen_consumer, queen_service;

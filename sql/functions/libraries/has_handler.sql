@@ -21,4 +21,4 @@ CREATE FUNCTION queen.has_handler(queue text, consumer_group text, job_type text
     AS 'MODULE_PATHNAME', 'queen_has_handler';
 
 REVOKE ALL ON FUNCTION queen.has_handler(text, text, text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer, queen_service;

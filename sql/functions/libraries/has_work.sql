@@ -21,4 +21,4 @@ CREATE FUNCTION queen.has_work(queue text, consumer_group text DEFAULT NULL)
     AS 'MODULE_PATHNAME', 'queen_has_work';
 
 REVOKE ALL ON FUNCTION queen.has_work(text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer, queen_service;

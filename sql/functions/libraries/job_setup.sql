@@ -23,4 +23,4 @@ CREATE FUNCTION queen.job_setup(
     AS 'MODULE_PATHNAME', 'queen_job_setup';
 
 REVOKE ALL ON FUNCTION queen.job_setup(text, text, jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer, queen_service;

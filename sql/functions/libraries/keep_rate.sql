@@ -25,4 +25,4 @@ CREATE FUNCTION queen.keep_rate(worker text, is_start boolean, queue text, rate_
     AS 'MODULE_PATHNAME', 'queen_keep_rate';
 
 REVOKE ALL ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) TO queen_admin, queen_service;

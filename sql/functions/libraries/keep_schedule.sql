@@ -38,4 +38,4 @@ CREATE FUNCTION queen.keep_schedule(
     AS 'MODULE_PATHNAME', 'queen_keep_schedule';
 
 REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) TO queen_producer, queen_service;

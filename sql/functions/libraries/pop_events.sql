@@ -42,4 +42,4 @@ CREATE FUNCTION queen.pop_events(
     AS 'MODULE_PATHNAME', 'queen_pop_events';
 
 REVOKE ALL ON FUNCTION queen.pop_events(text, text, text, int, int) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer, queen_service;

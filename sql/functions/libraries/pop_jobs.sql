@@ -34,4 +34,4 @@ CREATE FUNCTION queen.pop_jobs(
     AS 'MODULE_PATHNAME', 'queen_pop_jobs';
 
 REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer, queen_service;

@@ -32,4 +32,4 @@ CREATE FUNCTION queen.refuse_job(
     AS 'MODULE_PATHNAME', 'queen_refuse_job';
 
 REVOKE ALL ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) TO queen_consumer, queen_service;

@@ -25,4 +25,4 @@ CREATE FUNCTION queen.report_worker(worker text, consumer_group text, queues tex
     AS 'MODULE_PATHNAME', 'queen_report_worker';
 
 REVOKE ALL ON FUNCTION queen.report_worker(text, text, text[], jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO queen_consumer, queen_service;

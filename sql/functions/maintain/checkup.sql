@@ -19,8 +19,9 @@
 -- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
 -- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last five kinds, an explicit 0 counts as a decision.
 --
--- Kinds for the queues of the current tenant:
+-- Kinds for the services and the queues of the current tenant:
 --
+-- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues.
 -- - no_retention: nothing deletes its messages.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
 -- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
@@ -226,6 +227,12 @@ BEGIN
              WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))
         SELECT f.kind, f.subject, f.harm, f.statement, false FROM finding f ORDER BY f.place, f.subject;
     END IF;
+
+    RETURN QUERY
+    SELECT 'wide_service', w.service,
+           'This service also has rights that reach all queues, and its grants do not limit those. After the statement, its calls '
+           'FAIL without a grant, and it loses all that the revoked roles allow, in every database.', w.statement, false
+      FROM queen.wide_services() w;
 
     RETURN QUERY
     SELECT f.kind, f.queue, f.harm,

@@ -13,4 +13,4 @@ CREATE FUNCTION queen.compatibility()
     AS 'MODULE_PATHNAME', 'queen_compatibility';
 
 REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;

@@ -17,4 +17,4 @@ CREATE FUNCTION queen.current_tenant()
     AS 'MODULE_PATHNAME', 'queen_current_tenant';
 
 REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;

@@ -17,4 +17,4 @@ CREATE FUNCTION queen.defaults(queue text DEFAULT NULL)
     AS 'MODULE_PATHNAME', 'queen_defaults';
 
 REVOKE ALL ON FUNCTION queen.defaults(text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.defaults(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.defaults(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;

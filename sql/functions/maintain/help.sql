@@ -95,4 +95,4 @@ END
 $$;
 
 REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;

@@ -22,4 +22,4 @@ CREATE FUNCTION queen.ack_with_result(lease_id uuid, transaction_id text, result
     AS 'MODULE_PATHNAME', 'queen_ack_with_result';
 
 REVOKE ALL ON FUNCTION queen.ack_with_result(uuid, text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.ack_with_result(uuid, text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_with_result(uuid, text, text) TO queen_consumer, queen_service;

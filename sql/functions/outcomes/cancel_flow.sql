@@ -26,4 +26,4 @@ CREATE FUNCTION queen.cancel_flow(
     AS 'MODULE_PATHNAME', 'queen_cancel_flow';
 
 REVOKE ALL ON FUNCTION queen.cancel_flow(uuid) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.cancel_flow(uuid) TO queen_producer, queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.cancel_flow(uuid) TO queen_producer, queen_operator, queen_sidecar, queen_service;

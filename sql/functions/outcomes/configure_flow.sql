@@ -23,4 +23,4 @@ CREATE FUNCTION queen.configure_flow(
     AS 'MODULE_PATHNAME', 'queen_configure_flow';
 
 REVOKE ALL ON FUNCTION queen.configure_flow(uuid, boolean, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.configure_flow(uuid, boolean, boolean) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.configure_flow(uuid, boolean, boolean) TO queen_producer, queen_service;

@@ -24,4 +24,4 @@ CREATE FUNCTION queen.flow_members(
     AS 'MODULE_PATHNAME', 'queen_flow_members';
 
 REVOKE ALL ON FUNCTION queen.flow_members(uuid, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.flow_members(uuid, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.flow_members(uuid, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;

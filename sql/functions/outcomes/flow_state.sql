@@ -12,17 +12,8 @@ CREATE FUNCTION queen.flow_state(id uuid)
     RETURNS TABLE (flow_id uuid, name text, queue text, parent_id uuid, state text, total bigint, unfinished bigint,
                    completed bigint, dead bigint, cancelled bigint, skipped bigint, expired bigint, settled bigint,
                    created_at timestamptz, sealed_at timestamptz, ended_at timestamptz)
-    LANGUAGE plpgsql VOLATILE SECURITY DEFINER ROWS 1
-    SET search_path = pg_catalog, pg_temp
-    SET jit = off
-    AS $$
-BEGIN
-    RETURN QUERY
-    SELECT f.flow_id, f.name, f.queue, f.parent_id, f.state, f.total, f.unfinished, f.completed, f.dead, f.cancelled, f.skipped,
-           f.expired, f.settled, f.created_at, f.sealed_at, f.ended_at
-      FROM queen.flows f WHERE f.flow_id = $1;
-END
-$$;
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_flow_state';
 
 REVOKE ALL ON FUNCTION queen.flow_state(uuid) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.flow_state(uuid) TO queen_producer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.flow_state(uuid) TO queen_producer, queen_viewer, queen_sidecar, queen_service;

@@ -40,4 +40,4 @@ CREATE FUNCTION queen.job_result(
     AS 'MODULE_PATHNAME', 'queen_job_result';
 
 REVOKE ALL ON FUNCTION queen.job_result(text, uuid, text, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.job_result(text, uuid, text, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.job_result(text, uuid, text, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;

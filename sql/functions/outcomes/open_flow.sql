@@ -34,4 +34,4 @@ CREATE FUNCTION queen.open_flow(
     AS 'MODULE_PATHNAME', 'queen_open_flow';
 
 REVOKE ALL ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) TO queen_producer, queen_service;

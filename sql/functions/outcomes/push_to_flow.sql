@@ -42,4 +42,4 @@ CREATE FUNCTION queen.push_to_flow(
     AS 'MODULE_PATHNAME', 'queen_push_to_flow';
 
 REVOKE ALL ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer, queen_service;

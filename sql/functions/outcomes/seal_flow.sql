@@ -17,4 +17,4 @@ CREATE FUNCTION queen.seal_flow(flow_id uuid)
     AS 'MODULE_PATHNAME', 'queen_seal_flow';
 
 REVOKE ALL ON FUNCTION queen.seal_flow(uuid) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.seal_flow(uuid) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.seal_flow(uuid) TO queen_producer, queen_service;

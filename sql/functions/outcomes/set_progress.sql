@@ -21,4 +21,4 @@ CREATE FUNCTION queen.set_progress(lease_id uuid, transaction_id text, progress 
     AS 'MODULE_PATHNAME', 'queen_set_progress';
 
 REVOKE ALL ON FUNCTION queen.set_progress(uuid, text, jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.set_progress(uuid, text, jsonb) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.set_progress(uuid, text, jsonb) TO queen_consumer, queen_sidecar, queen_service;

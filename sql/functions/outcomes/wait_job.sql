@@ -28,4 +28,4 @@ CREATE PROCEDURE queen.wait_job(
     AS 'MODULE_PATHNAME', 'queen_wait_job';
 
 REVOKE ALL ON PROCEDURE queen.wait_job(text, uuid, int, text, text) FROM PUBLIC;
-GRANT EXECUTE ON PROCEDURE queen.wait_job(text, uuid, int, text, text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.wait_job(text, uuid, int, text, text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;

@@ -36,4 +36,4 @@ CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DE
     AS 'MODULE_PATHNAME', 'queen_cancel';
 
 REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator, queen_sidecar, queen_service;

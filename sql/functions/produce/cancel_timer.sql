@@ -23,4 +23,4 @@ CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id te
     AS 'MODULE_PATHNAME', 'queen_cancel_timer';
 
 REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer, queen_service;

@@ -16,4 +16,4 @@ CREATE FUNCTION queen.flush()
     AS 'MODULE_PATHNAME', 'queen_flush';
 
 REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer, queen_service;

@@ -29,4 +29,4 @@ CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text
     AS 'MODULE_PATHNAME', 'queen_job_state';
 
 REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar, queen_service;

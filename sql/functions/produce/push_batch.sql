@@ -29,4 +29,4 @@ CREATE FUNCTION queen.push_batch(items json)
     AS 'MODULE_PATHNAME', 'queen_push_batch';
 
 REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer, queen_service;

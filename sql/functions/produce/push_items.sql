@@ -26,4 +26,4 @@ CREATE FUNCTION queen.push_items(items text)
     AS 'MODULE_PATHNAME', 'queen_push_items';
 
 REVOKE ALL ON FUNCTION queen.push_items(text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.push_items(text) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_items(text) TO queen_producer, queen_service;

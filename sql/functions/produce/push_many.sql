@@ -26,4 +26,4 @@ CREATE FUNCTION queen.push_many(
     AS 'MODULE_PATHNAME', 'queen_push_many';
 
 REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer, queen_service;

@@ -47,4 +47,4 @@ CREATE FUNCTION queen.schedule(
     AS 'MODULE_PATHNAME', 'queen_schedule';
 
 REVOKE ALL ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) TO queen_producer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) TO queen_producer, queen_sidecar, queen_service;

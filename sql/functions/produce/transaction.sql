@@ -27,4 +27,4 @@ CREATE FUNCTION queen.transaction(operations json)
     AS 'MODULE_PATHNAME', 'queen_transaction';
 
 REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer, queen_service;

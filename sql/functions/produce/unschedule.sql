@@ -18,4 +18,4 @@ CREATE FUNCTION queen.unschedule(queue text, name text)
     AS 'MODULE_PATHNAME', 'queen_unschedule';
 
 REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.unschedule(text, text) TO queen_producer, queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.unschedule(text, text) TO queen_producer, queen_operator, queen_sidecar, queen_service;

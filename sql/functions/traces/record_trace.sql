@@ -33,4 +33,4 @@ CREATE FUNCTION queen.record_trace(
     AS 'MODULE_PATHNAME', 'queen_record_trace';
 
 REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar, queen_service;

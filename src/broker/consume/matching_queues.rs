@@ -4,6 +4,7 @@
 
 use crate::broker::consume::choose_partitions::{Priority, Search};
 use crate::broker::groups::{activity, start};
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
@@ -84,7 +85,11 @@ impl Search<'_> {
     /// values. Each pop begins with a different queue, so that a busy queue does not delay the messages of other
     /// queues.
     pub fn matching(&mut self, tenant: u128, namespace: Option<&str>, task: Option<&str>) -> Result<()> {
-        let filter = QueueFilter { namespace: namespace.map(str::to_owned), task: task.map(str::to_owned) };
+        let filter = QueueFilter {
+            namespace: namespace.map(str::to_owned),
+            task: task.map(str::to_owned),
+            names: rights::require_group(self.group)?.map(|patterns| patterns.join("\n")),
+        };
         let key = (tenant, filter, self.group.to_owned(), self.new_since().is_some());
         let members = match cached(self.tables, &key) {
             Some(members) => members,
@@ -140,7 +145,7 @@ impl Search<'_> {
         let first_poll = start::begin_poll(self.tables, *tenant, self.group, filter, asked_at);
         let newest_qid = queue::newest(self.tables);
         let mut queues = queue::of_tenant(self.tables, *tenant)?;
-        queues.retain(|queue| filter.matches(&queue.options));
+        queues.retain(|queue| filter.matches(queue));
         let all = queues.len();
         let mut members = Vec::with_capacity(all);
         let mut contacts = 0;

@@ -66,6 +66,7 @@ impl Next {
             gather_ms,
             client_pops: false,
         };
+        wait.require_rights()?;
         let (mut to_complete, mut completed) = (self.lease, None);
         let mut complete = |tables: &Tables| -> Result<()> {
             if let Some(lease) = to_complete.take() {

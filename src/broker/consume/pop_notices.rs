@@ -2,6 +2,7 @@
 
 use crate::broker::consume::choose_partitions::Search;
 use crate::broker::position::Consumer;
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
@@ -37,7 +38,10 @@ pub fn explain_no_messages(tables: &Tables, search: &Search<'_>, tenant: u128, q
 /// Reports that a pop has created a queue, because the client may have misspelled the name of an existing queue.
 fn report_new_queue(tables: &Tables, tenant: u128, name: &str) {
     let others = queue::names(tables, tenant, MAX_COMPARED_QUEUES);
-    let similar = names::nearest(name, others.iter().map(String::as_str).filter(|other| *other != name));
+    let similar = names::nearest(
+        name,
+        others.iter().map(String::as_str).filter(|other| *other != name && rights::may_know(other)),
+    );
     let question = similar.map_or(String::new(), |similar| format!("; did you mean \"{}\"?", names::cut(similar, 64)));
     pgrx::notice!("queue \"{}\" did not exist, so this pop has created it{question}", names::cut(name, 64));
 }

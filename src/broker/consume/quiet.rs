@@ -5,6 +5,7 @@
 //! hint, which [`hint_times`] shows at once.
 
 use crate::broker::groups::activity;
+use crate::broker::rights;
 use crate::pg::process::clock;
 use crate::pg::rows::invalidation;
 use crate::pg::rows::table::Tables;
@@ -56,12 +57,16 @@ impl QuietGroup {
 /// The result of a check that has found the group quiet in all its queues.
 pub struct Quiet {
     pub groups: Vec<QuietGroup>,
-    /// The [`invalidation::list_generation`] before the check. It rises with each change of a queue and each drop of a
-    /// group, also by `COMMIT PREPARED`.
+    /// The [`Quiet::generation`] before the check.
     pub generation: u64,
 }
 
 impl Quiet {
+    /// Rises with each change of a queue, each drop of a group and each change of a service's rights, also by `COMMIT PREPARED`.
+    pub fn generation() -> u64 {
+        invalidation::list_generation() + rights::caller::service().map_or(0, |_| rights::generation())
+    }
+
     /// Returns when the next check is due.
     pub fn until(&self) -> i64 {
         self.groups.iter().map(|group| group.until).min().unwrap_or(i64::MIN)
@@ -71,7 +76,7 @@ impl Quiet {
     pub fn lasts(&self, end: i64) -> bool {
         clock::now().min(end) < self.until()
             && self.groups.iter().all(|group| hint_times::latest(group.gid) == Some(group.last_hint_at))
-            && invalidation::list_generation() == self.generation
+            && Self::generation() == self.generation
     }
 
     /// Records for the status that a consumer has waited until now.

@@ -5,11 +5,11 @@ use crate::broker::consume::quiet::{Quiet, QuietGroup};
 use crate::broker::consume::read::left_events;
 use crate::broker::due_work;
 use crate::broker::groups::{activity, start};
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::calls::procedure::Commits;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
-use crate::pg::rows::invalidation;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::waiters::{self, MAX_SLEEP_MS, UNREGISTERED_SLEEP_MS, Waiter};
 use crate::pg::shared::worker_times;
@@ -57,6 +57,11 @@ pub enum Popped<T> {
 }
 
 impl Wait {
+    /// Runs before each look at the queues, so that a revoke ends the wait.
+    pub fn require_rights(&self) -> Result<()> {
+        self.queues.iter().try_for_each(|queue| rights::require_consume(queue, &self.group))
+    }
+
     /// Calls `pop` whenever there may be messages, until it finds some or the time is up. `known_qid` saves a lookup,
     /// and may be outdated.
     pub fn until_popped<T>(
@@ -70,6 +75,7 @@ impl Wait {
         loop {
             let began = clock::now();
             let popped = commits.with_snapshot(|| {
+                self.require_rights()?;
                 let tables = Tables::default();
                 pop(&tables).inspect(|popped| {
                     for queue in self.queues.iter().filter(|_| matches!(popped, Popped::NoGroup)) {
@@ -128,7 +134,7 @@ impl Wait {
             }
             let mut may_gather = self.gather_ms > 0 && !waiter.was_woken_by_consumer();
             waiter.arm();
-            let generation = invalidation::list_generation();
+            let generation = Quiet::generation();
             let existing = commits.with_snapshot(|| self.check())?;
             let now = clock::steady();
             let mut ready: Vec<WatchedQueue> = existing.iter().filter(|queue| queue.is_ready).cloned().collect();
@@ -213,6 +219,7 @@ impl Wait {
 
     /// Returns when the group may find a message in each existing queue, and records that a consumer waits.
     fn check(&self) -> Result<Vec<WatchedQueue>> {
+        self.require_rights()?;
         let (tables, now) = (Tables::default(), clock::now());
         let end = self.end_by(now);
         // A consumer that leaves before a message is due must know that, to wake another one in its place.

@@ -1,6 +1,7 @@
 //! Cancels a flow whole: its last job, its members for all their groups, and the flows among them.
 
 use crate::broker::groups::subscribe;
+use crate::broker::rights;
 
 use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
@@ -62,6 +63,7 @@ impl Cancellation<'_> {
     fn close_flows(&mut self, top: &Found) -> Result<()> {
         let (tables, tenant, mut flows) = (self.tables, self.tenant, vec![top.clone()]);
         while let Some(Found { flow_id, queue, group, .. }) = flows.pop() {
+            rights::require_for_flow(&queue)?;
             flow::close(flow_id);
             if flow::cancel(tenant, &queue, Some(flow_id)) {
                 self.tally.changed += 1;
@@ -104,6 +106,7 @@ impl Cancellation<'_> {
 
     fn cancel_jobs(mut self) -> Result<Tally> {
         let (tables, tenant, actor) = (self.tables, self.tenant, settings::actor()?);
+        self.jobs.keys().try_for_each(|(queue, _)| rights::require_for_flow(queue))?;
         let mut offsets = BTreeMap::new();
         for ((queue, group), ids) in std::mem::take(&mut self.jobs) {
             self.shared.retain(|id| !ids.contains(id));

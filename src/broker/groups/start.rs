@@ -91,9 +91,7 @@ pub fn asked_since(tables: &Tables, queue: &Queue, group: &str) -> Option<i64> {
 
 fn requests(tables: &Tables, queue: &Queue, group: &str) -> impl Iterator<Item = Since> {
     let mut polls = first_poll::of_group(tables, queue.tenant, group);
-    polls.retain(|poll| {
-        poll.filter.matches(&queue.options) && !first_poll::was_dropped(tables, queue.tenant, group, queue.qid)
-    });
+    polls.retain(|poll| poll.filter.matches(queue) && !first_poll::was_dropped(tables, queue.tenant, group, queue.qid));
     let polled = polls.into_iter().map(|poll| Since { at: poll.at, precedes_queue: queue.qid > poll.newest_qid });
     polled.chain(first_wait::find(tables, queue.tenant, &queue.name, group))
 }
@@ -144,7 +142,7 @@ pub(super) fn forget_queue(tables: &Tables, queue: &Queue, group: &str) -> Resul
         return Ok(());
     }
     let mut queues = queue::of_tenant(tables, queue.tenant)?.into_iter().rev();
-    let reads_others = polls.iter().any(|poll| !poll.filter.matches(&queue.options));
+    let reads_others = polls.iter().any(|poll| !poll.filter.matches(queue));
     match reads_others || queues.any(|other| subscription::find(tables, other.qid, group).is_some()) {
         true => first_poll::note_drop(tables, queue.tenant, group, queue.qid),
         false => forget_polls(tables, queue.tenant, group),

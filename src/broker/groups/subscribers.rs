@@ -1,6 +1,7 @@
 //! Gives a group what its living subscribers claim. [`queen_core::events`] has the rules.
 
 use crate::broker::groups::{options, rebuild};
+use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::{clock, guc};
 use crate::pg::rows::table::Tables;
@@ -156,6 +157,8 @@ impl<'a> Caller<'a> {
             let message = "the subscriber's settings are invalid: rebuildOf must name another group";
             return Err(error(ErrorKind::InvalidOption, message).with_hint("Give the rebuild a new name."));
         }
+        // A rebuild receives the repairs that were made for its source.
+        subscriber.rebuild_of.iter().try_for_each(|source| rights::require_consume(self.queue, source))?;
         queue::lock_name(self.tables, self.tenant, self.queue);
         let is_new = self.find()?.is_none();
         let (queue, row) = options::lock(self.tables, self.tenant, self.queue, self.group, Start::All)?;

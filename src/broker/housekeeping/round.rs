@@ -28,8 +28,8 @@ use crate::tables::maintenance_bookmarks::{Bookmarks, LeftoverSearch, Pass};
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
-    group_replay, missed_count, queue, rate_window, refused_job, restored_table, stored_time, subscriber_claim,
-    worker_claim, worker_report,
+    group_replay, missed_count, queue, queue_grant, rate_window, refused_job, restored_table, stored_time,
+    subscriber_claim, worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -334,6 +334,7 @@ fn tidy_without_queues() -> i64 {
     worker_report::remove_old();
     worker_claim::remove_old();
     subscriber_claim::remove_old();
+    queue_grant::remove_orphans();
     reserve::refill();
     0
 }

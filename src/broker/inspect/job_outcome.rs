@@ -6,6 +6,7 @@ use crate::broker::outcomes::judge::{Judge, Place};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::{Readers, State};
 use crate::broker::produce::pending;
+use crate::broker::rights;
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message;
 use crate::error::Result;
@@ -26,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Reports the message to which a job's id leads. Without a group, the default one counts if the queue has it.
 pub fn for_producer(tables: &Tables, job: &Job, is_redacted: bool) -> Result<Report> {
     let evidence = Database::new(tables, job, Asker::Producer);
-    evidence.redacted_if(is_redacted, lifecycle::of_job(&evidence, &subject(job), Asker::Producer)?)
+    evidence.for_caller(is_redacted, lifecycle::of_job(&evidence, &subject(job), Asker::Producer)?)
 }
 
 pub fn for_flow(tables: &Tables, job: &Job) -> Result<Report> {
@@ -47,7 +48,7 @@ pub fn of_member(
     is_redacted: bool,
 ) -> Result<Report> {
     let evidence = Database::new(tables, member, Asker::Flow);
-    evidence.redacted_if(is_redacted, lifecycle::of_member(&evidence, &subject(member), replays, counted)?)
+    evidence.for_caller(is_redacted, lifecycle::of_member(&evidence, &subject(member), replays, counted)?)
 }
 
 fn subject(job: &Job) -> Subject {
@@ -58,23 +59,33 @@ struct Database<'a> {
     tables: &'a Tables,
     tenant: u128,
     asker: Asker,
-    visited_queues: RefCell<BTreeSet<String>>,
+    /// The queues and groups on the job's way.
+    visited: RefCell<BTreeSet<(String, Option<String>)>>,
 }
 
 impl<'a> Database<'a> {
     fn new(tables: &'a Tables, job: &Job, asker: Asker) -> Self {
-        Self { tables, tenant: job.tenant, asker, visited_queues: RefCell::default() }
+        Self {
+            tables,
+            tenant: job.tenant,
+            asker,
+            visited: RefCell::new([(job.queue.clone(), job.group.clone())].into()),
+        }
     }
 
     fn visit(&self, message: &Subject) -> Job {
         pgrx::check_for_interrupts!();
-        self.visited_queues.borrow_mut().insert(message.queue.clone());
+        self.visited.borrow_mut().insert((message.queue.clone(), message.group.clone()));
         Job::new(self.tenant, &message.queue, message.message_id, message.group.as_deref())
     }
 
-    /// Hides what any queue on the job's way hides in payloads.
-    fn redacted_if(&self, is_redacted: bool, mut report: Report) -> Result<Report> {
-        for name in self.visited_queues.borrow().iter().filter(|_| is_redacted) {
+    /// Refuses a service that may not read all of the job's way, and hides what any queue on it hides in payloads.
+    fn for_caller(&self, is_redacted: bool, mut report: Report) -> Result<Report> {
+        let visited = self.visited.borrow();
+        for (queue, group) in visited.iter() {
+            rights::require_by_id("message", rights::READ, queue, group.as_deref())?;
+        }
+        for name in visited.iter().map(|(queue, _)| queue).filter(|_| is_redacted).collect::<BTreeSet<_>>() {
             let Some(queue) = queue::find(self.tables, self.tenant, name)? else { continue };
             for text in [&mut report.result, &mut report.progress, &mut report.payload].into_iter().flatten() {
                 if let Some(redacted) = message_redaction::redacted(&queue, text, None) {
@@ -100,6 +111,7 @@ impl Evidence for Database<'_> {
     fn kept(&self, message: &Subject) -> Vec<(String, Report)> {
         let job = self.visit(message);
         let with_failure = |(group, kept): (String, KeptOutcome)| {
+            self.visited.borrow_mut().insert((job.queue.clone(), Some(group.clone())));
             let mut report = of_kept(kept);
             if report.death().is_some() {
                 let death = message_fate::death(job.tenant, &job.queue, job.message_id, Some(&group));

@@ -2,6 +2,7 @@
 
 use crate::broker::groups::subscribe;
 use crate::broker::outcomes::job_id::{self, Job, Replacements};
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
 use crate::tables::message_fate::{self, Event};
@@ -16,6 +17,7 @@ use queen_core::jobs::lifecycle::{Report, Traces};
 pub fn of(tables: &Tables, asked: &Job) -> Result<&'static str> {
     let visit = |job: &Job| {
         let name = job.one_group(tables)?;
+        rights::require_by_id("message", rights::READ, &job.queue, Some(&name))?;
         let report = Job { group: Some(name.clone()), ..job.clone() }.present(tables)?;
         let Some(queue) = queue::find(tables, job.tenant, &job.queue)? else {
             return Ok((report.job_state(Traces::default), report));

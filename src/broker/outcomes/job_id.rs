@@ -2,6 +2,7 @@
 //! replays and repairs. Every call that takes the id of a job follows [`Job::successor`].
 
 use super::lookout::Lookout;
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
 use crate::tables::message_fate::{self, Event};
@@ -108,6 +109,7 @@ pub fn resolve<T>(
 ) -> Result<T> {
     let mut job = asked.clone();
     loop {
+        rights::require_by_id("message", rights::READ, &job.queue, job.group.as_deref())?;
         let answer = visit(&job)?;
         match may_go_on(&answer)
             .then(|| job.successor(tables, asked.group.as_deref(), replacements))

@@ -12,6 +12,7 @@ pub mod ordered;
 pub mod parallel;
 pub mod progress;
 
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::commit::turn;
 use crate::pg::process::clock;
@@ -61,6 +62,15 @@ impl ConsumerRows {
         let Some(partition) = partition::by_pid(tables, pid) else { return Ok(None) };
         let queue = queue::by_qid(tables, partition.qid)?.filter(|queue| queue.tenant == tenant);
         Ok(queue.zip(subscription::by_gid(tables, gid)).map(|(queue, group)| Self { queue, partition, group }))
+    }
+
+    /// Like [`Self::find`], for the ids to which a client's lease has led. Refuses a service that may not consume there.
+    pub fn of_lease(tables: &Tables, tenant: u128, gid: i64, pid: i64) -> Result<Option<Self>> {
+        let found = Self::find(tables, tenant, gid, pid);
+        if let Ok(Some(rows)) = &found {
+            rights::require_for_lease(&rows.queue.name, &rows.group.name)?;
+        }
+        found
     }
 
     pub fn consumer<'a>(&'a self, tables: &'a Tables) -> Consumer<'a> {

@@ -1,6 +1,7 @@
 //! Opens and seals flows, and adds their members. `flows/counting.rs` ends them.
 
 use crate::broker::produce::message::Push;
+use crate::broker::rights;
 use crate::broker::storage::encryption;
 use crate::error::Error;
 use crate::error::{ErrorKind, Result, error};
@@ -48,7 +49,7 @@ pub fn seal(tenant: u128, flow_id: u128) -> Result<bool> {
 
 /// Turns options on, before the first member.
 pub fn configure(tables: &Tables, tenant: u128, flow_id: u128, options: Options) -> Result<()> {
-    flow::find(tenant, flow_id).ok_or_else(|| unknown(flow_id))?;
+    rights::require_for_flow(&flow::find(tenant, flow_id).ok_or_else(|| unknown(flow_id))?.queue)?;
     if flow::turn_on(flow_id, options) && watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, 1).is_empty() {
         return Ok(());
     }
@@ -57,7 +58,9 @@ pub fn configure(tables: &Tables, tenant: u128, flow_id: u128, options: Options)
 }
 
 fn keep(tenant: u128, flow_id: u128) -> Result<Kept> {
-    flow::keep(tenant, flow_id).ok_or_else(|| unknown(flow_id))
+    let kept = flow::keep(tenant, flow_id).ok_or_else(|| unknown(flow_id))?;
+    rights::require_for_flow(&kept.queue)?;
+    Ok(kept)
 }
 
 pub fn unknown(flow_id: u128) -> Error {
@@ -83,7 +86,7 @@ pub struct Joined {
 
 impl Joined {
     pub fn lock(tenant: u128, flow_id: u128) -> Result<Self> {
-        let Kept { has_ended, group, keeps_members } = keep(tenant, flow_id)?;
+        let Kept { has_ended, group, keeps_members, .. } = keep(tenant, flow_id)?;
         if has_ended {
             let problem =
                 format!("flow {} has finished or is cancelled, and takes no more members", id::format(flow_id));

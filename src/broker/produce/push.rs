@@ -4,6 +4,7 @@
 use crate::broker::produce::message::{Push, Pushed, UniqueUntil};
 use crate::broker::produce::pending::{self, Added};
 use crate::broker::produce::unique::{self, Caller};
+use crate::broker::rights;
 use crate::broker::storage::{encryption, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -89,6 +90,7 @@ pub fn push_now<'a>(
 /// Validates a client's message, and converts it to a [`Push`]. Every way to push or schedule a message begins here.
 pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface: Interface) -> Result<Push<'a>> {
     names::check_queue(&item.queue)?;
+    rights::require_push(&item.queue)?;
     names::check_partition(&item.partition)?;
     if let Some(transaction_id) = &item.transaction_id {
         names::check_transaction_id(transaction_id)?;

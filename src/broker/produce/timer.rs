@@ -10,6 +10,7 @@ use crate::broker::produce::cron::{self, Verdict};
 use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
 use crate::broker::produce::pending::count_duplicates;
 use crate::broker::produce::push::checked;
+use crate::broker::rights;
 use crate::broker::storage::encryption::{self, Opener};
 use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
@@ -274,6 +275,7 @@ fn apply_one(
         }
         None => {
             names::check_queue(&queue)?;
+            rights::require_push(&queue)?;
             names::check_timer_key(&key)?;
             if let Some(transaction_id) = &transaction_id {
                 names::check_transaction_id(transaction_id)?;

@@ -1,11 +1,11 @@
 //! Sets up a queue for a worker. [`queen_core::jobs::job_queue`] has the rules.
 
-use super::configure;
+use super::{configure, service_rights};
 use crate::broker::groups::options as group_options;
 use crate::broker::groups::subscribe;
 use crate::broker::position::parallel::least_option;
+use crate::broker::rights::caller;
 use crate::error::Result;
-use crate::pg::calls::privilege;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
@@ -131,9 +131,10 @@ pub fn before_pop(
     let mut found = find()?;
     if let Some(settings) = settings
         && found.as_ref().is_none_or(needs_worker)
-        && privilege::may_execute("declare_jobs")
+        && let Some(_caller) = caller::enter_as("declare_jobs")
+        && let settings = Settings::parse(settings)?
+        && service_rights::require_to_declare(name, group, &settings).is_ok()
     {
-        let settings = Settings::parse(settings)?;
         if group_options::try_lock(tables, tenant, name, group)? {
             declare(tables, tenant, name, group, &settings)?;
             found = find()?;

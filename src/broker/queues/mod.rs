@@ -3,3 +3,4 @@
 pub mod configure;
 pub mod declare_jobs;
 pub mod drop;
+pub mod service_rights;

@@ -5,6 +5,7 @@ use super::{ordered, parallel};
 use crate::broker::groups::activity;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
+use crate::broker::rights;
 use crate::broker::storage::find_message;
 use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
@@ -27,6 +28,8 @@ pub fn find(
 ) -> Result<std::result::Result<ConsumerRows, &'static str>> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(Err(NO_PARTITION)) };
     let group = subscription::find(tables, queue.qid, group).ok_or(NO_CONSUMER);
+    // The ack for a lease of a dropped group arrives here with the default group, and must get the usual answer.
+    rights::require_for_partition(&queue.name, group.as_ref().ok().map(|group| group.name.as_str()))?;
     Ok(group.map(|group| ConsumerRows { queue, partition, group }))
 }
 

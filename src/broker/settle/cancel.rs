@@ -9,6 +9,7 @@ use crate::broker::position::progress::State;
 use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::pending;
 use crate::broker::produce::timer::store_if_put_off;
+use crate::broker::rights::{self, Right};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -62,6 +63,7 @@ pub fn cancel(tables: &Tables, asked: &Job) -> Result<CancelResult> {
     })?;
     if result == CancelResult::Unknown
         && let Some(alias) = job_alias::find(tables, asked.tenant, asked.message_id).filter(|alias| alias.is_replaced())
+        && rights::may_know(&alias.queue)
     {
         pgrx::warning!(
             "nothing was cancelled, because a push with the same timer_key has replaced this message by {}",
@@ -72,6 +74,7 @@ pub fn cancel(tables: &Tables, asked: &Job) -> Result<CancelResult> {
 }
 
 fn cancel_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
+    rights::require_by_id("message", &[Right::Push], queue, None)?;
     if pending::contains(tenant, queue, message_id) {
         // Store the message instead of dropping it, because other groups must still get it.
         pending::append_all(TransactionPhase::Running)?;

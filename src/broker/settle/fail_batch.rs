@@ -28,7 +28,7 @@ pub fn file_all(tables: &Tables, tenant: u128, lease: u128, original_ids: &[u128
     // The renewal also locks all messages of the lease, in the usual order.
     for range in lease::renew(tables, tenant, &[lease], EXTENSION_SECONDS)?.into_iter().flatten() {
         let Some(gid) = position::holder_of(tables, range.pid, lease) else { continue };
-        if let Some(rows) = ConsumerRows::find(tables, tenant, gid, range.pid)? {
+        if let Some(rows) = ConsumerRows::of_lease(tables, tenant, gid, range.pid)? {
             file_range(&rows.consumer(tables), lease, &range, &mut unfiled, &ack)?;
         }
     }

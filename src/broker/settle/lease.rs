@@ -6,6 +6,7 @@ use super::last_lease::{self, LeasedFrom};
 use super::{ordered, parallel};
 use crate::broker::groups::activity;
 use crate::broker::position::{self, Consumer, ConsumerRows};
+use crate::broker::rights;
 use crate::broker::storage::delivery_hints;
 use crate::broker::storage::partitions::partition_of;
 use crate::error::{Error, ErrorKind, Result, error};
@@ -37,7 +38,9 @@ pub fn settle_by_lease(
     };
     let holder = lease.and_then(|lease| group_of(tables, partition.pid, lease));
     let former = || subscription::find(tables, queue.qid, &acks::former_holder(tables, lease?)?);
-    let result = match &holder.or_else(former).or_else(|| subscription::find(tables, queue.qid, QUEUE_MODE)) {
+    let group = holder.or_else(former).or_else(|| subscription::find(tables, queue.qid, QUEUE_MODE));
+    rights::require_for_partition(&queue.name, group.as_ref().map(|group| group.name.as_str()))?;
+    let result = match &group {
         Some(group) => acks::apply_one(&Consumer { tables, queue: &queue, partition: &partition, group }, lease, ack)?,
         None => refused(acks::NO_CONSUMER),
     };
@@ -70,7 +73,7 @@ pub fn blame_lease(result: AckResult) -> AckResult {
 pub fn settle_in_lease(tables: &Tables, tenant: u128, lease: u128, ack: Ack<'_>) -> Result<AckResult> {
     let mut candidates = Vec::new();
     for (gid, pid) in position::of_lease(tables, lease) {
-        candidates.extend(ConsumerRows::find(tables, tenant, gid, pid)?);
+        candidates.extend(ConsumerRows::of_lease(tables, tenant, gid, pid)?);
     }
     let mut with_message = Vec::new();
     for rows in candidates.iter().filter(|_| candidates.len() > 1) {
@@ -111,7 +114,7 @@ pub fn find_message(
 ) -> Result<Option<(ConsumerRows, i64)>> {
     let mut found = Vec::new();
     for (gid, pid) in position::of_lease(tables, lease) {
-        if let Some(rows) = ConsumerRows::find(tables, tenant, gid, pid)?
+        if let Some(rows) = ConsumerRows::of_lease(tables, tenant, gid, pid)?
             && let Some(offset) = acks::find_leased(&rows.consumer(tables), lease, transaction_id)?
         {
             found.push((rows, offset));
@@ -131,7 +134,7 @@ fn with_cursor<T>(
     (gid, pid): (i64, i64),
     change: impl FnOnce(&Consumer<'_>, &Cursor) -> T,
 ) -> Result<Option<T>> {
-    let Some(rows) = ConsumerRows::find(tables, tenant, gid, pid)? else { return Ok(None) };
+    let Some(rows) = ConsumerRows::of_lease(tables, tenant, gid, pid)? else { return Ok(None) };
     let consumer = rows.consumer(tables);
     activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
     Ok(consumer.lock_ordered_lease(lease).map(|cursor| change(&consumer, &cursor)))

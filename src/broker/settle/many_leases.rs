@@ -5,6 +5,7 @@ use super::last_lease::{self, LeasedFrom};
 use super::{ordered, parallel};
 use crate::broker::groups::activity;
 use crate::broker::position::Consumer;
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
@@ -52,6 +53,7 @@ impl Completion<'_> {
             && let Some(row) = subscription::by_gid(self.tables, gid)
             && let Some(queue) = queue::by_qid(self.tables, row.qid)?.filter(|queue| queue.tenant == self.tenant)
         {
+            rights::require_for_lease(&queue.name, &row.name)?;
             activity::note_use(self.tables, &queue, gid);
             self.groups.insert(gid, Rc::new(Group { queue, row }));
         }

@@ -8,6 +8,7 @@ use crate::broker::outcomes::results;
 use crate::broker::position::blocked::Followers;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows};
+use crate::broker::rights;
 use crate::broker::storage::segment_cache::ClaimedSegment;
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::Result;
@@ -251,7 +252,7 @@ fn change_lease(
             if is_known || !(is_leased || is_kept()) {
                 continue;
             }
-            let Some(rows) = ConsumerRows::find(tables, tenant, delivery.gid, delivery.pid)? else { continue };
+            let Some(rows) = ConsumerRows::of_lease(tables, tenant, delivery.gid, delivery.pid)? else { continue };
             activity::note_use(tables, &rows.queue, rows.group.gid);
             match if is_leased { delivery::lock(tables, &delivery, if_locked) } else { Lock::Busy } {
                 Lock::Held => change(&rows.consumer(tables), &mut delivery),
@@ -281,7 +282,10 @@ pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Resu
 /// `false` if that takes more than deleting the row.
 pub(super) fn try_complete(tables: &Tables, tenant: u128, qid: i64, stored: &Delivery) -> Result<bool> {
     let queue = queue::by_qid(tables, qid)?.filter(|queue| {
-        queue.tenant == tenant && !has_limit(&queue.options) && !subscription::may_have_options(tables, stored.gid)
+        queue.tenant == tenant
+            && !has_limit(&queue.options)
+            && !subscription::may_have_options(tables, stored.gid)
+            && rights::may_settle(tables, &queue.name, stored.gid)
     });
     let Some(queue) = queue.filter(|_| delivery::delete_if_unchanged(tables, stored)) else { return Ok(false) };
     activity::note_use(tables, &queue, stored.gid);

@@ -2,6 +2,7 @@
 //! can write the same ones.
 
 use super::partitions::partition_of;
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
 use crate::tables::{dlq_event, segment, version_history};
@@ -41,7 +42,8 @@ pub fn of(tenant: u128, frame: &Frame<'_>, stored_at: i64) -> Original {
 
 /// Returns `None` if no message is stored there.
 pub fn at(tables: &Tables, tenant: u128, partition_id: u128, offset: i64) -> Result<Option<Original>> {
-    let Some((partition, _)) = partition_of(tables, tenant, partition_id)? else { return Ok(None) };
+    let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(None) };
+    rights::require_for_partition(&queue.name, None)?;
     let Some(stored) = segment::holding(tables, partition.pid, offset) else { return Ok(None) };
     Ok(Some(of(tenant, &stored.frame(offset)?.as_frame(), stored.created_at)))
 }

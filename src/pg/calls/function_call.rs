@@ -59,6 +59,12 @@ pub struct Call {
 }
 
 impl Call {
+    /// Returns the oid of the called function.
+    pub fn function(&self) -> pg_sys::Oid {
+        // SAFETY: PostgreSQL has looked the function up in the catalog, so `flinfo` is set.
+        unsafe { (*(*self.fcinfo).flinfo).fn_oid }
+    }
+
     pub fn arguments<'a, A: Arguments<'a>>(&'a self) -> Result<A> {
         // SAFETY: PostgreSQL passes `nargs` arguments, which live until the SQL function returns.
         let values = unsafe { (*self.fcinfo).args.as_slice((*self.fcinfo).nargs as usize) };

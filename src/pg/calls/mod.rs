@@ -6,6 +6,7 @@ pub mod json_path;
 pub mod optional_turn;
 pub mod privilege;
 pub mod procedure;
+pub mod roles;
 pub mod spi;
 pub mod worker;
 pub mod yielding;

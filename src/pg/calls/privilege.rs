@@ -4,8 +4,17 @@
 use pgrx::pg_sys;
 use std::ffi::CStr;
 
-/// Returns whether the current user may execute a function of the schema `queen`.
-pub fn may_execute(function: &str) -> bool {
+/// Returns the functions and procedures of the extension.
+pub fn functions() -> Vec<pg_sys::Oid> {
+    let statement = "SELECT d.objid FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid \
+                      WHERE d.refclassid = 'pg_extension'::regclass AND d.classid = 'pg_proc'::regclass \
+                        AND d.deptype = 'e' AND e.extname = 'queen'";
+    let rows = crate::pg::calls::spi::select("listing functions", statement, &[], |row| row[1].value::<pg_sys::Oid>());
+    rows.into_iter().flatten().collect()
+}
+
+/// Finds a function of the schema `queen`.
+pub fn function_named(function: &str) -> Option<pg_sys::Oid> {
     let oid = crate::pg::calls::spi::read_as_owner(|client| {
         client
             .select(
@@ -17,7 +26,12 @@ pub fn may_execute(function: &str) -> bool {
             .first()
             .get_one::<pg_sys::Oid>()
     });
-    let Ok(Some(oid)) = oid else { return false };
+    oid.ok().flatten()
+}
+
+/// Returns whether the current user may execute a function of the schema `queen`, be it only for some queues.
+pub fn may_execute(function: &str) -> bool {
+    let Some(oid) = function_named(function) else { return false };
     // SAFETY: checking a privilege only reads the catalog.
     unsafe {
         // PostgreSQL 16 has replaced `pg_proc_aclcheck` by `object_aclcheck`.
@@ -31,12 +45,13 @@ pub fn may_execute(function: &str) -> bool {
 }
 
 /// Returns whether `role` is the only source of the current user's right to execute `function`, which is a signature
-/// with its schema. The caller knows that the user has the right.
+/// with its schema. The caller knows that the user has the right for all queues, so the role of services does not count.
 pub fn may_execute_only_through(role: &str, function: &str) -> bool {
     // SAFETY: `GetUserId` only reads a variable of this backend.
     let user = unsafe { pg_sys::GetUserId() };
     let statement = "SELECT 1 FROM pg_proc p CROSS JOIN aclexplode(p.proacl) a \
                       WHERE p.oid = $1::regprocedure AND a.grantee IS DISTINCT FROM to_regrole($2)::oid \
+                        AND a.grantee NOT IN (SELECT s.role::oid FROM queen.service_role s) \
                         AND (a.grantee = 0 OR pg_has_role($3, a.grantee, 'USAGE'))";
     let args = [function.into(), role.into(), user.into()];
     crate::pg::calls::spi::select("checking a privilege", statement, &args, |_| Ok(())).is_empty()

@@ -1,8 +1,8 @@
-//! Tells all backends that queues, groups or the compatibility have changed, so that they clear their caches.
+//! Tells all backends that queues, groups, grants or the compatibility have changed, so that they clear their caches.
 #![allow(unsafe_code)]
 
 use crate::pg::process::database;
-use crate::pg::rows::table_layout::{COMPATIBLE_RELEASE, LAYOUTS, PARTITION, QUEUE, SUBSCRIPTION};
+use crate::pg::rows::table_layout::{COMPATIBLE_RELEASE, LAYOUTS, PARTITION, QUEUE, QUEUE_GRANT, SUBSCRIPTION};
 use pgrx::pg_sys::{self, Datum, Oid};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -50,10 +50,30 @@ pub fn compatibility_changed() {
     unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[COMPATIBLE_RELEASE].oid()) }
 }
 
+/// Counts how often this backend was notified that `queen.queue_grant` may have changed.
+static GRANTS_GENERATION: AtomicU64 = AtomicU64::new(0);
+
+/// Returns a number that rises after each commit that changed `queen.queue_grant`.
+pub fn grants_generation() -> u64 {
+    // SAFETY: processing invalidation messages is safe here, because PostgreSQL also does it whenever it locks a table.
+    unsafe { pg_sys::AcceptInvalidationMessages() };
+    GRANTS_GENERATION.load(Relaxed)
+}
+
+/// When this transaction commits, notifies every backend that `queen.queue_grant` has changed.
+pub fn grants_changed() {
+    GRANTS_GENERATION.fetch_add(1, Relaxed);
+    // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
+    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[QUEUE_GRANT].oid()) }
+}
+
 unsafe extern "C-unwind" fn on_relcache(_arg: Datum, relid: Oid) {
     let compatible_release = LAYOUTS[COMPATIBLE_RELEASE].known_oid();
     if relid == Oid::INVALID || [0, relid.to_u32()].contains(&compatible_release) {
         COMPATIBILITY_GENERATION.fetch_add(1, Relaxed);
+    }
+    if relid == Oid::INVALID || [0, relid.to_u32()].contains(&LAYOUTS[QUEUE_GRANT].known_oid()) {
+        GRANTS_GENERATION.fetch_add(1, Relaxed);
     }
     if relid.to_u32() == LAYOUTS[SUBSCRIPTION].known_oid() {
         CREATED_OR_DROPPED.fetch_add(1, Relaxed);

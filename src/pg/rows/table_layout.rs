@@ -3,7 +3,7 @@
 
 use pgrx::pg_sys::{self, Datum, Oid};
 use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8};
-use pgrx::pg_sys::{TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
+use pgrx::pg_sys::{REGROLEOID as ROLE, TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
 use std::cell::OnceCell;
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -96,6 +96,8 @@ layouts! {
         [INT8, INT8, TIME, INT8, INT8, UUID, INT4, INT4, INT4, TIME],
         [c"delivery_partition_idx", c"delivery_lease_idx"];
     compatible_release: [TEXT], [c"compatible_release_idx"];
+    queue_grant: [UUID, ROLE, TEXT, TEXT, TEXT], [c"queue_grant_pkey"];
+    service_role: [ROLE], [c"service_role_idx"];
     group_activity: [INT8, TIME], [c"group_activity_gid_at_idx"];
     first_wait: [UUID, TEXT, TEXT, TIME], [c"first_wait_group_idx"];
     failed_attempt: [INT8, INT8, INT8, TIME, INT8, TEXT, TEXT, TEXT], [c"failed_attempt_message_idx"];
@@ -131,11 +133,12 @@ layouts! {
     refused_job: [INT8, INT8, INT8, TIME, TIME, UUID], [c"refused_job_idx"];
 }
 
-/// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].
+/// Positions of the tables in [`LAYOUTS`] whose changes clear caches.
 pub const QUEUE: usize = Position::queue as usize;
 pub const PARTITION: usize = Position::partition as usize;
 pub const SUBSCRIPTION: usize = Position::subscription as usize;
 pub const COMPATIBLE_RELEASE: usize = Position::compatible_release as usize;
+pub const QUEUE_GRANT: usize = Position::queue_grant as usize;
 
 /// Clears the cached oids when the catalog `pg_class` changes, because the extension may have been created again.
 unsafe extern "C-unwind" fn forget_oids(_arg: Datum, _cache: std::ffi::c_int, _hash: u32) {

@@ -28,7 +28,7 @@ pub enum Defaults {
 const VERSIONS: &[(Defaults, &[Setting])] = &[(Defaults::V0_4, table::V0_4), (Defaults::V0_5, table::V0_5)];
 
 /// The end of the name of a queue that gets copies of dead letters, unless somebody has chosen another.
-pub(crate) const COPIES_SUFFIX: &str = ".dead";
+pub const COPIES_SUFFIX: &str = ".dead";
 
 impl Rule {
     /// Returns whether these defaults have the rule. `None` stands for the original ones, which have none.

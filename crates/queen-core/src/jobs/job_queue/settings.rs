@@ -12,7 +12,8 @@ pub struct Settings {
     pub(super) attempts: i32,
     /// Whether the worker keeps the order of each named partition.
     pub ordered: bool,
-    pub(super) dead_letter_to: Option<String>,
+    /// The queue or suffix that the worker names for the copies of dead letters.
+    pub dead_letter_to: Option<String>,
     pub(super) copies: bool,
     pub(super) keep_seconds: i32,
     pub(super) set_keep_seconds: Option<i32>,

@@ -1,0 +1,124 @@
+//! Checks the grants of a service. Every check passes for other callers. `docs/internals/rights.md` has the design.
+
+mod cache;
+pub mod caller;
+pub mod manage;
+
+use crate::error::Result;
+use crate::pg::calls::roles::{self, Role};
+use crate::pg::rows::invalidation;
+use crate::pg::rows::table::Tables;
+use crate::settings;
+use crate::tables::{queue, queue_grant, subscription};
+use cache::Cache;
+use queen_core::names;
+pub use queen_core::rights::Right;
+use queen_core::rights::{Grant, Need};
+use std::rc::Rc;
+
+/// Whoever produces or consumes a job may read its state and its result.
+pub const READ: &[Right] = &[Right::Consume, Right::Push];
+
+thread_local! {
+    static GRANTS: Cache<(Role, u128), Rc<[Grant]>> = const { Cache::new() };
+    static GROUP_NAMES: Cache<i64, Rc<str>> = const { Cache::new() };
+    static QUEUES_OF_OTHERS: Cache<(Role, u128, String), Vec<String>> = const { Cache::new() };
+}
+
+/// Returns a number that rises whenever the rights of a service may have changed.
+pub fn generation() -> u64 {
+    invalidation::grants_generation() + roles::generation()
+}
+
+fn grants_of(role: Role) -> Result<Rc<[Grant]>> {
+    let tenant = settings::tenant()?;
+    let read = || if caller::is_service(role) { queue_grant::of_role(tenant, role).into() } else { Rc::from([]) };
+    Ok(GRANTS.with(|known| known.get(generation(), (role, tenant), read)))
+}
+
+fn is_granted(role: Role, need: Need<'_>) -> Result<bool> {
+    Ok(grants_of(role)?.iter().any(|grant| need.is_met_by(grant)))
+}
+
+/// Returns the caller's role if it has none of the rights. Without a group, the right for any group is enough.
+fn lacking(rights: &[Right], queue: &str, group: Option<&str>) -> Result<Option<Role>> {
+    let Some(limit) = caller::limit() else { return Ok(None) };
+    for &right in rights {
+        if limit.except == Some(right) || is_granted(limit.role, Need::new(right, queue, group))? {
+            return Ok(None);
+        }
+    }
+    Ok(Some(limit.role))
+}
+
+/// Returns whether the caller may learn that a queue exists.
+pub fn may_know(queue: &str) -> bool {
+    matches!(lacking(&Right::ALL, queue, None), Ok(None))
+}
+
+/// Requires one of the rights, for names that the caller has passed. A refusal names the first right.
+pub fn require(rights: &[Right], queue: &str, group: Option<&str>) -> Result<()> {
+    let Some(role) = lacking(rights, queue, group)? else { return Ok(()) };
+    names::check_queue(queue)?;
+    Err(Need::new(rights[0], queue, group).refusal(&role.name()))
+}
+
+/// Like [`require`], for names to which the id of an `object` has led. A refusal hides them.
+pub fn require_by_id(object: &str, rights: &[Right], queue: &str, group: Option<&str>) -> Result<()> {
+    let Some(role) = lacking(rights, queue, group)? else { return Ok(()) };
+    Err(Need::new(rights[0], queue, group).refusal_by_id(&role.name(), object))
+}
+
+pub fn require_push(queue: &str) -> Result<()> {
+    require(&[Right::Push], queue, None)
+}
+
+pub fn require_consume(queue: &str, group: &str) -> Result<()> {
+    require(&[Right::Consume], queue, Some(group))
+}
+
+pub fn require_for_flow(queue: &str) -> Result<()> {
+    require_by_id("flow", &[Right::Push], queue, None)
+}
+
+pub fn require_for_partition(queue: &str, group: Option<&str>) -> Result<()> {
+    require_by_id("partition", &[Right::Consume], queue, group)
+}
+
+pub fn require_for_lease(queue: &str, group: &str) -> Result<()> {
+    require_by_id("lease", &[Right::Consume], queue, Some(group))
+}
+
+/// Returns whether the caller may settle for a group whose row it has not read. A group never changes its name.
+pub fn may_settle(tables: &Tables, queue: &str, gid: i64) -> bool {
+    caller::service().is_none() || {
+        let read = || subscription::by_gid(tables, gid).map(|group| group.name).unwrap_or_default().into();
+        let group = GROUP_NAMES.with(|known| known.get(generation(), gid, read));
+        require_for_lease(queue, &group).is_ok()
+    }
+}
+
+/// Returns the patterns of the queues that a service may consume as a group, or `None` for another caller. Refuses a
+/// service that has none.
+pub fn require_group(group: &str) -> Result<Option<Vec<String>>> {
+    let Some(role) = caller::service() else { return Ok(None) };
+    let need = Need { right: Right::Consume, queue: None, group: Some(group) };
+    let patterns: Vec<String> =
+        grants_of(role)?.iter().filter(|grant| need.is_met_by(grant)).map(|grant| grant.queue.clone()).collect();
+    if patterns.is_empty() { Err(need.refusal(&role.name())) } else { Ok(Some(patterns)) }
+}
+
+/// Returns the queues that a service may consume, but not as this group.
+pub fn consumed_only_as_others(tables: &Tables, tenant: u128, group: &str) -> Result<Vec<String>> {
+    let Some(role) = caller::service() else { return Ok(Vec::new()) };
+    let generation = generation() + invalidation::list_generation();
+    let grants = grants_of(role)?;
+    let may = |queue: &str, group: Option<&str>| {
+        grants.iter().any(|grant| Need::new(Right::Consume, queue, group).is_met_by(grant))
+    };
+    let read = || {
+        let all = queue::names(tables, tenant, usize::MAX).into_iter();
+        all.filter(|queue| may(queue, None) && !may(queue, Some(group))).collect()
+    };
+    Ok(QUEUES_OF_OTHERS.with(|known| known.get(generation, (role, tenant, group.to_owned()), read)))
+}

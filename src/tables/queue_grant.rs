@@ -1,0 +1,60 @@
+//! Reads and writes the grants of services, and knows which role stands for services.
+
+use crate::pg::calls::roles::Role;
+use crate::pg::calls::spi::{self, uuid};
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use queen_core::rights::{Grant, Right};
+
+/// Returns `queen_service`, and the role that had this name at the installation. A rename must not lift its limits.
+pub fn service_roles() -> Vec<Role> {
+    let tables = Tables::default();
+    let table = tables.service_role().borrow();
+    let mut scan = table.scan(0, &[], Visibility::CommittedNow);
+    let stored = std::iter::from_fn(|| scan.forward().map(|row| Role(row.int4(0) as u32)));
+    stored.chain(Role::named("queen_service")).collect()
+}
+
+/// Returns a role's own and inherited grants, as of the latest commit.
+pub fn of_role(tenant: u128, role: Role) -> Vec<Grant> {
+    let tables = Tables::default();
+    let table = tables.queue_grant().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    let mut grants = Vec::new();
+    while let Some(row) = scan.forward() {
+        if role.inherits(Role(row.int4(1) as u32))
+            && let Ok(right) = Right::parse(row.text(2))
+        {
+            grants.push(Grant { right, queue: row.text(3).to_owned(), group: row.text(4).to_owned() });
+        }
+    }
+    grants
+}
+
+pub fn has_any(tables: &Tables) -> bool {
+    tables.queue_grant().borrow().scan(0, &[], Visibility::CommittedNow).forward().is_some()
+}
+
+/// Returns the number of new rows. The table's trigger tells all backends.
+pub fn insert(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> i64 {
+    let statement = "INSERT INTO queen.queue_grant (tenant, role, privilege, queue, consumer_group, granted_by) \
+                     VALUES ($1, $2, $3, $4, $5, queen.actor()) ON CONFLICT DO NOTHING";
+    let args = [uuid(tenant).into(), role.oid().into(), right.as_str().into(), queue.into(), group.into()];
+    spi::execute("granting a right", statement, &args)
+}
+
+/// Deletes the rows with exactly these patterns, or with any group, and returns their number.
+pub fn delete(tenant: u128, role: Role, right: Right, queue: &str, group: Option<&str>) -> i64 {
+    let statement = "DELETE FROM queen.queue_grant WHERE tenant = $1 AND role = $2 AND privilege = $3 AND queue = $4 \
+                        AND consumer_group = coalesce($5, consumer_group)";
+    let args = [uuid(tenant).into(), role.oid().into(), right.as_str().into(), queue.into(), group.into()];
+    spi::execute("revoking a right", statement, &args)
+}
+
+/// Deletes the grants of dropped roles, long before PostgreSQL can give their numbers to others.
+pub fn remove_orphans() {
+    let statement = "DELETE FROM queen.queue_grant WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.queue_grant \
+                      WHERE role::text ~ '^[0-9]+$' FOR UPDATE SKIP LOCKED))";
+    spi::execute("forgetting dropped roles", statement, &[]);
+}

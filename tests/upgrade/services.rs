@@ -1,0 +1,34 @@
+//! The update brings the role `queen_service`, whose name a cluster may have used already.
+
+use crate::{UPDATE, database_of, releases, stderr};
+use queen_tests::Cluster;
+
+const PUSH: &str = "SELECT queen.push('q', '1')";
+
+#[test]
+fn the_update_creates_the_role_of_services_and_takes_nothing_from_a_namesake() {
+    let cluster = Cluster::start_plain();
+    let last = *releases().last().expect("a release");
+    for release in releases().into_iter().filter(|release| queen_tests::is_long() || *release == last) {
+        let database = database_of(&cluster, release);
+        cluster.psql(&database, UPDATE);
+        cluster.psql(&database, "CREATE ROLE app IN ROLE queen_service; SELECT queen.grant('push', 'q', 'app')");
+        cluster.psql(&database, &format!("SET ROLE app; {PUSH}"));
+        assert!(
+            stderr(&cluster.try_psql(&database, "SET ROLE app; SELECT queen.pop('q')")).contains("may not consume")
+        );
+        cluster.psql(&database, "DROP SCHEMA queen CASCADE; DROP ROLE app, queen_service");
+    }
+
+    let database = database_of(&cluster, last);
+    cluster.psql(
+        &database,
+        "CREATE ROLE queen_service LOGIN IN ROLE queen_producer; GRANT EXECUTE ON FUNCTION queen.pop TO queen_service",
+    );
+    assert!(stderr(&cluster.try_psql(&database, UPDATE)).contains("it needs the name of your role"));
+    let as_the_hint_says = "CREATE ROLE popper ROLE queen_service; GRANT EXECUTE ON FUNCTION queen.pop TO popper;
+                            REVOKE EXECUTE ON FUNCTION queen.pop FROM queen_service";
+    cluster.psql(&database, as_the_hint_says);
+    assert!(stderr(&cluster.try_psql(&database, UPDATE)).contains("WARNING:  queen uses the existing role"));
+    cluster.psql(&database, &format!("SET ROLE queen_service; {PUSH}; SELECT queen.pop('q')"));
+}
