@@ -5,7 +5,8 @@ use crate::api::cron::read_schedule;
 use crate::broker::flows::counting;
 use crate::broker::groups::subscribers;
 use crate::broker::inspect::has_work::has_unsettled;
-use crate::broker::rights::{self, Right};
+use crate::broker::queues::service_rights;
+use crate::broker::rights;
 use crate::broker::settle::lease;
 use crate::broker::settle::refusal::{self, Refusal};
 use crate::broker::workers;
@@ -170,7 +171,7 @@ arguments! {
 
 pub fn keep_rate(call: &Call, args: KeepRateArguments<'_>) -> Result<Datum> {
     let key = key(args.worker, args.queue, None)?;
-    rights::require(&[Right::Declare], args.queue, None)?;
+    service_rights::require_to_change(args.queue, None)?;
     let kept = workers::keep_rate(&Tables::default(), key, args.is_start, args.rate_limit, args.period_seconds)?;
     let mut rows = call.rows();
     rows.put(&[Value::Text(kept.status.as_str()), seconds(kept.again_in)]);

@@ -54,9 +54,12 @@ fn last_waits(tables: &Tables, tenant: u128, queue: &str) -> BTreeMap<String, i6
 
 /// Returns a group other than `group` that waits for the queue.
 pub fn other_group(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<String> {
+    waiting_groups(tables, tenant, queue).find(|name| name != group)
+}
+
+pub fn waiting_groups(tables: &Tables, tenant: u128, queue: &str) -> impl Iterator<Item = String> {
     let since = clock::now() - ABANDONED_AFTER;
-    let mut waits = last_waits(tables, tenant, queue).into_iter();
-    waits.find(|(name, last)| name != group && *last > since).map(|(name, _)| name)
+    last_waits(tables, tenant, queue).into_iter().filter(move |&(_, last)| last > since).map(|(name, _)| name)
 }
 
 /// Records a wait at the time `at`. For the first one, it records what `first` returns instead.

@@ -29,7 +29,7 @@ impl Change<'_> {
             );
         } else if !caller::is_service(self.role) {
             pgrx::warning!(
-                "role \"{name}\" is not a member of queen_service, and grants have an effect only for members"
+                "role \"{name}\" does not inherit from queen_service, and grants have an effect only for roles that do"
             );
         }
         for pattern in [self.queue].into_iter().chain(self.group) {

@@ -4,16 +4,16 @@ mod cache;
 pub mod caller;
 pub mod manage;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::pg::calls::roles::{self, Role};
 use crate::pg::rows::invalidation;
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::{queue, queue_grant, subscription};
 use cache::Cache;
-use queen_core::names;
 pub use queen_core::rights::Right;
 use queen_core::rights::{Grant, Need};
+use queen_core::{id, names};
 use std::rc::Rc;
 
 /// Whoever produces or consumes a job may read its state and its result.
@@ -60,13 +60,30 @@ pub fn may_know(queue: &str) -> bool {
 pub fn require(rights: &[Right], queue: &str, group: Option<&str>) -> Result<()> {
     let Some(role) = lacking(rights, queue, group)? else { return Ok(()) };
     names::check_queue(queue)?;
-    Err(Need::new(rights[0], queue, group).refusal(&role.name()))
+    Err(in_tenant(Need::new(rights[0], queue, group).refusal(&role.name())))
 }
 
 /// Like [`require`], for names to which the id of an `object` has led. A refusal hides them.
 pub fn require_by_id(object: &str, rights: &[Right], queue: &str, group: Option<&str>) -> Result<()> {
     let Some(role) = lacking(rights, queue, group)? else { return Ok(()) };
-    Err(Need::new(rights[0], queue, group).refusal_by_id(&role.name(), object))
+    Err(in_tenant(Need::new(rights[0], queue, group).refusal_by_id(&role.name(), object)))
+}
+
+/// Requires the right to change a queue for a group that the caller has not named. A refusal hides that name.
+pub fn require_to_declare_for(queue: &str, other_group: &str) -> Result<()> {
+    let Some(role) = lacking(&[Right::Declare], queue, Some(other_group))? else { return Ok(()) };
+    let mut refusal = Need::new(Right::Declare, queue, None).refusal(&role.name());
+    refusal.message.push_str(" for all groups that read it");
+    Err(in_tenant(refusal))
+}
+
+/// A grant belongs to a tenant, so the hint must choose the caller's.
+fn in_tenant(mut refusal: Error) -> Error {
+    if let Some(tenant) = settings::tenant().ok().filter(|&tenant| tenant != settings::DEFAULT_TENANT) {
+        let tenant = id::format(tenant);
+        refusal.hint = refusal.hint.map(|grant| format!("SET queen.tenant = '{tenant}'; {grant} RESET queen.tenant;"));
+    }
+    refusal
 }
 
 pub fn require_push(queue: &str) -> Result<()> {
@@ -105,7 +122,7 @@ pub fn require_group(group: &str) -> Result<Option<Vec<String>>> {
     let need = Need { right: Right::Consume, queue: None, group: Some(group) };
     let patterns: Vec<String> =
         grants_of(role)?.iter().filter(|grant| need.is_met_by(grant)).map(|grant| grant.queue.clone()).collect();
-    if patterns.is_empty() { Err(need.refusal(&role.name())) } else { Ok(Some(patterns)) }
+    if patterns.is_empty() { Err(in_tenant(need.refusal(&role.name()))) } else { Ok(Some(patterns)) }
 }
 
 /// Returns the queues that a service may consume, but not as this group.

@@ -11,7 +11,7 @@ const SERVICES: [(&str, &str, &str, &str); 6] = [
     ("other_queue", "push, consume, declare", "shop.other", "NULL"),
     ("other_group", "consume, declare", "shop.secret", "'guest'"),
     ("push", "push", "shop.secret", "NULL"),
-    ("declare", "declare", "shop.secret", "'owner'"),
+    ("declare", "declare", "shop.secret", "NULL"),
     ("consume", "consume", "shop.secret", "'owner'"),
 ];
 

@@ -195,3 +195,28 @@ async fn a_parallel_worker_can_tell_who_its_caller_is() {
     assert!(scene.allowed(&format!("EXPLAIN {call}")).await.contains("Gather"));
     assert_eq!(scene.allowed(call).await, scene.admin(call).await);
 }
+
+#[tokio::test]
+async fn a_grant_for_one_group_changes_a_queue_only_while_no_other_group_reads_it() {
+    let scene = Scene::new().await;
+    scene
+        .admin(
+            r#"SELECT queen.grant('declare', 'q', '<role>', 'a'), queen.configure('q', '{"deadLetterTo": "central"}')"#,
+        )
+        .await;
+    let declare = r#"SELECT queen.declare_jobs('q', 'a', '{"deadLetterTo": "central"}')"#;
+    scene.allowed(declare).await;
+    scene.admin("SELECT queen.pop('q', 'b')").await;
+    scene.admin(scene.refused(declare).await.hint().expect("a hint")).await;
+    scene.allowed(declare).await;
+}
+
+#[tokio::test]
+async fn the_hint_grants_in_the_tenant_of_the_service() {
+    let scene = Scene::new().await;
+    scene.admin("ALTER ROLE <role> SET queen.tenant = '11111111-1111-1111-1111-111111111111'").await;
+    let service = queen_tests::shared_cluster().client_as(&scene.database, &scene.role).await;
+    scene.admin(refusal(&service, PUSH).await.hint().expect("a hint")).await;
+    crate::rows(&service, PUSH).await;
+    scene.refused(PUSH).await;
+}
