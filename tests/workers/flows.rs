@@ -31,7 +31,7 @@ fn start(scene: &Scene<'_>, language: &str, lease: u32) -> Worker {
     let mut command = Command::new(program);
     command.arg(argument);
     let (host, port) = (scene.cluster.socket_dir().display(), scene.cluster.port());
-    let database = format!("postgresql:///{}?user=postgres&host={host}&port={port}", scene.database);
+    let database = format!("postgresql:///{}?user={}&host={host}&port={port}", scene.database, scene.login());
     scene.worker_of(command, json!({"database": database, "next": next, "lease": lease}))
 }
 

@@ -62,7 +62,7 @@ impl<'a> Ledger<'a> {
         let (host, port) = (cluster.socket_dir().display(), cluster.port());
         let defaults = json!({
             "form": self.form.name(), "group": "service", "batch": 9, "fault": "", "until_empty": false,
-            "pool_url": format!("postgresql:///{database}?user=postgres&host={host}&port={port}"),
+            "pool_url": format!("postgresql:///{database}?user={}&host={host}&port={port}", self.scene.login()),
             "pool_size": 4, "pool_timeout": 120,
         });
         self.scene.worker_of(command, with(defaults, settings))

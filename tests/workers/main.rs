@@ -17,6 +17,7 @@ mod order;
 mod process;
 mod queues;
 mod random_faults;
+mod rights;
 mod round_trips;
 mod router;
 #[path = "programs/flow.rs"]
@@ -175,6 +176,12 @@ fn main() -> ExitCode {
         unsettled_jobs_of_a_lost_shard_leave_room_for_others,
         a_worker_waits_for_a_shard_to_start_but_not_to_stop,
     }];
+    let rights = trials![Route::Direct; rights::{
+        a_worker_and_a_subscriber_fail_their_probes_until_they_may_consume,
+        a_revoke_fails_the_probe_until_the_next_grant_and_other_queues_go_on,
+        a_revoke_ends_no_lease_in_another_queue,
+        a_worker_takes_only_the_queues_that_it_may_not_declare_as_they_are,
+    }];
     let all = [
         network::trials(),
         typescript::trials(),
@@ -185,6 +192,8 @@ fn main() -> ExitCode {
         trials![Route::Router; blocked_keys::{single_events_wait_for_a_repair_and_a_rebuild_gets_the_same}],
         round_trips,
         trials![Route::Router; round_trips::{a_refusal_of_ack_leases_causes_no_warning}],
+        rights,
+        rights::select_wide(suite(Route::Wide)),
         outages,
         router::select(suite(Route::Router)),
     ];

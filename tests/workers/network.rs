@@ -2,6 +2,7 @@
 
 use crate::ledger::{Form, Ledger};
 use crate::process::Worker;
+use crate::rights::SERVICE;
 use crate::scene::{OTHER_BACKENDS, Scene, with};
 use crate::{LANGUAGES, Language, trial};
 use libtest_mimic::Trial;
@@ -62,7 +63,7 @@ pub fn trials() -> Vec<Trial> {
 
 impl Setup {
     fn subscriber(self, ledger: &Ledger<'_>, port: u16) -> Worker {
-        let mut url = format!("postgresql://postgres@127.0.0.1:{port}/{}", ledger.scene.database);
+        let mut url = format!("postgresql://{}@127.0.0.1:{port}/{}", ledger.scene.login(), ledger.scene.database);
         // The other drivers have no such options, or have them by default.
         if self.language.name == "python" {
             url.push_str("?connect_timeout=3&keepalives_idle=10&keepalives_interval=5&tcp_user_timeout=15000");
@@ -89,7 +90,7 @@ async fn start_pgbouncer(cluster: &Cluster, address: &str) -> (PgBouncer, Client
     let settings = format!(
         "listen_addr = {address}\nignore_startup_parameters = extra_float_digits\n\
          tcp_keepidle = 30\ntcp_keepintvl = 10\ntcp_keepcnt = 3\ntcp_user_timeout = 60000\n\
-         [databases]\n* = host={address} port={} user=postgres",
+         [databases]\n* = host={address} port={} user={SERVICE}",
         cluster.port()
     );
     let port = unused_port();
@@ -229,6 +230,6 @@ async fn a_worker_sets_keepalives_unless_they_are_chosen_or_pooled(setup: Setup)
     };
     assert_eq!(settings_through(&direct).await, "3 30 10 60000");
     assert_eq!(settings_through(&pooled).await, "");
-    session.run("ALTER ROLE postgres SET tcp_keepalives_idle = 900").await;
+    session.run(&format!("ALTER ROLE {SERVICE} SET tcp_keepalives_idle = 900")).await;
     assert_eq!(settings_through(&direct).await, "");
 }

@@ -158,7 +158,7 @@ async fn a_commit_whose_answer_is_lost_is_not_repeated(language: Language, form:
     session.run("SELECT pg_advisory_lock(4711)").await;
     ledger.push(ids).await;
     let relay = Relay::start(ledger.scene.cluster).await;
-    let pool_url = format!("postgresql://postgres@127.0.0.1:{}/{}", relay.port, ledger.scene.database);
+    let pool_url = format!("postgresql://{}@127.0.0.1:{}/{}", ledger.scene.login(), relay.port, ledger.scene.database);
     // With one attempt, a failure that the broker accepts is a dead letter.
     let mut worker = ledger.worker(json!({"pool_url": pool_url, "pool_size": 1, "attempts": 1, "concurrency": 1}));
     ledger.wait_for_inserts(ids, 1).await;

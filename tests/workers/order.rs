@@ -29,7 +29,8 @@ pub async fn a_login_with_queen_consumer_only_retries_a_job_before_the_next_one(
         scene.cluster.create_login("consumer", &["queen_consumer"]);
         scene.session.run(&format!("SET queen.default_parallel = '{parallel}'")).await;
         push_slow_failure(&scene, partition).await;
-        let mut worker = scene.worker(json!({"database": scene.url().replace("user=postgres", "user=consumer")}));
+        let mut worker =
+            scene.worker(json!({"database": scene.url().replace(&format!("user={}", scene.login()), "user=consumer")}));
         scene.settled().await;
         assert_eq!(history(&scene, partition), RETRIED_IN_ORDER);
         assert!(worker.warnings().iter().any(|line| line.contains("queen_admin")));

@@ -148,9 +148,9 @@ pub async fn completion_and_pop_share_a_statement_through_pgbouncer(language: La
     let (scene, port) = (Scene::new(language).await, unused_port());
     let mut statements = Statements::record(&scene).await;
     // No prepared statement outlasts its transaction.
-    let _pgbouncer =
-        PgBouncer::start_on(port, scene.cluster, scene.cluster.port(), "server_reset_query_always = 1").await;
-    let _subscriber = handle_one_key(&scene, json!({"database": url(&scene, "postgres", &port.to_string())})).await;
+    let settings = format!("server_reset_query_always = 1{}", scene.pooled_login());
+    let _pgbouncer = PgBouncer::start_on(port, scene.cluster, scene.cluster.port(), &settings).await;
+    let _subscriber = handle_one_key(&scene, json!({"database": url(&scene, scene.login(), &port.to_string())})).await;
     assert_one_statement_each(&statements.until_idle().await);
 }
 
@@ -244,7 +244,7 @@ pub async fn a_stop_during_a_pop_keeps_its_completion_and_leaves_no_lease(langua
 pub async fn a_completion_outlasts_a_connection_that_goes_silent(language: Language) {
     let scene = Scene::new(language).await;
     let (relay, _) = scene.relay().await;
-    let url = format!("postgresql://postgres@127.0.0.1:{}/{}", relay.port, scene.database);
+    let url = format!("postgresql://{}@127.0.0.1:{}/{}", scene.login(), relay.port, scene.database);
     scene.publish("one", "a1:gate a2").await;
     let _subscriber = scene.subscriber(json!({"database": url, "concurrency": 1, "lease": 60}));
     scene.event("start", "a1").await;

@@ -75,7 +75,10 @@ async fn check_lists(cases: Vec<String>) {
 /// How the workers of a case reach their queues.
 #[derive(Clone, Copy)]
 pub enum Route {
+    /// As a service with grants.
     Direct,
+    /// Directly, with the role `queen_admin`.
+    Wide,
     Router,
 }
 
@@ -84,6 +87,7 @@ impl Route {
     pub fn prefix(self) -> &'static str {
         match self {
             Self::Direct => "",
+            Self::Wide => "wide::",
             Self::Router => "router::",
         }
     }

@@ -58,7 +58,7 @@ pub struct Scene<'a> {
 impl<'a> Scene<'a> {
     pub async fn new(language: Language) -> Self {
         match language.route {
-            Route::Direct => Self::on(shared_cluster(), language).await,
+            Route::Direct | Route::Wide => Self::on(shared_cluster(), language).await,
             Route::Router => Self::on(&router::CLUSTER, language).await,
         }
     }
@@ -75,14 +75,14 @@ impl<'a> Scene<'a> {
     async fn create(cluster: &'a Cluster, second_server: &'a Cluster, language: Language) -> Self {
         let database = cluster.fresh_database().await;
         let shards = match language.route {
-            Route::Direct => Vec::new(),
+            Route::Direct | Route::Wide => Vec::new(),
             Route::Router => router::set_up(cluster, &database, [cluster, second_server]),
         };
         let folder = cluster.socket_dir().join(format!("workers-{database}"));
         std::fs::create_dir(&folder).unwrap();
         std::fs::write(folder.join("events"), "").unwrap();
         let session = Session::open(cluster, &database).await;
-        Self {
+        let scene = Self {
             language,
             cluster,
             session,
@@ -91,7 +91,9 @@ impl<'a> Scene<'a> {
             shards,
             events: RefCell::default(),
             bytes_read: Cell::new(0),
-        }
+        };
+        scene.create_login().await;
+        scene
     }
 
     pub async fn shard(&self, number: usize) -> Session {
@@ -101,7 +103,7 @@ impl<'a> Scene<'a> {
     /// Connects to the database whose tables hold [`QUEUE`].
     pub async fn storage(&self) -> Session {
         match self.language.route {
-            Route::Direct => Session::open(self.cluster, &self.database).await,
+            Route::Direct | Route::Wide => Session::open(self.cluster, &self.database).await,
             Route::Router => self.shard(1).await,
         }
     }
@@ -128,7 +130,7 @@ impl<'a> Scene<'a> {
     }
 
     pub fn url_at(&self, address: &str) -> String {
-        format!("{address} dbname={} user=postgres", self.database)
+        format!("{address} dbname={} user={}", self.database, self.login())
     }
 
     /// Starts a relay, and returns it with the connection string that leads through it.

@@ -93,7 +93,7 @@ pub async fn workers_leave_no_settings_behind_in_pgbouncer(language: Language) {
     const POOL_SIZE: usize = 4;
     let scene = scene_with(language, &[SERIALIZABLE, READ_ONLY, LATIN1]).await;
     // In turn, so that each transaction of a worker gets another server connection.
-    let settings = format!("default_pool_size = {POOL_SIZE}\nserver_round_robin = 1");
+    let settings = format!("default_pool_size = {POOL_SIZE}\nserver_round_robin = 1{}", scene.pooled_login());
     let pgbouncer = PgBouncer::start(scene.cluster, scene.cluster.port(), &settings).await;
     let url = scene.url_at(&pgbouncer.address);
     let mut workers = [0; 2].map(|_| scene.worker(json!({"database": url, "concurrency": 1})));

@@ -15,7 +15,7 @@ impl Scene<'_> {
         let mut command = Command::new(self.language.command[0]);
         command.arg(self.language.subscriber);
         let (host, port) = (self.cluster.socket_dir().display(), self.cluster.port());
-        let url = format!("postgresql://postgres@/{}?host={host}&port={port}", self.database);
+        let url = format!("postgresql://{}@/{}?host={host}&port={port}", self.login(), self.database);
         self.worker_of(command, with(json!({"database": url, "types": ["a"]}), settings))
     }
 

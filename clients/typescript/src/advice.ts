@@ -13,15 +13,24 @@ const ADVICE: Record<string, string> = {
   "42883": "This library needs a newer queen: ALTER EXTENSION queen UPDATE",
 };
 
+/** Returns the hint with the statement that a service needs for a queue, if that is why a call was refused. */
+export function missingGrant(error: unknown): string | undefined {
+  if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) return undefined;
+  const { hint } = error as { hint?: string };
+  return hint?.includes("queen.grant(") ? hint : undefined;
+}
+
 /** Returns whether the login lacks the right to call a function, or an older queen or a router lacks or refuses it. */
 export function isNotCallable(error: unknown): boolean {
-  return [INSUFFICIENT_PRIVILEGE, "42883", "0A000"].includes(sqlState(error) ?? "");
+  return [INSUFFICIENT_PRIVILEGE, "42883", "0A000"].includes(sqlState(error) ?? "") && !missingGrant(error);
 }
 
 function adviceFor(error: unknown, role: Role): string | undefined {
   if (!isLasting(error)) return undefined;
   const state = sqlState(error) ?? "";
-  if (state === INSUFFICIENT_PRIVILEGE) return `The login needs the role ${role}: GRANT ${role} TO <login>`;
+  if (state === INSUFFICIENT_PRIVILEGE) {
+    return missingGrant(error) ?? `The login needs the role ${role}: GRANT ${role} TO <login>`;
+  }
   return ADVICE[state] ?? (error as { hint?: string }).hint;
 }
 

@@ -1,10 +1,9 @@
 // Sets up the queues and schedules of a worker.
 
-import { INSUFFICIENT_PRIVILEGE, isNotCallable, throwWithAdvice } from "./advice.js";
+import { explain, INSUFFICIENT_PRIVILEGE, isNotCallable, missingGrant, throwWithAdvice } from "./advice.js";
 import { type Connection, isShardLost, sqlState, UnavailableError } from "./connection.js";
 import { type Defaults, parseDefaults, retryOf, UNREADABLE_DEFAULTS } from "./defaults.js";
 import type { Keeper } from "./keeper.js";
-import { summary } from "./policy.js";
 import { validate } from "./schema.js";
 import type { Settings } from "./settings.js";
 import { CONFIGURE, DECLARE, DECLARE_EVENTS, DEFAULTS, JOB_SETUP, SCHEDULE } from "./statements.js";
@@ -20,11 +19,11 @@ const KEEP_SECONDS = 604_800;
 const PASSING_AT_START = ["25006", "40001", "40P01", "55P03", "57014", "57P03"];
 
 export interface Declared {
-  /** False if the login may not declare queues. */
-  isChecked: boolean;
-  orderedQueues: ReadonlySet<string>;
+  /** The errors of the queues that the login may not declare. */
+  refusals: ReadonlyMap<string, unknown>;
+  orderedQueues: Set<string>;
   /** The settings with which a pop sets a dropped queue up again. */
-  wishes: string | null;
+  wishes: string;
 }
 
 function wishesOf(settings: Settings): object {
@@ -50,8 +49,15 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
   settings.defaults = await readDefaults(connection);
   const wishes = wishesOf(settings);
   const orderedQueues = new Set(ordered ? settings.queues : []);
+  const refusals = new Map<string, unknown>();
   for (const queue of settings.queues) {
-    const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, [queue, group, JSON.stringify(wishes)]);
+    const values = [queue, group, JSON.stringify(wishes)];
+    const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, values).catch((error) => {
+      if (events || sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+      refusals.set(queue, error);
+      return { rows: undefined };
+    });
+    if (!rows) continue;
     const { mode, notes, changes }: { mode: string; notes: string[]; changes?: string } = JSON.parse(
       rows[0]?.[0] ?? "",
     );
@@ -59,14 +65,15 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
     if (mode === "ordered") orderedQueues.add(queue);
     for (const note of notes) logger.warn(note);
   }
-  return { isChecked: true, orderedQueues, wishes: JSON.stringify(wishes) };
+  return { refusals, orderedQueues, wishes: JSON.stringify(wishes) };
 }
 
-/** Sets up what a starting worker does, but tries only once, and needs the role `queen_admin`. */
+/** Sets up what a starting worker does, but tries only once, and throws if the login may not. */
 export async function declareOnce(connection: Connection, settings: Settings): Promise<void> {
   await checkPayloads(settings);
   const role = settings.events ? "queen_consumer" : "queen_admin";
-  await declareQueues(connection, settings).catch((error) => throwWithAdvice(error, role));
+  const { refusals } = await declareQueues(connection, settings).catch((error) => throwWithAdvice(error, role));
+  for (const refusal of refusals.values()) throwWithAdvice(refusal, role);
   for (const [queue, { limit, seconds }] of settings.rates) {
     const options = JSON.stringify({ rateLimit: limit, ratePeriodSeconds: seconds });
     await connection.fetch(CONFIGURE, [queue, options]).catch((error) => throwWithAdvice(error, "queen_admin"));
@@ -77,7 +84,7 @@ export async function declareOnce(connection: Connection, settings: Settings): P
   }
 }
 
-/** Returns `undefined` if the worker is stopped first. */
+/** Returns `undefined` if the worker is stopped first. A service waits until it may consume. */
 export async function declareAtStart(
   connection: Connection,
   settings: Settings,
@@ -87,15 +94,17 @@ export async function declareAtStart(
   await checkPayloads(settings);
   do {
     try {
-      const declared = await declareQueues(connection, settings).catch((error) =>
-        readSetup(error, connection, settings),
-      );
-      await keeper.start({ isAdmin: declared.isChecked });
+      const declared = await declareQueues(connection, settings).catch((error) => {
+        if (missingGrant(error)) throw error;
+        return throwWithAdvice(error, settings.events ? "queen_consumer" : "queen_admin");
+      });
+      await readSetup(declared, connection, settings);
+      await keeper.start((queue) => !declared.refusals.has(queue));
       return declared;
     } catch (error) {
       const isUnavailable = error instanceof UnavailableError || isShardLost(error);
-      if (!(isUnavailable || PASSING_AT_START.includes(sqlState(error) ?? ""))) throw error;
-      settings.logger.warn(`cannot set up the queues, trying again: ${summary(error)}`);
+      if (!(isUnavailable || missingGrant(error) || PASSING_AT_START.includes(sqlState(error) ?? ""))) throw error;
+      settings.logger.warn(`cannot set up the queues, trying again: ${explain(error)}`);
     }
   } while (await sleep(RETRY_PAUSE, stop));
   return undefined;
@@ -107,14 +116,13 @@ async function checkPayloads({ schedules }: Settings): Promise<void> {
   }
 }
 
-/** If the login may not declare the queues, takes them as they are, and warns of those that lack something. */
-async function readSetup(error: unknown, connection: Connection, settings: Settings): Promise<Declared> {
-  const { queues, group, ordered, events, rates, logger } = settings;
-  if (events) throwWithAdvice(error, "queen_consumer");
-  if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) throwWithAdvice(error, "queen_admin");
-  const [orderedQueues, others] = [new Set(ordered ? queues : []), new Set(queues)];
+/** Takes the queues that the login may not declare as they are, and warns of those that lack something. */
+async function readSetup(declared: Declared, connection: Connection, settings: Settings): Promise<void> {
+  const { refusals, orderedQueues } = declared;
+  const { group, rates, logger } = settings;
+  const others = new Set(refusals.keys());
   try {
-    for (const queue of queues) {
+    for (const queue of refusals.keys()) {
       const { rows } = await connection.fetch(JOB_SETUP, [queue, group, JSON.stringify(wishesOf(settings))]);
       const { mode, isDeclared, rateLimit, ratePeriodSeconds } = JSON.parse(rows[0]?.[0] ?? "");
       const rate = rates.get(queue);
@@ -123,14 +131,19 @@ async function readSetup(error: unknown, connection: Connection, settings: Setti
         others.delete(queue);
     }
   } catch (refusal) {
-    // Its pops say which role it lacks.
-    if (sqlState(refusal) !== INSUFFICIENT_PRIVILEGE) throw refusal;
+    // If it lacks a role, its pops say which.
+    if (sqlState(refusal) !== INSUFFICIENT_PRIVILEGE || missingGrant(refusal)) throw refusal;
   }
-  if (others.size > 0) {
+  const grants = [...others].flatMap((queue) => missingGrant(refusals.get(queue)) ?? []);
+  if (grants.length > 0) {
+    const names = [...others].join(", ");
+    logger.warn(
+      `the worker may not set up its queues (${names}), which lack its rate limits or options. ${grants.join(" ")}`,
+    );
+  } else if (others.size > 0) {
     logger.warn(
       `this login lacks the role queen_admin, so it does not set the rate limit and other options of its queues ` +
         `(${[...others].join(", ")}), which lack some. Let an administrator run \`worker.declare\` with the same jobs`,
     );
   }
-  return { isChecked: false, orderedQueues, wishes: null };
 }

@@ -10,6 +10,10 @@ const TOUCH_INTERVAL_MS = 1000;
 export interface Health {
   /** Creates the file, and touches it every second, unless all places are stuck. */
   start(stuckPlaces: () => number): void;
+  /** The queues for which the login lacks a grant. While there is one, the file is gone. */
+  readonly forbidden: ReadonlySet<string>;
+  forbid(queue: string): void;
+  allow(queue: string): void;
   /** Removes the file. */
   end(): void;
 }
@@ -35,10 +39,11 @@ export function prepareHealth({ healthFile, concurrency, logger }: Settings): He
   const remove = () => withFile((file) => rmSync(file, { force: true }));
   // That of a killed process must not pass for this one's.
   remove();
+  const forbidden = new Set<string>();
   const check = (stuckPlaces: () => number) => {
     const isStuck = stuckPlaces() >= concurrency;
-    if (!isStuck) withFile(touch);
-    else if (!wasStuck) {
+    if (!isStuck && forbidden.size === 0) withFile(touch);
+    if (isStuck && !wasStuck) {
       logger.error(
         `all ${concurrency} places are stuck: their jobs were cancelled or have lost their leases, but the functions ` +
           "ignore their signal. The worker starts no job until one returns, so restart it",
@@ -51,6 +56,14 @@ export function prepareHealth({ healthFile, concurrency, logger }: Settings): He
     start(stuckPlaces) {
       check(stuckPlaces);
       timer = setInterval(check, TOUCH_INTERVAL_MS, stuckPlaces);
+    },
+    forbidden,
+    forbid(queue) {
+      forbidden.add(queue);
+      remove();
+    },
+    allow(queue) {
+      forbidden.delete(queue);
     },
     end() {
       clearInterval(timer);

@@ -14,6 +14,7 @@ const LOCK_TIMEOUT = "1s";
 
 interface Kept {
   readonly what: string;
+  readonly queue: string;
   readonly role: Role;
   readonly sql: string;
   readonly values: Value[];
@@ -33,12 +34,14 @@ export class Keeper {
   ) {
     this.#rates = Array.from(settings.rates, ([queue, { limit, seconds }]) => ({
       what: `the rate of the queue \`${queue}\``,
+      queue,
       role: "queen_admin",
       sql: KEEP_RATE,
       values: [queue, limit, seconds],
     }));
     this.#schedules = settings.schedules.map(({ job, name, expression, body, partition, headers }) => ({
       what: `the schedule \`${name}\``,
+      queue: job.queue,
       role: "queen_producer",
       sql: KEEP_SCHEDULE,
       values: [job.queue, name, expression, body, partition, headers ?? null],
@@ -46,8 +49,8 @@ export class Keeper {
   }
 
   /** Makes the first calls. After an error, it can be called again. */
-  async start({ isAdmin }: { isAdmin: boolean }): Promise<void> {
-    for (const kept of [...(isAdmin ? this.#rates : []), ...this.#schedules]) {
+  async start(mayDeclare: (queue: string) => boolean): Promise<void> {
+    for (const kept of [...this.#rates.filter(({ queue }) => mayDeclare(queue)), ...this.#schedules]) {
       if (kept.dueAt === undefined) await this.#keep(kept).catch((error) => throwWithAdvice(error, kept.role));
     }
   }

@@ -1,6 +1,6 @@
 // The jobs that a worker holds: renews their leases, and interrupts those whose lease is over.
 
-import { explain } from "./advice.js";
+import { explain, missingGrant } from "./advice.js";
 import { type Connection, isLocked, isShardLost } from "./connection.js";
 import type { Control } from "./context.js";
 import { LeaseLostError } from "./errors.js";
@@ -109,7 +109,7 @@ export class Leases {
     try {
       return await this.renewUnlocked(asked, this.seconds);
     } catch (error) {
-      const parts = isShardLost(error) ? byQueue(asked, (held) => held.message) : [];
+      const parts = isShardLost(error) || missingGrant(error) ? byQueue(asked, (held) => held.message) : [];
       if (parts.length > 1) for (const part of parts) await this.tryToRenew(part, closed);
       else if (!closed.aborted) this.logger.warn(`cannot renew leases: ${explain(error)}`);
       return false;

@@ -46,8 +46,8 @@ export class Worker {
   }
 
   /**
-   * Creates the queues and schedules, and sets their options. A worker does this when it starts. If its login lacks the
-   * role `queen_admin`, it uses the queues as they are, so call this when you deploy.
+   * Creates the queues and schedules, and sets their options. A worker does this when it starts. If its login may not
+   * declare them, it uses the queues as they are, so call this when you deploy.
    */
   async declare(database: ConnectionOptions): Promise<void> {
     const servers = new Servers(database, this.#settings.logger);
@@ -90,8 +90,7 @@ export class Worker {
       if (declared) {
         logger.info(`the worker uses ${settings.defaults.description}`);
         if (settings.defaults.linkDelayedJobs) delayedJobs.areLinked = true;
-        const startProbe = () => health.start(() => loop?.stuckPlacesForProbe() ?? 0);
-        loop = new Loop(settings, declared, servers, name, stop, startProbe);
+        loop = new Loop(settings, declared, servers, name, stop, health);
         const ending = new AbortController();
         const reports = reportPresence(connection, settings, name, loop, ending.signal);
         void keeper.run(ending.signal);

@@ -72,21 +72,41 @@ impl Error {
             .find_map(|cause| cause.downcast_ref())
     }
 
-    /// Returns whether the login lacks a role.
+    /// Returns whether the login lacks a role or a grant.
     pub(crate) fn is_permission_denied(&self) -> bool {
         self.sqlstate().as_deref() == Some("42501")
+    }
+
+    /// Returns the hint with the statement that a service needs for a queue, if that is why a call was refused.
+    pub(crate) fn missing_grant(&self) -> Option<&str> {
+        self.hint().filter(|hint| self.is_permission_denied() && hint.contains("queen.grant("))
+    }
+
+    fn hint(&self) -> Option<&str> {
+        let Self::Database(error) = self else { return None };
+        #[cfg(feature = "tokio-postgres")]
+        if let Some(error) = error.downcast_ref::<tokio_postgres::Error>() {
+            return error.as_db_error()?.hint();
+        }
+        #[cfg(feature = "sqlx")]
+        if let Some(sqlx::Error::Database(error)) = error.downcast_ref() {
+            return error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>()?.hint();
+        }
+        let _ = error;
+        None
     }
 
     /// Returns whether a function is forbidden to the login, missing in the database, or refused by a router.
     pub(crate) fn lacks_function(&self) -> bool {
         matches!(self.sqlstate().as_deref(), Some("42501" | "42883" | "3F000" | "0A000"))
+            && self.missing_grant().is_none()
     }
 
     /// As [`Self::for_log`], without the detail in which PostgreSQL quotes the row that violates a constraint.
     pub(crate) fn without_detail(&self) -> String {
         #[cfg(feature = "tokio-postgres")]
         if let Some(error) = self.driver_error().and_then(tokio_postgres::Error::as_db_error) {
-            return error.message().to_owned();
+            return self.with_grant(error.message());
         }
         self.for_log()
     }
@@ -111,9 +131,13 @@ impl Error {
     pub(crate) fn for_log(&self) -> String {
         #[cfg(feature = "tokio-postgres")]
         if let Some(error) = self.driver_error() {
-            return Escaped(&queen_connect::describe(error)).to_string();
+            return Escaped(&self.with_grant(&queen_connect::describe(error))).to_string();
         }
-        Escaped(&self.to_string()).to_string()
+        Escaped(&self.with_grant(&self.to_string())).to_string()
+    }
+
+    fn with_grant(&self, text: &str) -> String {
+        self.missing_grant().map_or_else(|| text.to_owned(), |grant| format!("{text}. {grant}"))
     }
 }
 

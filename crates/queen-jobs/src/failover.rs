@@ -1,4 +1,4 @@
-//! Lets a worker start while its database has no primary.
+//! Lets a worker start while its database has no primary, or its login lacks a grant.
 
 use crate::backend::DATABASE_RETRY_PAUSE;
 use crate::error::Error;
@@ -19,13 +19,17 @@ pub(crate) fn is_without_primary(error: &Error) -> bool {
     }
 }
 
-/// Repeats a call until a primary answers it. Returns `None` if `stop` is ready before, but always makes the first call.
+fn is_worth_waiting(error: &Error) -> bool {
+    is_without_primary(error) || error.missing_grant().is_some()
+}
+
+/// Repeats a call until a primary allows it. Returns `None` if `stop` is ready before, but always makes the first call.
 pub(crate) async fn wait_for_primary<T, F: Future<Output = Result<T, Error>>>(
     mut stop: Pin<&mut impl Future<Output = ()>>,
     call: impl Fn() -> F,
 ) -> Result<Option<T>, Error> {
     let mut error = match call().await {
-        Err(error) if is_without_primary(&error) => error,
+        Err(error) if is_worth_waiting(&error) => error,
         result => return result.map(Some),
     };
     loop {
@@ -42,7 +46,7 @@ pub(crate) async fn wait_for_primary<T, F: Future<Output = Result<T, Error>>>(
         // While a failover goes on, there may also be moments in which no server answers.
         let is_silence = |error: &Error| matches!(error, Error::Database(_)) && error.refusal().is_none();
         error = match result {
-            Err(error) if is_without_primary(&error) || is_silence(&error) => error,
+            Err(error) if is_worth_waiting(&error) || is_silence(&error) => error,
             result => return result.map(Some),
         };
     }

@@ -10,7 +10,7 @@ from collections.abc import Collection
 import psycopg
 
 from .database import COUNT_BLOCKED_KEYS
-from .worker_connection import NOT_CALLABLE, WorkerConnection, explain
+from .worker_connection import NOT_CALLABLE, WorkerConnection, explain, missing_grant
 
 logger = logging.getLogger("queen_jobs")
 
@@ -59,8 +59,8 @@ class BlockedKeys:
         try:
             [(keys,)] = await connection.fetch(COUNT_BLOCKED_KEYS, {"queue": queue, "group": self._group})
             return int(keys)
-        except NOT_CALLABLE:
-            self._can_count = False
+        except NOT_CALLABLE as error:
+            self._can_count = missing_grant(error) is not None
         except psycopg.Error as error:
             logger.info("cannot count the blocked keys of the queue `%s`: %s", queue, explain(error))
         return None

@@ -14,7 +14,7 @@ from psycopg import errors
 
 from .database import KEEP_SCHEDULE, TRY_SCHEDULE
 from .keep import Kept
-from .worker_connection import MAX_DEADLINE, connect, connection_parameters, set_role, shut_down_socket
+from .worker_connection import MAX_DEADLINE, connect, connection_parameters, missing_grant, set_role, shut_down_socket
 
 
 @dataclass(frozen=True)
@@ -58,5 +58,6 @@ class Schedule:
             reason = "\n".join(filter(None, parts))
             raise ValueError(f"the schedule `{self.name}` is refused: {reason}") from None
         except errors.InsufficientPrivilege as error:
-            error.add_note(f"The schedule `{self.name}` needs the role queen_producer.")
+            needed = "the permission to push" if missing_grant(error) else "the role queen_producer"
+            error.add_note(f"The schedule `{self.name}` needs {needed}.")
             raise

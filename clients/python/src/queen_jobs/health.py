@@ -40,11 +40,13 @@ class HealthFile:
     """The file of one running worker.
 
     It appears after the first pop that succeeds. A blocked event loop ends the touches; a later outage does not.
+    It is gone while the login lacks the grant for a queue.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = Path(path)
         self.can_start_jobs: Callable[[], bool] = bool
+        self.lacks_grant: Callable[[], bool] = bool
         try:
             # That of a killed process must not pass for this one's.
             if self._path.is_file():
@@ -62,7 +64,9 @@ class HealthFile:
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(PERIOD, self.touch)
         try:
-            if self.can_start_jobs():
+            if self.lacks_grant():
+                self._path.unlink(missing_ok=True)
+            elif self.can_start_jobs():
                 self._path.touch()
         except OSError as error:
             if not self._has_warned:

@@ -15,7 +15,7 @@ from .call import Caller
 from .context import Context
 from .database import BRIEF_LOCK_TIMEOUT, RENEW, RETRY_PAUSE, Message
 from .policy import Settlement
-from .worker_connection import LOST_SHARD, WorkerConnection, explain
+from .worker_connection import LOST_SHARD, WorkerConnection, explain, missing_grant
 
 logger = logging.getLogger("queen_jobs")
 
@@ -146,7 +146,7 @@ class Leases:
         try:
             return await self._renew_unlocked(asked, self.seconds)
         except psycopg.Error as error:
-            if isinstance(error, LOST_SHARD) and len(parts := by_queue(asked)) > 1:
+            if (isinstance(error, LOST_SHARD) or missing_grant(error)) and len(parts := by_queue(asked)) > 1:
                 return all([await self._try_to_renew(part) for part in parts])
             logger.warning("cannot renew leases: %s", explain(error))
             return False

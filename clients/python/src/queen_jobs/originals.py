@@ -9,7 +9,7 @@ from typing import NamedTuple
 from uuid import UUID
 
 from .database import ORIGINALS, Message
-from .worker_connection import NOT_CALLABLE, WorkerConnection
+from .worker_connection import NOT_CALLABLE, WorkerConnection, missing_grant
 
 _CRON_RUN = re.compile(r"cron:.*:(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)", re.DOTALL)
 
@@ -50,7 +50,9 @@ async def read_originals(connection: WorkerConnection, messages: Sequence[Messag
     arguments = {"partitions": [one.partition_id for one in asked], "offsets": [one.offset for one in asked]}
     try:
         rows = await connection.fetch(ORIGINALS, arguments)
-    except NOT_CALLABLE:
+    except NOT_CALLABLE as error:
+        if missing_grant(error):
+            raise
         return {}
     answers = {message.message_id: json.loads(text) for message, (text,) in zip(asked, rows, strict=True) if text}
     return {own: Original(UUID(first["messageId"]), first["transactionId"] or "") for own, first in answers.items()}

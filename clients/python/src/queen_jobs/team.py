@@ -44,6 +44,7 @@ async def _run_until(workers: Sequence[Worker], database: str, stop: Awaitable[o
     files = [HealthFile(path) for path in {worker.health_file for worker in workers} if path is not None]
     for file in files:
         file.can_start_jobs = partial(_can_start_jobs, workers)
+        file.lacks_grant = lambda: any(worker.lacks_grant() for worker in workers)
     for worker in workers:
         worker.health_file = None
     tasks = [asyncio.create_task(worker.run_until(database, stopping.wait())) for worker in workers]

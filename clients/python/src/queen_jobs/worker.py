@@ -27,7 +27,7 @@ from .policy import MAX_PAUSE, UNSET, Unset, read_timeout, seconds
 from .presence import new_name
 from .process import run_until_signal
 from .rate import Rate, combine
-from .worker_connection import LOST_SHARD, DeadlineError, WorkerConnection
+from .worker_connection import LOST_SHARD, DeadlineError, WorkerConnection, explain, missing_grant
 
 T = TypeVar("T")
 
@@ -164,6 +164,7 @@ class Worker:
         self._ordered_queues: set[str] = set()
         self.queue_settings: dict[str, str] = {}
         self.can_start_jobs: Callable[[], bool] = bool
+        self.lacks_grant: Callable[[], bool] = bool
         self.readiness: Callable[[], Readiness] = lambda: Readiness.NOT_READY
 
     @property
@@ -234,14 +235,16 @@ class Worker:
             await asyncio.wait([declared], timeout=2)
             if declared.done():
                 ordered = set(self.queues) if self.ordered else self._ordered_queues
-                _, kept = declared.result()
+                kept = declared.result()
                 has_once = any(job.once for job in self.jobs.values())
                 loop = Loop(self, database, name, ordered=ordered, has_own_leases=has_once)
                 self.can_start_jobs = lambda: not loop.places.is_stuck()
                 self.readiness = lambda: loop.taker.readiness
+                self.lacks_grant = lambda: bool(loop.taker.forbidden)
                 if health:
                     health.can_start_jobs = lambda: self.readiness() is Readiness.READY and self.can_start_jobs()
-                    loop.taker.on_ready = health.touch
+                    health.lacks_grant = self.lacks_grant
+                    loop.taker.on_ready = loop.taker.on_forbidden = health.touch
                 await loop.run(stopped, kept)
         finally:
             if health:
@@ -250,10 +253,10 @@ class Worker:
             declared.cancel()
             await asyncio.wait([declared], timeout=1)
 
-    async def _start(self, database: str, name: str) -> tuple[bool, list[Kept]]:
-        """Return whether the login may declare the queues, and what the worker must keep."""
+    async def _start(self, database: str, name: str) -> list[Kept]:
+        """Return what the worker must keep."""
         rates = {queue: _kept_rate(name, queue, *rate) for queue, rate in self.rates.items() if queue in self.queues}
-        has_checked_queues = await self._declare_at_start(database, rates)
+        declared = await self._declare_at_start(database, rates)
         logger.info("the worker uses %s", self.defaults.description)
         if self.defaults.links_delayed_jobs:
             delayed_jobs_are_linked.set()
@@ -262,29 +265,33 @@ class Worker:
             schedules = [await _start_schedule(connection, one, name) for one in self.schedules]
         finally:
             await connection.close()
-        return has_checked_queues, [*schedules, *(rates.values() if has_checked_queues else ())]
+        return [*schedules, *(rate for queue, rate in rates.items() if queue in declared)]
 
-    async def _declare_at_start(self, database: str, rates: Mapping[str, Kept]) -> bool:
-        """Return whether the login may declare the queues."""
+    async def _declare_at_start(self, database: str, rates: Mapping[str, Kept]) -> set[str]:
+        """Return the queues that the login may declare. A service waits until it may consume."""
         while True:
+            refused: dict[str, str | None] = {}
             try:
                 try:
-                    await self._declare(database, rates)
-                    return True
+                    await self._declare(database, rates, None if self.reads_events else refused)
                 except errors.InsufficientPrivilege:
                     if self.reads_events:
                         raise
-                await self._read_setup(database)
-                return False
-            except PASSING_AT_START as error:
-                logger.warning("cannot set up the queues, trying again: %s", error)
+                    refused = dict.fromkeys(self.queues)
+                if refused:
+                    await self._read_setup(database, refused)
+                return set(self.queues).difference(refused)
+            except psycopg.Error as error:
+                if not (isinstance(error, PASSING_AT_START) or missing_grant(error)):
+                    raise
+                logger.warning("cannot set up the queues, trying again: %s", explain(error))
                 await asyncio.sleep(RETRY_PAUSE)
 
-    async def _read_setup(self, database: str) -> None:
-        """Take the queues as they are, and warn of those that are not as this worker would declare them."""
-        connection, others = WorkerConnection(database, self.lease), list(self.queues)
+    async def _read_setup(self, database: str, refused: Mapping[str, str | None]) -> None:
+        """Take these queues as they are, and warn of those that are not as this worker would declare them."""
+        connection, others = WorkerConnection(database, self.lease), list(refused)
         try:
-            for queue in self.queues:
+            for queue in refused:
                 arguments = {"queue": queue, "group": self.group, "settings": json.dumps(self._settings(queue))}
                 [(answer,)] = await _set_up(queue, partial(connection.fetch, JOB_SETUP, arguments))
                 setup = json.loads(answer)
@@ -295,12 +302,16 @@ class Worker:
                     (setup["rateLimit"], setup["ratePeriodSeconds"]),
                 ):
                     others.remove(queue)
-        except errors.InsufficientPrivilege:
-            # Its pops say which role it lacks.
-            pass
+        except errors.InsufficientPrivilege as error:
+            # If it lacks a role, its pops say which.
+            if missing_grant(error):
+                raise
         finally:
             await connection.close()
-        if others:
+        if grants := [grant for queue in others if (grant := refused[queue])]:
+            text = "the worker may not set up its queues (%s), which lack its rate limits or options. %s"
+            logger.warning(text, ", ".join(others), " ".join(grants))
+        elif others:
             logger.warning(
                 "without the role queen_admin, the worker cannot set up its queues (%s), which lack its rate limits or "
                 "options, such as parallel partitions or copies of dead letters. Declare them with the command's "
@@ -311,12 +322,15 @@ class Worker:
     async def declare(self, database: str) -> None:
         """Create the queues, and set their options. Queues that a worker has set up before keep their options.
 
-        A worker does this when it starts. If its login lacks the role `queen_admin`, it uses the queues as they
+        A worker does this when it starts. If its login may not declare them, it uses the queues as they
         are, so call this when you deploy.
         """
         await self._declare(database, {})
 
-    async def _declare(self, database: str, kept_rates: Mapping[str, Kept]) -> None:
+    async def _declare(
+        self, database: str, kept_rates: Mapping[str, Kept], refused: dict[str, str | None] | None = None
+    ) -> None:
+        """With `refused`, skip the queues that a service may not declare, and note their missing grants there."""
         connection, ordered = WorkerConnection(database, self.lease), set()
         statement, role = (DECLARE_EVENTS, "queen_consumer") if self.reads_events else (DECLARE, "queen_admin")
         try:
@@ -324,7 +338,13 @@ class Worker:
             for queue in self.queues:
                 settings = json.dumps(self._settings(queue))
                 arguments = {"queue": queue, "group": self.group, "settings": settings}
-                [(answer,)] = await _set_up(queue, partial(connection.fetch, statement, arguments))
+                try:
+                    [(answer,)] = await _set_up(queue, partial(connection.fetch, statement, arguments))
+                except errors.InsufficientPrivilege as error:
+                    if refused is None or not missing_grant(error):
+                        raise
+                    refused[queue] = missing_grant(error)
+                    continue
                 result, self.queue_settings[queue] = json.loads(answer), settings
                 if "changes" in result:
                     logger.info("%s", result["changes"])
@@ -340,7 +360,7 @@ class Worker:
         except psycopg.ProgrammingError as error:
             if isinstance(error, errors.InvalidSchemaName):
                 error.add_note("Add queen to this database: CREATE EXTENSION queen")
-            if isinstance(error, errors.InsufficientPrivilege):
+            if isinstance(error, errors.InsufficientPrivilege) and not missing_grant(error):
                 error.add_note(f"Setting up queues needs the role {role}.")
             if isinstance(error, errors.UndefinedFunction):
                 error.add_note("This library needs a newer queen: ALTER EXTENSION queen UPDATE")

@@ -224,7 +224,7 @@ impl Leases {
                 continue;
             }
             let mut result = self.renew(&*broker, &live, lease).await;
-            if result.as_ref().is_err_and(Error::is_shard_lost) {
+            if result.as_ref().is_err_and(|error| error.is_shard_lost() || error.missing_grant().is_some()) {
                 result = Ok(());
                 for part in self.live_by_queue(|_| true) {
                     result = self.renew(&*broker, &part, lease).await.and(result);

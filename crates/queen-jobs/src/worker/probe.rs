@@ -3,11 +3,13 @@
 use super::Worker;
 use super::leases::{CountLost, Leases};
 use crate::error::Error;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 use tracing::{error, warn};
@@ -22,13 +24,22 @@ pub(super) struct Probe {
     places: usize,
     is_ready: AtomicBool,
     has_warned: AtomicBool,
+    /// The queues for which the login lacks a grant. While there is one, the file is gone.
+    forbidden: Mutex<BTreeSet<String>>,
 }
 
 impl Probe {
     /// Checks that the worker's file can be written, if it has one.
     pub fn prepare(worker: &Worker, leases: Leases) -> Result<Self, Error> {
         let file = worker.health_file.clone().map(HealthFile::prepare).transpose()?;
-        Ok(Self { file, leases, places: worker.concurrency, is_ready: false.into(), has_warned: false.into() })
+        Ok(Self {
+            file,
+            leases,
+            places: worker.concurrency,
+            is_ready: false.into(),
+            has_warned: false.into(),
+            forbidden: Mutex::default(),
+        })
     }
 
     /// Returns whether a pop has succeeded, even without messages.
@@ -37,14 +48,31 @@ impl Probe {
     }
 
     /// Creates the file at the first call. Call it before the jobs of the pop start, which may block the runtime.
-    pub fn note_successful_pop(&self) {
+    pub fn note_successful_pop(&self, queue: &str) {
+        self.forbidden().remove(queue);
         if !self.is_ready.swap(true, Relaxed) {
             self.touch_file();
         }
     }
 
+    pub fn note_missing_grant(&self, queue: &str) {
+        self.forbidden().insert(queue.to_owned());
+        if let Some(HealthFile(path)) = &self.file {
+            _ = fs::remove_file(path);
+        }
+    }
+
+    pub fn lacks_grant(&self) -> bool {
+        !self.forbidden().is_empty()
+    }
+
+    fn forbidden(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.forbidden.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn touch_file(&self) {
         if let Some(HealthFile(path)) = &self.file
+            && !self.lacks_grant()
             && let Err(error) = touch(path)
             && !self.has_warned.swap(true, Relaxed)
         {

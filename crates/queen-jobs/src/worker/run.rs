@@ -120,7 +120,7 @@ pub(super) async fn run(
             deadline = Some(begin_to_stop(run.jobs.len()));
         }
         if run.pace.resume() == Some(Next::Wait) && deadline.is_none() {
-            run.begin_to_wait();
+            run.begin_to_wait(probe);
         }
         if deadline.is_none() && run.may_take() {
             let jobs = run.jobs.len();
@@ -240,17 +240,20 @@ impl Run {
                     if self.pops.kept.is_empty() {
                         self.pace.note_taken(&messages, places);
                     }
-                    probe.note_successful_pop();
+                    probe.note_successful_pop(name);
                     empty_queues += usize::from(messages.is_empty());
                     self.turns.record(index, messages.len(), places);
                     messages.into_iter().for_each(|message| self.start(message, mode, ends));
                 }
                 Err(error) => {
                     warn!("cannot read the queue `{name}`: {}", error.for_log());
+                    if error.missing_grant().is_some() {
+                        probe.note_missing_grant(name);
+                    }
                     self.turns.pause(index);
                     // The next pop may also last until its deadline, so let the loop settle jobs first. A worker that
                     // is not ready has none, and must reach its other queues even if they are empty.
-                    if probe.is_ready() {
+                    if probe.is_ready() && error.missing_grant().is_none() {
                         break;
                     }
                 }
@@ -267,15 +270,18 @@ impl Run {
         if self.is_drained {
             self.blocked_keys.warn_at_end(&*self.broker).await;
         } else if self.pace.paused_until().is_none() {
-            self.begin_to_wait();
+            self.begin_to_wait(probe);
         }
     }
 
-    fn begin_to_wait(&mut self) {
+    fn begin_to_wait(&mut self, probe: &Probe) {
         let Worker { group, stops_when_empty, .. } = &self.shared.worker;
         let (queues, mut pause) = self.turns.to_wait_for();
         if *stops_when_empty {
             pause = Some(pause.map_or(EMPTY_CHECK_INTERVAL, |pause| pause.min(EMPTY_CHECK_INTERVAL)));
+        }
+        if probe.lacks_grant() {
+            pause.get_or_insert(DATABASE_RETRY_PAUSE);
         }
         self.waiting.spawn(wait(self.broker.clone(), group.clone(), queues, pause));
     }

@@ -106,7 +106,9 @@ impl Settler {
         let refused = loop {
             let error = match self.broker.settle(&request).await {
                 Ok(refused) => break refused,
-                Err(error) if error.is_about_data() || error.is_locked() => return Err(error),
+                Err(error) if error.is_about_data() || error.is_locked() || error.missing_grant().is_some() => {
+                    return Err(error);
+                }
                 Err(error) => error,
             };
             warn!("cannot settle jobs, trying again: {}", error.for_log());

@@ -36,7 +36,7 @@ pub(super) struct Queue {
 /// a `maxDeliveries` that is too low for its attempts.
 ///
 /// # Errors
-/// Returns an error if the worker is configured wrongly, or if the login lacks the role `queen_admin`.
+/// Returns an error if the worker is configured wrongly, or if the login has neither `queen_admin` nor the permission `declare`.
 pub async fn declare(database: impl Into<Database>, worker: &Worker) -> Result<(), Error> {
     worker.check()?;
     let broker = database.into().0;
@@ -84,35 +84,54 @@ fn wanted<'a>(
 /// The queues of a worker that starts.
 pub(super) struct Setup {
     pub queues: Vec<Queue>,
-    /// Whether the login has the role `queen_admin`.
-    pub is_admin: bool,
     pub defaults: Defaults,
 }
 
-/// As [`declare_on`] without rate limits, but a login without `queen_admin` takes the queues as they are.
+impl Setup {
+    pub fn may_declare(&self, name: &str) -> bool {
+        self.queues.iter().any(|queue| queue.name == name && queue.settings.is_some())
+    }
+}
+
+/// As [`declare_on`] without rate limits, but takes a queue as it is if the login may not declare it.
 pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
     let defaults = broker.defaults().await?;
-    match declare_on(broker, worker, &defaults, &BTreeMap::new()).await {
-        Err(error) if error.is_permission_denied() && worker.events.is_none() => {
-            let (mut queues, mut others) = (Vec::new(), Vec::new());
-            for name in worker.all_queues() {
-                let setup = wanted(worker, &defaults, &name, &worker.rates);
-                let (mode, is_declared) = match broker.read_setup(&setup).await {
-                    // Its pops say which role it lacks.
-                    Err(error) if error.is_permission_denied() => {
-                        (if worker.is_ordered { Mode::Ordered } else { Mode::Unchecked }, false)
-                    }
-                    found => found?,
-                };
-                others.extend((!is_declared).then(|| name.clone()));
-                queues.push(Queue { name, mode, settings: None });
+    let (mut queues, mut others, mut grants) = (Vec::new(), Vec::new(), Vec::new());
+    for name in worker.all_queues() {
+        let setup = wanted(worker, &defaults, &name, &BTreeMap::new());
+        let (mode, settings) = match broker.declare(&setup).await {
+            Err(refusal) if refusal.is_permission_denied() && worker.events.is_none() => {
+                let (mode, is_declared) = read_setup(broker, &wanted(worker, &defaults, &name, &worker.rates)).await?;
+                if !is_declared {
+                    others.push(name.clone());
+                    grants.extend(refusal.missing_grant().map(str::to_owned));
+                }
+                (mode, None)
             }
-            if !others.is_empty() {
-                warn_of_unchecked_queues(&others);
-            }
-            Ok(Setup { queues, is_admin: false, defaults })
+            mode => (mode?, Some(setup.settings())),
+        };
+        queues.push(Queue { name, mode, settings });
+    }
+    if !grants.is_empty() {
+        tracing::warn!(
+            "the worker may not set up its queues ({}), which lack its rate limits or options. {}",
+            others.join(", "),
+            grants.join(" ")
+        );
+    } else if !others.is_empty() {
+        warn_of_unchecked_queues(&others);
+    }
+    Ok(Setup { queues, defaults })
+}
+
+/// Returns the mode of a queue, and whether it is as the worker would declare it.
+async fn read_setup(broker: &dyn Backend, setup: &QueueSetup<'_>) -> Result<(Mode, bool), Error> {
+    match broker.read_setup(setup).await {
+        // Its pops say which role it lacks.
+        Err(error) if error.is_permission_denied() && error.missing_grant().is_none() => {
+            Ok((if setup.is_ordered { Mode::Ordered } else { Mode::Unchecked }, false))
         }
-        queues => Ok(Setup { queues: queues?, is_admin: true, defaults }),
+        found => found,
     }
 }
 

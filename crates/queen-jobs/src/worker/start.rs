@@ -67,11 +67,9 @@ async fn declare(
     keepers: &mut Keepers,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<Option<()>, Error> {
-    if setup.is_admin {
-        for (queue, rate) in &worker.rates {
-            if keepers.add_rate(queue, *rate, stop.as_mut()).await?.is_none() {
-                return Ok(None);
-            }
+    for (queue, rate) in &worker.rates {
+        if setup.may_declare(queue) && keepers.add_rate(queue, *rate, stop.as_mut()).await?.is_none() {
+            return Ok(None);
         }
     }
     // Poll `stop` before the first job starts, because it may install its signal handlers only when it is polled.
