@@ -321,7 +321,8 @@ DECLARE
     queue   constant text := $$nullif(current_setting('queen_shards.queue', true), '')$$;
     timer   constant text := $$nullif(current_setting('queen_shards.timer_key', true), '')$$;
     shards  constant text := format('queen_shards.of_queue_or_all(%s)', queue);
-    filter  constant text := concat(CASE WHEN 'queue' = ANY (columns) THEN ' AND ($3 IS NULL OR f.queue = $3)' END,
+    -- A grant can name a prefix of the queue.
+    filter  constant text := concat(CASE WHEN 'queue' = ANY (columns) AND name <> 'grants' THEN ' AND ($3 IS NULL OR f.queue = $3)' END,
                                     CASE WHEN name = 'timers' THEN ' AND ($4 IS NULL OR f.timer_key = $4)' END);
     action  constant text := format('RETURN QUERY SELECT f.* FROM queen_shards.%I(%%s, queen_shards.settings(), %s, %s) f;', name, queue, timer);
 BEGIN

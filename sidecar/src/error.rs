@@ -91,9 +91,17 @@ pub enum CallError {
     /// PostgreSQL has reported an error, and has changed nothing.
     #[error("{message}")]
     Refused { state: String, message: String },
+    /// The role of a service may not make the call, so nothing was changed.
+    #[error("{message}")]
+    Denied { message: String, hint: Option<String> },
 }
 
 impl CallError {
+    /// Returns whether PostgreSQL has rolled the call back, so that its requests may be repeated one by one.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self, CallError::Refused { .. } | CallError::Denied { .. })
+    }
+
     /// Returns true if the client's request has caused the error, and false if the sidecar or PostgreSQL has caused it.
     pub fn is_callers(&self) -> bool {
         self.status().is_client_error()
@@ -102,6 +110,7 @@ impl CallError {
     pub fn status(&self) -> StatusCode {
         let state = match self {
             CallError::Refused { state, .. } => state,
+            CallError::Denied { .. } => return StatusCode::FORBIDDEN,
             CallError::NoMemory | CallError::WrongVersion(_) => return StatusCode::SERVICE_UNAVAILABLE,
             CallError::TooLarge { .. } => return StatusCode::BAD_REQUEST,
             CallError::NoConnection | CallError::Lost => return StatusCode::INTERNAL_SERVER_ERROR,
@@ -127,10 +136,14 @@ impl CallError {
 
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
-        let problem = Problem::new(error.status(), error.to_string());
+        let mut problem = Problem::new(error.status(), error.to_string());
         match error {
             CallError::NoMemory => problem.with_code(NO_MEMORY),
             CallError::TooLarge { .. } => problem.with_code("too_large"),
+            CallError::Denied { hint, .. } => {
+                problem.body["hint"] = hint.into();
+                problem.with_code("permission_denied")
+            }
             _ => problem,
         }
     }

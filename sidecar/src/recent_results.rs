@@ -6,7 +6,7 @@
 use crate::database::shards::MissingShards;
 use crate::database::{Param, Statement};
 use crate::error::CallError;
-use crate::http::tenant::Tenant;
+use crate::http::scope::Scope;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ const MAX_RESULT_BYTES: usize = 256 << 10;
 /// Maximum age of a cached query result, even if a client would accept an older one.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
-/// The cache key of a query: its tenant, SQL statement and parameters.
-type Key = (Tenant, Statement, String);
+/// The cache key of a query: its scope, SQL statement and parameters.
+type Key = (Scope, Statement, String);
 
 #[derive(Default)]
 pub struct RecentResults(Mutex<HashMap<Key, Arc<RecentResult>>>);
@@ -34,12 +34,12 @@ impl RecentResults {
     /// Runs `query`, or reuses the result of an identical query that began at most `max_age` ago.
     pub async fn get(
         &self,
-        (tenant, statement, params): (Tenant, Statement, &[Param<'_>]),
+        (scope, statement, params): (Scope, Statement, &[Param<'_>]),
         max_age: Option<Duration>,
         query: impl Future<Output = Result<Option<String>, CallError>>,
     ) -> Result<Option<String>, CallError> {
         let Some(max_age) = max_age else { return query.await };
-        let recent = self.entry((tenant, statement, format!("{params:?}")), max_age);
+        let recent = self.entry((scope, statement, format!("{params:?}")), max_age);
         let mut query = std::pin::pin!(query);
         let mut own = None;
         let run = async {

@@ -7,7 +7,7 @@ use crate::database::Database;
 use crate::database::lock_waits::LockWaits;
 use crate::live_status::LiveStatus;
 use crate::long_poll::Pops;
-use crate::maintenance_mode::MaintenanceMode;
+use crate::maintenance_mode::{MaintenanceMode, PushGrants};
 use crate::memory::Budget;
 use crate::metrics::Metrics;
 use crate::people::Names;
@@ -30,6 +30,7 @@ pub struct App {
     pub auth: Auth,
     pub names: Names,
     pub maintenance_mode: MaintenanceMode,
+    pub push_grants: PushGrants,
     pub samples: Samples,
     pub recent_results: RecentResults,
     pub live_status: LiveStatus,
@@ -60,6 +61,7 @@ impl App {
             auth: Auth::new(&config.auth)?,
             names: Names::default(),
             maintenance_mode: MaintenanceMode::new(&config.buffer_dir, database.clone()),
+            push_grants: PushGrants::default(),
             samples: Samples::new(database.clone()),
             recent_results: RecentResults::default(),
             live_status: LiveStatus::default(),

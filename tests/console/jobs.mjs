@@ -205,6 +205,18 @@ export function jobScenarios({ address, assert, person }) {
             await ada.leave()
         },
 
+        async "jobs: a queue shows which services may use it"(browser) {
+            const [queue, role] = [jobQueue("granted"), unique("billing")]
+            sql(`CREATE ROLE ${role} IN ROLE queen_service; SELECT queen.grant('consume', '${queue}*', '${role}', 'invoices'), queen.grant('push', 'other', '${role}')`)
+            const eve = await person(browser, READER_TOKEN)
+            await eve.page.goto(address(`queue?name=${queue}`))
+            await eve.see("consume as invoices")
+            assert(await rowOf(eve, role).count() === 1, "the page shows the grant of another queue")
+            await eve.page.goto(address("audit?action=rights_granted"))
+            await eve.see(`${role} · consume`)
+            await eve.leave()
+        },
+
         async "jobs: a list shows one page at a time"(browser) {
             const queue = jobQueue("many")
             sql(`SELECT queen.push('${queue}', ${payloadOf(queue)}, delay => n * interval '1 day', timer_key => 'day-' || n) FROM generate_series(1, 51) n`)

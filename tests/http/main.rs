@@ -55,6 +55,8 @@ mod renewed_certificates;
 mod requests;
 mod schedules;
 mod server_keepalives;
+mod service_routes;
+mod service_tokens;
 mod session_defaults;
 mod settings;
 mod shutdown;

@@ -2,7 +2,8 @@
 
 use crate::{DATABASE, Setup, queue_of};
 use queen_tests::session::WAIT_TIMEOUT;
-use queen_tests::sidecar::{Sidecar, json};
+use queen_tests::sidecar::{Method, Sidecar, json};
+use queen_tests::tokens::{ADA, AUTHENTICATION};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -82,4 +83,25 @@ async fn http_clients_see_the_queues_of_all_shards() {
     assert_eq!(http.get("/health").await.status, 200);
     let listed = http.get("/api/v1/resources/queues").await.expect(200)["queues"].clone();
     assert_eq!(listed.as_array().map(Vec::len), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_router_refuses_the_token_of_a_service() {
+    /// Its claim `service` is `billing`.
+    const TOKEN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzZXJ2aWNlIjoiYmlsbGluZyJ9.CogwMcNM02BKOEXhRgKILralSRz3NajixHh0606GYGw";
+    let setup = Setup::start(2);
+    let router = setup.session().await;
+    router.run("CREATE ROLE billing IN ROLE queen_service").await;
+    let environment = [&AUTHENTICATION[..], &[("JWT_SERVICE_CLAIM", "service")]].concat();
+    let http = Sidecar::start_with(setup.router, DATABASE, &environment);
+    let post = async |token: &str, path: &str, body: serde_json::Value| {
+        http.send(http.request(Method::POST, path).bearer_auth(token).body(body.to_string())).await
+    };
+    for is_buffering in [false, true] {
+        post(ADA, "/api/v1/system/maintenance", json!({ "enabled": is_buffering })).await.expect(200);
+        let answer =
+            post(TOKEN, "/api/v1/push", json!({ "items": [{ "queue": "q", "payload": 1 }] })).await.expect(403);
+        assert!(answer["error"].as_str().unwrap().contains("a router cannot"), "{answer}");
+    }
+    assert_eq!(router.number("SELECT count(*) FROM queen.queues").await, 0);
 }

@@ -920,6 +920,9 @@ export interface Api {
                 [k: string]: number
             }
         }
+        queueGrants: {
+            grants: Grant[]
+        }
         pauseGroup: {
             consumerGroup: string
             queueName: string
@@ -2057,6 +2060,14 @@ export interface Flow {
     isStopped: boolean
     outcome: "completed" | "dead" | "cancelled" | "skipped" | "expired" | "settled" | null
 }
+export interface Grant {
+    role: string
+    privilege: "push" | "consume" | "declare"
+    queue: string
+    consumerGroup: string | null
+    grantedBy: string
+    grantedAt: string
+}
 export interface GroupEntry {
     name: string
     topics: string[]
@@ -2812,7 +2823,7 @@ export interface Caller {
     user_id: string
     name: string
     signInUrl?: string | null
-    role: "admin" | "read-write" | "read-only" | "write-only"
+    role: "admin" | "read-write" | "read-only" | "write-only" | "service"
     authentication: "on" | "off"
     tenant: string | null
     levels: ("read-only" | "read-write" | "admin")[]

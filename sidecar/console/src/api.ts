@@ -197,6 +197,7 @@ const nextOffset = (after: string, page: unknown[]) => (page.length === LIST ? S
 
 export const getQueue = (name: string, query: { group?: string; order?: string; prefix?: string; band?: string }, after?: string) =>
     get<"queuePartitions">(`${queuePath(name)}/partitions`, { ...query, after })
+export const getGrants = (queue: string) => get<"queueGrants">(`${queuePath(queue)}/grants`)
 export const configure = (queue: string, options: QueueOptions) => post("api/v1/configure", JSON.stringify({ queue, options }))
 export const deleteQueue = (queue: string) => send(queuePath(queue), { method: "DELETE" })
 

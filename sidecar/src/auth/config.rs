@@ -59,6 +59,10 @@ pub struct AuthConfig {
     /// Claim with a list of role names, or a path to one, such as realm_access.roles
     #[arg(long, env = "JWT_ROLES_ARRAY_CLAIM", default_value = "roles")]
     pub jwt_roles_array_claim: String,
+    /// Claim with the PostgreSQL role of a service. A token with this claim may do only what queen.grant has allowed that
+    /// role [default: none]
+    #[arg(long, env = "JWT_SERVICE_CLAIM")]
+    pub jwt_service_claim: Option<String>,
     /// Claim with the name to store and show beside a person's sub, such as email, or a JSON list of claims to try
     #[arg(long, env = "JWT_NAME_CLAIM")]
     pub jwt_name_claim: Option<String>,

@@ -9,6 +9,7 @@ mod public_key;
 mod refusal;
 mod role_claim;
 mod roles;
+mod services;
 mod token;
 
 #[cfg(test)]
@@ -18,8 +19,10 @@ pub use config::AuthConfig;
 pub use names::Name;
 pub use refusal::add_challenge;
 pub use roles::{Level, Role, required_level};
+pub use services::check_service_route;
 
 use crate::error::Problem;
+use crate::http::scope::Service;
 use axum::http::{HeaderMap, Method};
 use refusal::Refusal;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -36,6 +39,8 @@ pub struct Identity {
     pub may_change: bool,
     /// Whether the client is an admin, who may set a queue's retention and whether dead-letter replays need approval.
     pub may_govern: bool,
+    /// The role whose grants limit the client, whatever other roles its token has.
+    pub service: Option<Service>,
 }
 
 pub struct Auth {
@@ -51,6 +56,11 @@ impl Auth {
         let is_address = |url: &str| ["/", "https://", "http://"].iter().any(|start| url.starts_with(start));
         if !config.sign_in_url().is_none_or(is_address) {
             return Err("JWT_SIGN_IN_URL must begin with /, https:// or http://".to_owned());
+        }
+        if !config.jwt_enabled && config.jwt_service_claim.as_ref().is_some_and(|name| !name.is_empty()) {
+            return Err(
+                "JWT_SERVICE_CLAIM needs JWT_ENABLED, because every client has full access without it".to_owned()
+            );
         }
         Ok(Auth {
             role_names: if config.jwt_enabled { config.role_names()? } else { Vec::new() },
@@ -84,10 +94,10 @@ impl Auth {
 
     /// Checks whether a request is allowed. Ignores the request's token if the route is public. Returns 401 if the
     /// token is missing or invalid, 403 if the token's roles do not allow the request, and 503 if the issuer's keys
-    /// could not be fetched yet.
+    /// could not be fetched yet. The request of a service also needs [`check_service_route`].
     pub async fn authorize(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Identity, Problem> {
         let Some(tokens) = &self.tokens else {
-            return Ok(Identity { subject: None, name: None, may_change: true, may_govern: true });
+            return Ok(Identity { subject: None, name: None, may_change: true, may_govern: true, service: None });
         };
         let level = if self.config.jwt_protect_metrics && matches!(path, "/metrics" | "/metrics/prometheus") {
             Level::ReadOnly
@@ -104,13 +114,16 @@ impl Auth {
             Problem::from(refusal)
         };
         let claims = tokens.check(headers, now()).await.map_err(refuse)?;
+        if let service @ Some(_) = claims.service {
+            return Ok(Identity { subject: claims.subject, name: None, may_change: true, may_govern: false, service });
+        }
         let roles = &self.role_names;
         let has = |level| roles.iter().any(|(role, name)| role.satisfies(level) && claims.roles.contains(name));
         if !has(level) {
             return Err(refuse(Refusal::Forbidden));
         }
         let (may_change, may_govern) = (has(Level::ReadWrite), has(Level::Admin));
-        Ok(Identity { subject: claims.subject, name: claims.name, may_change, may_govern })
+        Ok(Identity { subject: claims.subject, name: claims.name, may_change, may_govern, service: None })
     }
 }
 

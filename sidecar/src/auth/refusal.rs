@@ -19,6 +19,8 @@ pub enum Refusal {
     /// The token's claims are not a JSON object, or a claim has the wrong type.
     #[error("Bad token claims")]
     BadClaims,
+    #[error("Bad token claims: the claim of JWT_SERVICE_CLAIM must be one role's name, of 1 to 63 bytes")]
+    BadService,
     #[error("Token has expired")]
     Expired,
     #[error("Token not yet valid")]
@@ -37,12 +39,14 @@ pub enum Refusal {
     /// The token is valid, but none of its roles allows the request.
     #[error("Insufficient permissions")]
     Forbidden,
+    #[error("Insufficient permissions: the token of a service cannot use this route")]
+    NotForServices,
 }
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
         let status = match refusal {
-            Refusal::Forbidden => StatusCode::FORBIDDEN,
+            Refusal::Forbidden | Refusal::NotForServices => StatusCode::FORBIDDEN,
             Refusal::NoKeys => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::UNAUTHORIZED,
         };

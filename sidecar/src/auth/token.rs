@@ -6,6 +6,8 @@ use super::names::Name;
 use super::one_or_list;
 use super::refusal::Refusal;
 use super::role_claim::{self, texts};
+use super::services;
+use crate::http::scope::Service;
 use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,6 +22,7 @@ pub struct Claims {
     pub subject: Option<String>,
     pub name: Option<Name>,
     pub roles: Vec<String>,
+    pub service: Option<Service>,
 }
 
 #[derive(Deserialize)]
@@ -38,6 +41,7 @@ pub struct Tokens {
     name_claims: Vec<String>,
     clock_skew: f64,
     role_claims: BTreeSet<String>,
+    service_claim: Option<String>,
     has_warned_of_missing_expiry: AtomicBool,
 }
 
@@ -57,6 +61,7 @@ impl Tokens {
             name_claims: one_or_list::read("JWT_NAME_CLAIM", config.jwt_name_claim.as_deref().unwrap_or_default())?,
             clock_skew: config.jwt_clock_skew.into(),
             role_claims: [config.jwt_roles_claim.clone(), config.jwt_roles_array_claim.clone()].into(),
+            service_claim: config.jwt_service_claim.clone().filter(|name| !name.is_empty()),
             has_warned_of_missing_expiry: AtomicBool::new(false),
         })
     }
@@ -109,7 +114,8 @@ impl Tokens {
         };
         let roles =
             self.role_claims.iter().flat_map(|name| role_claim::roles(claims, name)).map(str::to_owned).collect();
-        Ok(Claims { subject, name: Name::find(claims, &self.name_claims), roles })
+        let service = self.service_claim.as_ref().map_or(Ok(None), |name| services::read_claim(claims, name))?;
+        Ok(Claims { subject, name: Name::find(claims, &self.name_claims), roles, service })
     }
 }
 

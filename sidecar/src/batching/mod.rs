@@ -8,6 +8,7 @@
 //!   for a partition's lock in PostgreSQL does not block later requests for other partitions.
 //! - Unless the database is sharded, a second batch is sent concurrently only if the first has run longer than
 //!   [`SLOW_CALL`], or if at least [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting.
+//! - A batch has one tenant, and the role of at most one service.
 //! - With a sharded database, each batch goes to a single shard, because one shard could commit while another fails.
 //! - If PostgreSQL refuses a batch, each request is retried alone, so that only the invalid one fails. If it meets a
 //!   locked partition, it is divided by partitions, so that only the locked ones wait.
@@ -23,7 +24,7 @@ pub use push::{Push, Pushed};
 use crate::database::lock_waits::LockWaits;
 use crate::database::{Database, Statement};
 use crate::error::CallError;
-use crate::http::tenant::Tenant;
+use crate::http::scope::Scope;
 use crate::json;
 use crate::memory::MemoryPermit;
 use crate::metrics::{Metrics, Operation};
@@ -58,7 +59,7 @@ pub trait Kind: Send + 'static {
 
 /// A request that can share a transaction with other requests.
 pub struct Request {
-    tenant: Tenant,
+    scope: Scope,
     /// Hashes that identify the partitions to which the request pushes, or whose messages it acknowledges. Requests for
     /// the same partition never run in concurrent database calls.
     conflict_keys: Vec<u64>,
@@ -206,7 +207,7 @@ impl<K: Kind> Dispatcher<K> {
             }
             let must_separate = batch.first().is_some_and(|WaitingRequest { request: first, .. }| {
                 let is_same_shard = first.shard_key.is_some() && first.shard_key == request.shard_key;
-                first.tenant != request.tenant || (is_router && !is_same_shard)
+                first.scope != request.scope || (is_router && !is_same_shard)
             });
             let is_locked = |key: &u64| blocked.contains(key) || self.busy_keys.contains(key);
             if must_separate || request.conflict_keys.iter().any(is_locked) {

@@ -41,7 +41,7 @@ impl Push {
         }
         let conflict_keys = conflict_keys(items.iter().map(|item| (caller.tenant, &item.queue, &item.partition)));
         Request {
-            tenant: caller.tenant,
+            scope: caller.scope(),
             conflict_keys,
             shard_key: shard_key(items.iter().map(|item| &item.queue)),
             items: items.len(),

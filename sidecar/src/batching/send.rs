@@ -25,7 +25,7 @@ pub(super) async fn together<K: Kind>(
     let requests: Vec<&Request> = batch.iter().map(|waiting| &waiting.request).collect();
     let Some(first) = requests.first() else { return Vec::new() };
     let json = json::array(requests.iter().map(|request| request.json.as_str()));
-    let call = LockingCall { tenant: first.tenant, sql: K::STATEMENT, params: &[&json] };
+    let call = LockingCall { scope: &first.scope, sql: K::STATEMENT, params: &[&json] };
     let began = Instant::now();
     let attempt = if requests.iter().all(|request| request.conflict_keys == first.conflict_keys) {
         lock_waits.try_alone(call).await
@@ -35,7 +35,7 @@ pub(super) async fn together<K: Kind>(
     metrics.batch(K::OPERATION, requests.iter().map(|request| request.items).sum(), began.elapsed());
     let parts = match attempt {
         Attempt::Locked => by_partitions(batch, |waiting| &waiting.request.conflict_keys),
-        Attempt::Ended(Err(CallError::Refused { .. })) if batch.len() > 1 => {
+        Attempt::Ended(Err(error)) if error.is_refusal() && batch.len() > 1 => {
             batch.into_iter().map(|waiting| vec![waiting]).collect()
         }
         Attempt::Ended(result) => {
@@ -68,13 +68,13 @@ fn by_partitions<T>(requests: Vec<T>, keys_of: impl Fn(&T) -> &[u64]) -> Vec<Vec
 
 /// Repeats the requests in one call, and one by one if PostgreSQL refuses that.
 pub(super) async fn again<K: Kind>(lock_waits: &LockWaits, metrics: &Metrics, Retry { batch, began, .. }: Retry<K>) {
-    let Some(tenant) = batch.first().map(|first| first.request.tenant) else { return };
+    let Some(scope) = &batch.first().map(|first| first.request.scope.clone()) else { return };
     let retry = |json: String| async move {
-        lock_waits.retry(LockingCall { tenant, sql: K::STATEMENT, params: &[&json] }, began).await
+        lock_waits.retry(LockingCall { scope, sql: K::STATEMENT, params: &[&json] }, began).await
     };
     let json = json::array(batch.iter().map(|waiting| waiting.request.json.as_str()));
     let result = retry(json).await;
-    if batch.len() == 1 || !matches!(result, Err(CallError::Refused { .. })) {
+    if batch.len() == 1 || !result.as_ref().is_err_and(CallError::is_refusal) {
         return answer(metrics, batch, result);
     }
     for waiting in batch {

@@ -8,6 +8,7 @@
 use super::server_session::ServerSession;
 use super::shards::MissingShards;
 use super::{Param, Target, typed};
+use crate::error::CallError;
 use deadpool_postgres::ClientWrapper;
 use parking_lot::Mutex;
 use queen_connect::Canceller;
@@ -71,6 +72,9 @@ pub enum StatementError {
     MayHaveRunAlone,
     #[error("the database does not answer")]
     NoAnswer,
+    /// A service was refused, and its transaction has ended.
+    #[error(transparent)]
+    Denied(CallError),
 }
 
 impl From<Error> for StatementError {

@@ -36,6 +36,7 @@ impl From<StatementError> for CallError {
     fn from(error: StatementError) -> CallError {
         match error {
             StatementError::Driver(error) => error.into(),
+            StatementError::Denied(error) => error,
             StatementError::MayHaveRunAlone | StatementError::NoAnswer => CallError::Lost,
         }
     }

@@ -5,7 +5,7 @@
 
 use super::{Database, Param, STATEMENT_TIMEOUT, Statement};
 use crate::error::CallError;
-use crate::http::tenant::Tenant;
+use crate::http::scope::Scope;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep};
@@ -20,7 +20,7 @@ const RETRY_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 /// A call that locks partitions or cursors. Its statement has no `FROM`.
 #[derive(Clone, Copy)]
 pub struct LockingCall<'a> {
-    pub tenant: Tenant,
+    pub scope: &'a Scope,
     pub sql: Statement,
     pub params: &'a [Param<'a>],
 }
@@ -115,7 +115,7 @@ impl LockWaits {
 
     async fn run_as(&self, call: LockingCall<'_>, sql: &str) -> Result<String, CallError> {
         let began = Instant::now();
-        let result = self.database.call(call.tenant, sql, call.params).await?;
+        let result = self.database.call(call.scope.clone(), sql, call.params).await?;
         let duration = began.elapsed();
         if duration < RETRY_LOCK_TIMEOUT || !reports_rollback(&result) {
             self.recent.lock().await.add(duration);

@@ -16,6 +16,7 @@ pub mod lock_waits;
 mod param;
 mod probe;
 mod server_session;
+mod service_role;
 pub mod shards;
 mod statement;
 mod target;
@@ -30,6 +31,7 @@ pub use target::Target;
 
 use crate::config::Config;
 use crate::error::CallError;
+use crate::http::scope::Scope;
 use crate::http::tenant::Tenant;
 use crate::memory::{Budget, MEMORY_WAIT_TIMEOUT};
 use active_connection::ActiveConnection;
@@ -91,7 +93,9 @@ pub struct Database {
 
 pub struct Call<'a> {
     pub kind: CallKind,
-    pub tenant: Tenant,
+    pub scope: Scope,
+    /// The call is denied unless the service of its scope may push to these queues.
+    pub push_to: Option<Vec<String>>,
     /// The client's name to record in the audit log, or `None` to record the sidecar's database login.
     pub actor: Option<&'a str>,
     pub sql: &'a str,
@@ -102,7 +106,7 @@ pub struct Call<'a> {
 #[derive(Clone, Copy, PartialEq)]
 pub enum CallKind {
     /// To save time, frequent calls such as pushes and pops run as a single statement for the default tenant, without
-    /// `BEGIN`, [`SETTINGS`] and `COMMIT`, unless the session has unusual defaults.
+    /// `BEGIN`, [`SETTINGS`] and `COMMIT`, unless the session has unusual defaults, or a service calls.
     Frequent,
     Ordinary,
     /// Calls that read many rows may use only half of the connection pool, and are planned anew each time, because a
@@ -142,8 +146,13 @@ impl Database {
 
     /// Calls an SQL function for a tenant, and returns its result as text. After an error, the database is unchanged,
     /// except that [`CallError::Lost`] leaves the outcome unknown.
-    pub async fn call(&self, tenant: Tenant, statement: &str, params: &[Param<'_>]) -> Result<String, CallError> {
-        self.call_with(Call::new(CallKind::Frequent, tenant, statement, params)).await
+    pub async fn call(
+        &self,
+        scope: impl Into<Scope>,
+        statement: &str,
+        params: &[Param<'_>],
+    ) -> Result<String, CallError> {
+        self.call_with(Call::new(CallKind::Frequent, scope, statement, params)).await
     }
 
     /// Like [`Database::call`], but the caller chooses the [`CallKind`], the timeout and the audit log's user name.
@@ -154,26 +163,31 @@ impl Database {
 
     /// Runs a query that returns a list, up to a size limit. Fails if the query result exceeds [`MAX_LISTING_BYTES`],
     /// or does not fit within the sidecar's memory limit for responses.
-    pub async fn query(&self, tenant: Tenant, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
-        Ok(self.read(MAX_LISTING_BYTES, tenant, statement, params).await?.unwrap_or_default())
+    pub async fn query(
+        &self,
+        scope: impl Into<Scope>,
+        statement: Statement,
+        params: &[Param<'_>],
+    ) -> Result<String, CallError> {
+        Ok(self.read(MAX_LISTING_BYTES, scope.into(), statement, params).await?.unwrap_or_default())
     }
 
     /// Runs a query for a single object, for example a message or a queue, without a size limit for the result. Returns
     /// `None` if the query finds no row. Fails if the sidecar cannot reserve memory for the query result.
     pub async fn find(
         &self,
-        tenant: Tenant,
+        scope: impl Into<Scope>,
         statement: Statement,
         params: &[Param<'_>],
     ) -> Result<Option<String>, CallError> {
-        self.read(usize::MAX, tenant, statement, params).await
+        self.read(usize::MAX, scope.into(), statement, params).await
     }
 
     /// Runs a query; if its result exceeds [`MAX_UNRESERVED_BYTES`], reserves memory for it and runs the query again.
     async fn read(
         &self,
         max_bytes: usize,
-        tenant: Tenant,
+        scope: Scope,
         statement: Statement,
         params: &[Param<'_>],
     ) -> Result<Option<String>, CallError> {
@@ -188,7 +202,7 @@ impl Database {
         loop {
             let limit_param = i64::try_from(limit).unwrap_or(i64::MAX);
             let params = [params, &[&limit_param]].concat();
-            let call = Call::new(CallKind::Expensive, tenant, &sql, &params);
+            let call = Call::new(CallKind::Expensive, scope.clone(), &sql, &params);
             let Some(row) = self.run(call).await? else { return Ok(None) };
             let bytes = match (row.try_get::<_, Option<String>>(0)?, row.try_get::<_, Option<i32>>(1)?) {
                 (None, Some(bytes)) => usize::try_from(bytes).unwrap_or(usize::MAX),
@@ -265,6 +279,7 @@ impl Database {
         let must_close = was_cancelled
             || match &result {
                 Ok(row) => row.as_ref().is_some_and(|row| row.raw_size_bytes() > MAX_KEPT_BYTES),
+                Err(StatementError::Denied(_)) => false,
                 // If PostgreSQL is a read-only standby, close the connection, because the next connection may reach the
                 // primary. After an unknown outcome, the state of the session is unknown, too.
                 Err(_) => refusal(&result).is_none_or(|error| error.code().code() == "25006"),
@@ -306,7 +321,11 @@ impl Database {
             CallKind::Expensive => Query::Text(call.sql),
         };
         // Leave `queen.tenant` unset for the default tenant, because the sidecar's login may lack the right to set it.
-        let tenant = (call.tenant != Tenant::default()).then(|| call.tenant.0.to_string());
+        let tenant = (call.scope.tenant != Tenant::default()).then(|| call.scope.tenant.0.to_string());
+        let settings: [Param<'_>; 2] = [&tenant, &call.actor];
+        if let Some(service) = &call.scope.service {
+            return Box::pin(self.execute_as(service, connection, &settings, &query, call)).await;
+        }
         if tenant.is_none() && call.kind == CallKind::Frequent {
             let row = query.run(connection, call.params);
             return if connection.has_ordinary_defaults() {
@@ -315,7 +334,6 @@ impl Database {
                 connection.in_transaction(row).await
             };
         }
-        let settings: [Param<'_>; 2] = [&tenant, &call.actor];
         let set = self.prepare(connection, SETTINGS, &settings).await?;
         let work = async {
             let narrow = async {
@@ -375,8 +393,8 @@ fn refusal(result: &Result<Option<Row>, StatementError>) -> Option<&DbError> {
 }
 
 impl<'a> Call<'a> {
-    pub fn new(kind: CallKind, tenant: Tenant, sql: &'a str, params: &'a [Param<'a>]) -> Call<'a> {
-        Call { kind, tenant, actor: None, sql, params, timeout: STATEMENT_TIMEOUT }
+    pub fn new(kind: CallKind, scope: impl Into<Scope>, sql: &'a str, params: &'a [Param<'a>]) -> Call<'a> {
+        Call { kind, scope: scope.into(), push_to: None, actor: None, sql, params, timeout: STATEMENT_TIMEOUT }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::http::connection::Client;
 use crate::http::remarks::Remarks;
+use crate::http::scope::{Scope, Service};
 use crate::http::tenant::Tenant;
 use crate::memory::MemoryPermit;
 use std::sync::Arc;
@@ -9,6 +10,8 @@ use std::sync::Arc;
 #[derive(Clone, Default, Debug)]
 pub struct Caller {
     pub tenant: Tenant,
+    /// The role that the client's token names.
+    pub service: Option<Service>,
     /// The client's name from its token (claim `sub`), or `None` if the token has none, or if authentication is off.
     pub subject: Option<String>,
     /// Whether the client may see payloads that are otherwise redacted or encrypted.
@@ -19,4 +22,10 @@ pub struct Caller {
     pub remarks: Remarks,
     /// The memory that is reserved for the request's body, or `None` if the body has at most 64 KiB.
     pub body_memory: Option<Arc<MemoryPermit>>,
+}
+
+impl Caller {
+    pub fn scope(&self) -> Scope {
+        Scope { tenant: self.tenant, service: self.service.clone() }
+    }
 }

@@ -5,6 +5,7 @@ pub mod connection;
 pub mod ids;
 pub mod json_body;
 pub mod remarks;
+pub mod scope;
 pub mod tenant;
 pub mod unread_input;
 pub mod unreadable_request;

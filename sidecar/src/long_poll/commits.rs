@@ -17,7 +17,8 @@ pub struct Commits<'a> {
 impl Pops {
     /// Starts to watch the commits that change a queue.
     pub fn commits(&self, tenant: Tenant, queue: &str) -> Commits<'_> {
-        let place = self.queues.enter(Key { tenant, target: Target::Queue(queue.to_owned()), group: None });
+        let place =
+            self.queues.enter(Key { scope: tenant.into(), target: Target::Queue(queue.to_owned()), group: None });
         self.entered.notify_one();
         let signal = place.queue.signal.subscribe();
         Commits { _place: place, signal, is_closing: self.is_closing.subscribe() }

@@ -16,6 +16,7 @@ const QUERY: Statement = "SELECT json_build_object('minWait', (q.options ->> 'mi
           (q.options ->> 'minPopWaitTime')::int > 0 THEN (SELECT g.pending FROM queen.consumer_groups g \
           WHERE g.queue = q.queue AND g.consumer_group = $2) END)::text FROM queen.queues q WHERE q.queue = $1 \
           /* of queue $1 */";
+const MAY_CONSUME: Statement = "SELECT queen.has_privilege('consume', $1, $2, $3)::text";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -32,13 +33,17 @@ impl Pops {
     /// Returns at once if the queue has no messages.
     pub(super) async fn wait_for_full_batch(&self, request: &PopRequest) {
         let Target::Queue(queue) = &request.target else { return };
-        let last_check = || self.without_min_wait.lock().get(&(request.tenant, queue.clone())).copied();
+        let last_check = || self.without_min_wait.lock().get(&(request.scope.tenant, queue.clone())).copied();
         if request.batch <= 1 || last_check().is_some_and(|time| time.elapsed() < CACHE_TIME) {
             return;
         }
         let (began, metrics) = (Instant::now(), &self.metrics);
         let mut is_first = true;
         while let Some(pause) = self.pause_for_more(request, queue, began).await {
+            // The time until a refusal must not tell how full another service's queue is.
+            if is_first && !self.may_consume(request, queue).await {
+                return;
+            }
             metrics.fill_waits.fetch_add(u64::from(is_first), Relaxed);
             is_first = false;
             tokio::time::sleep(pause).await;
@@ -46,10 +51,15 @@ impl Pops {
         }
     }
 
+    async fn may_consume(&self, PopRequest { scope, group, .. }: &PopRequest, queue: &String) -> bool {
+        let Some(service) = scope.service.as_deref() else { return true };
+        self.database.call(scope.tenant, MAY_CONSUME, &[queue, &service, group]).await.is_ok_and(|may| may == "true")
+    }
+
     /// Returns how long to sleep before counting the queue's messages again, or `None` if the pop should run now.
     async fn pause_for_more(&self, request: &PopRequest, queue: &String, began: Instant) -> Option<Duration> {
         let params: [Param<'_>; 2] = [queue, &request.group];
-        let call = Call::new(CallKind::Ordinary, request.tenant, QUERY, &params);
+        let call = Call::new(CallKind::Ordinary, request.scope.tenant, QUERY, &params);
         let state = self.database.call_with(call).await.ok()?;
         let QueueState { min_wait, pending } = serde_json::from_str(&state).ok()?;
         if min_wait == 0 {
@@ -57,7 +67,7 @@ impl Pops {
             if queues.len() >= MAX_CACHED_QUEUES {
                 queues.clear();
             }
-            queues.insert((request.tenant, queue.clone()), Instant::now());
+            queues.insert((request.scope.tenant, queue.clone()), Instant::now());
             return None;
         }
         let min_wait = Duration::from_millis(min_wait);

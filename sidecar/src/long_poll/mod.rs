@@ -137,7 +137,8 @@ impl Pops {
         let mut attempt = Attempt::first(request, client);
         let (request, began) = (attempt.request.clone(), attempt.began);
         let mut deadline = Deadline { time: began + timeout, is_closing: self.is_closing.subscribe(), is_paused };
-        let key = Key { tenant: request.tenant, target: request.target.clone(), group: Some(request.group.clone()) };
+        let key =
+            Key { scope: request.scope.clone(), target: request.target.clone(), group: Some(request.group.clone()) };
         let place = self.queues.enter(key);
         let queue = &place.queue;
         self.entered.notify_one();
@@ -235,7 +236,7 @@ impl Pops {
             let undelivered = if attempt.client.has_disconnected() { Some(result) } else { reply.send(result).err() };
             if let Some(Ok(Popped { lease: Some(lease), .. })) = undelivered {
                 // Ignore a failure to release the popped messages, because their lease expires anyway.
-                _ = pops.database.call(attempt.request.tenant, RELEASE, &[&lease]).await;
+                _ = pops.database.call(attempt.request.scope.tenant, RELEASE, &[&lease]).await;
             }
         });
         answer

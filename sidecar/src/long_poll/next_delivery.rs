@@ -54,7 +54,7 @@ pub async fn update(pops: &Pops, which: Which) {
             Target::Matching { .. } => {}
             _ if queue.key.group.is_none() => {}
             _ if which == Which::Unknown && queue.signal.borrow().is_next_delivery_known => {}
-            _ => by_tenant.entry(queue.key.tenant).or_default().push(queue),
+            _ => by_tenant.entry(queue.key.scope.tenant).or_default().push(queue),
         }
     }
     for (tenant, queues) in by_tenant {

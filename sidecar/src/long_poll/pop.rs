@@ -3,7 +3,7 @@
 use crate::database::shards::MissingShards;
 use crate::database::{Database, Param, Statement};
 use crate::error::CallError;
-use crate::http::tenant::Tenant;
+use crate::http::scope::Scope;
 use crate::iso_time;
 use crate::json;
 use crate::memory::MemoryPermit;
@@ -67,7 +67,7 @@ impl Target {
 
 #[derive(Clone, Debug)]
 pub struct PopRequest {
-    pub tenant: Tenant,
+    pub scope: Scope,
     pub target: Target,
     pub group: String,
     pub batch: i32,
@@ -190,7 +190,7 @@ impl PopRequest {
             &limit.result_bytes,
             &waited_seconds,
         ];
-        let result = database.call(self.tenant, statement, &params).await?;
+        let result = database.call(self.scope.clone(), statement, &params).await?;
         // Treat invalid JSON from PostgreSQL like a lost connection, because the pop may have claimed messages.
         let claimed = serde_json::from_str(&result).map_err(|_| CallError::Lost)?;
         Ok(self.popped(&claimed))
@@ -289,11 +289,12 @@ impl PopRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::tenant::Tenant;
     use crate::memory::{MEDIUM, SMALL};
 
     fn request() -> PopRequest {
         PopRequest {
-            tenant: Tenant::default(),
+            scope: Tenant::default().into(),
             target: Target::Queue("orders".to_owned()),
             group: "billing".to_owned(),
             batch: 10,

@@ -1,6 +1,7 @@
 //! A wait queue holds the long polls that wait for the same messages. Only the first long poll in line calls
 //! PostgreSQL, so a thousand waiting consumers cost as much as one.
 
+use crate::http::scope::Scope;
 use crate::http::tenant::Tenant;
 use crate::long_poll::pop::Target;
 use parking_lot::Mutex;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Key {
-    pub tenant: Tenant,
+    pub scope: Scope,
     pub target: Target,
     /// The consumer group of the waiting pops, or `None` for clients that watch the queue without popping messages.
     pub group: Option<String>,
@@ -78,7 +79,7 @@ pub struct Place<'a> {
 impl WaitQueues {
     pub fn enter(&self, key: Key) -> Place<'_> {
         let mut queues = self.0.lock();
-        let name = (key.tenant, key.target.queue().to_owned());
+        let name = (key.scope.tenant, key.target.queue().to_owned());
         let entry = queues.entry(name).or_default().entry(key.clone()).or_insert_with(|| {
             let queue = WaitQueue { key, first: tokio::sync::Mutex::default(), signal: watch::Sender::default() };
             Entry { queue: Arc::new(queue), pops: 0 }
@@ -124,7 +125,7 @@ impl WaitQueues {
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         let key = &self.queue.key;
-        let name = (key.tenant, key.target.queue().to_owned());
+        let name = (key.scope.tenant, key.target.queue().to_owned());
         let mut queues = self.queues.0.lock();
         let Some(entries) = queues.get_mut(&name) else { return };
         let Some(entry) = entries.get_mut(key) else { return };

@@ -5,6 +5,7 @@
 
 mod old_buffer;
 
+use crate::http::scope::Scope;
 use crate::http::tenant::Tenant;
 use old_buffer::OldBuffer;
 use parking_lot::Mutex;
@@ -24,6 +25,8 @@ pub type Error = redb::Error;
 /// The redb table of buffered pushes, which maps the sequence number of a push's first message to the push's tenant,
 /// its message count, and its messages as JSON.
 const PUSHES: TableDefinition<u64, (u128, u32, &str)> = TableDefinition::new("pushes");
+/// The roles of those entries of [`PUSHES`] that come from services, with the same keys. Files of 0.4.0 and before lack it.
+const SERVICES: TableDefinition<u64, &str> = TableDefinition::new("services");
 /// Holds the entries of [`PUSHES`] while older pushes are put in front of them.
 const NEWER_PUSHES: TableDefinition<u64, (u128, u32, &str)> = TableDefinition::new("newer_pushes");
 /// The names and checksums of the files of an [`OldBuffer`] whose pushes have been copied into [`PUSHES`].
@@ -39,7 +42,7 @@ const MAX_BYTES_PER_CALL: usize = 8 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BufferedPush {
-    pub tenant: Tenant,
+    pub scope: Scope,
     pub messages: u32,
     /// The push's messages as a JSON array, each with a `transactionId` by which queen recognises duplicates.
     pub array: String,
@@ -89,36 +92,42 @@ impl Buffer {
         self.with_database(|database| {
             let transaction = database.begin_write()?;
             let mut table = transaction.open_table(PUSHES)?;
+            let mut services = transaction.open_table(SERVICES)?;
             let begin = end(&table)?;
             let mut next = begin;
             for push in pushes {
-                table.insert(next, (push.tenant.0.as_u128(), push.messages, push.array.as_str()))?;
+                if let Some(service) = &push.scope.service {
+                    services.insert(next, &**service)?;
+                }
+                table.insert(next, (push.scope.tenant.0.as_u128(), push.messages, push.array.as_str()))?;
                 next += u64::from(push.messages);
             }
-            drop(table);
+            drop((table, services));
             transaction.commit()?;
             self.pending.send_modify(|pending| *pending += next - begin);
             Ok(())
         })
     }
 
-    /// Returns the oldest pushes in the push buffer, as many as fit into one database call. All returned pushes belong
-    /// to the same tenant.
+    /// Returns the oldest pushes in the push buffer, as many as fit into one database call. All returned pushes have
+    /// the same scope.
     pub fn oldest(&self) -> Result<Vec<BufferedPush>, Error> {
         self.with_database(|database| {
-            let table = database.begin_read()?.open_table(PUSHES)?;
+            let transaction = database.begin_read()?;
+            let (table, services) = (transaction.open_table(PUSHES)?, transaction.open_table(SERVICES)?);
             let mut pushes: Vec<BufferedPush> = Vec::new();
             let (mut messages, mut bytes) = (0, 0);
             for entry in table.iter()? {
-                let value = entry?.1;
+                let (number, value) = entry?;
                 let (tenant, count, array) = value.value();
-                let tenant = Tenant(Uuid::from_u128(tenant));
+                let service = services.get(number.value())?.map(|role| role.value().into());
+                let scope = Scope { tenant: Tenant(Uuid::from_u128(tenant)), service };
                 (messages, bytes) = (messages + count as usize, bytes + array.len());
                 let is_full = messages > MAX_MESSAGES_PER_CALL || bytes > MAX_BYTES_PER_CALL;
-                if pushes.first().is_some_and(|first| is_full || first.tenant != tenant) {
+                if pushes.first().is_some_and(|first| is_full || first.scope != scope) {
                     break;
                 }
-                pushes.push(BufferedPush { tenant, messages: count, array: array.to_owned() });
+                pushes.push(BufferedPush { scope, messages: count, array: array.to_owned() });
             }
             Ok(pushes)
         })
@@ -130,12 +139,15 @@ impl Buffer {
         self.with_database(|database| {
             let transaction = database.begin_write()?;
             let mut table = transaction.open_table(PUSHES)?;
+            let mut services = transaction.open_table(SERVICES)?;
             let mut removed = 0;
             for _ in 0..pushes {
-                removed += table.pop_first()?.map_or(0, |(_, push)| u64::from(push.value().1));
+                let Some((number, push)) = table.pop_first()? else { break };
+                services.remove(number.value())?;
+                removed += u64::from(push.value().1);
             }
             let is_empty = table.first()?.is_none();
-            drop(table);
+            drop((table, services));
             transaction.commit()?;
             if is_empty {
                 database.compact(CompactionMode::Balanced)?;
@@ -205,7 +217,10 @@ impl Buffer {
         let transaction = database.begin_write()?;
         let table = transaction.open_table(PUSHES)?;
         let begin = table.first()?.map_or(0, |(begin, _)| begin.value());
-        self.pending.send_replace(end(&table)? - begin);
+        let numbers = begin..end(&table)?;
+        self.pending.send_replace(numbers.end - begin);
+        // An older sidecar removes pushes without their roles, and numbers are used again.
+        transaction.open_table(SERVICES)?.retain(|number, _| numbers.contains(&number))?;
         drop(table);
         transaction.commit()?;
         self.has_opened.store(true, Relaxed);
@@ -225,7 +240,7 @@ impl Buffer {
             let noted = taken_over.insert(file.name.as_str(), file.checksum)?.map(|checksum| checksum.value());
             if noted != Some(file.checksum) {
                 for push in &file.unsent {
-                    table.insert(next, (push.tenant.0.as_u128(), push.messages, push.array.as_str()))?;
+                    table.insert(next, (push.scope.tenant.0.as_u128(), push.messages, push.array.as_str()))?;
                     next += u64::from(push.messages);
                 }
             }
@@ -233,12 +248,17 @@ impl Buffer {
         }
         let messages = next;
         let newer = transaction.open_table(NEWER_PUSHES)?;
+        let (mut services, mut renumbered) = (transaction.open_table(SERVICES)?, Vec::new());
         for entry in newer.iter()? {
-            let push = entry?.1;
+            let (number, push) = entry?;
+            renumbered.extend(services.remove(number.value())?.map(|role| (next, role.value().to_owned())));
             table.insert(next, push.value())?;
             next += u64::from(push.value().1);
         }
-        drop((table, taken_over, newer));
+        for (number, role) in renumbered {
+            services.insert(number, role.as_str())?;
+        }
+        drop((table, taken_over, newer, services));
         transaction.delete_table(NEWER_PUSHES)?;
         transaction.commit()?;
         tracing::info!(messages, "took over the push buffer of release 0.0.1");
@@ -261,7 +281,7 @@ mod tests {
     }
 
     fn push(tenant: u128, messages: u32, text: &str) -> BufferedPush {
-        BufferedPush { tenant: Tenant(Uuid::from_u128(tenant)), messages, array: format!("[{text}]") }
+        BufferedPush { scope: Tenant(Uuid::from_u128(tenant)).into(), messages, array: format!("[{text}]") }
     }
 
     #[test]

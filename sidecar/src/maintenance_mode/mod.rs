@@ -8,12 +8,15 @@
 
 mod buffer;
 mod hold;
+mod push_grants;
 mod resend;
 
 pub use buffer::{BufferedPush, Error};
+pub use push_grants::PushGrants;
 
 use crate::batching::{Kind, Push};
 use crate::database::Database;
+use crate::http::scope::Scope;
 use buffer::Buffer;
 use hold::{Hold, MAX_HOLD};
 use parking_lot::Mutex;
@@ -92,9 +95,9 @@ impl MaintenanceMode {
         }
         let (writer, unwritten) = mpsc::unbounded_channel();
         let (pushes, pops) = (watch::Sender::new(pushes), watch::Sender::new(pops));
-        let store = move |tenant, messages: String| {
+        let store = move |scope: Scope, messages: String| {
             let database = database.clone();
-            async move { database.call(tenant, Push::STATEMENT, &[&messages]).await.map(drop) }
+            async move { database.call(scope, Push::STATEMENT, &[&messages]).await.map(drop) }
         };
         tokio::spawn(write(buffer.clone(), unwritten));
         let hold = Hold::default();

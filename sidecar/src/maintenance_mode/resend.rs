@@ -6,13 +6,14 @@
 use super::buffer::{Buffer, BufferedPush};
 use super::hold::Hold;
 use crate::error::CallError;
-use crate::http::tenant::Tenant;
+use crate::http::scope::Scope;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 /// Initial and maximum backoff for sending buffered pushes to PostgreSQL.
@@ -22,6 +23,8 @@ const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Durati
 #[derive(Serialize)]
 struct RefusedPush<'a> {
     tenant: Uuid,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service: Option<&'a str>,
     state: &'a str,
     error: &'a str,
     items: &'a RawValue,
@@ -33,7 +36,7 @@ pub async fn run<F>(
     buffer: Arc<Buffer>,
     mut is_paused: watch::Receiver<bool>,
     mut hold: Hold,
-    store: impl Fn(Tenant, String) -> F,
+    store: impl Fn(Scope, String) -> F,
 ) where
     F: Future<Output = Result<(), CallError>>,
 {
@@ -68,28 +71,37 @@ pub async fn run<F>(
 async fn resend<F: Future<Output = Result<(), CallError>>>(
     buffer: &Arc<Buffer>,
     pushes: &[BufferedPush],
-    store: &impl Fn(Tenant, String) -> F,
+    store: &impl Fn(Scope, String) -> F,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let Some(BufferedPush { tenant, .. }) = pushes.first() else { return Ok(()) };
+    let Some(BufferedPush { scope, .. }) = pushes.first() else { return Ok(()) };
     let inside = |push: &BufferedPush| push.array.strip_prefix('[')?.strip_suffix(']').map(str::to_owned);
     let messages = format!("[{}]", pushes.iter().filter_map(inside).collect::<Vec<_>>().join(","));
-    match store(*tenant, messages.clone()).await {
-        Ok(()) => {}
-        Err(CallError::Refused { .. }) if pushes.len() > 1 => {
+    let refusal = match store(scope.clone(), messages.clone()).await {
+        Ok(()) => None,
+        Err(error) if error.is_refusal() && pushes.len() > 1 => {
             // PostgreSQL has refused a batch of several pushes, so send each push alone to find the invalid ones.
             for push in pushes {
                 Box::pin(resend(buffer, std::slice::from_ref(push), store)).await?;
             }
             return Ok(());
         }
-        Err(CallError::Refused { state, message }) if is_permanent(&state) => {
-            tracing::error!(%state, %message, "the database refuses a buffered push; it is kept in the folder failed/");
-            let items = serde_json::from_str(&messages)?;
-            let refused = RefusedPush { tenant: tenant.0, state: &state, error: &message, items };
-            let refused = serde_json::to_vec(&refused)?;
-            buffer.blocking(move |buffer| buffer.keep_refused(&refused)).await?;
-        }
+        Err(CallError::Refused { state, message }) if is_permanent(&state) => Some((state, message)),
+        // A service that has lost its grant must not hold up the pushes of all others.
+        Err(CallError::Denied { message, .. }) => Some((SqlState::INSUFFICIENT_PRIVILEGE.code().to_owned(), message)),
         Err(error) => return Err(error.into()),
+    };
+    if let Some((state, message)) = refusal {
+        tracing::error!(%state, %message, "the database refuses a buffered push; it is kept in the folder failed/");
+        let items = serde_json::from_str(&messages)?;
+        let refused = RefusedPush {
+            tenant: scope.tenant.0,
+            service: scope.service.as_deref(),
+            state: &state,
+            error: &message,
+            items,
+        };
+        let refused = serde_json::to_vec(&refused)?;
+        buffer.blocking(move |buffer| buffer.keep_refused(&refused)).await?;
     }
     let count = pushes.len();
     Ok(buffer.blocking(move |buffer| buffer.remove_oldest(count)).await?)
@@ -105,6 +117,7 @@ fn is_permanent(state: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::tenant::Tenant;
     use std::sync::Mutex;
     use tempfile::{TempDir, tempdir};
 
@@ -135,13 +148,13 @@ mod tests {
             let folder = tempdir().unwrap();
             let buffer = Arc::new(Buffer::new(folder.path().to_owned()));
             let push = |(tenant, text): &(u128, &str)| BufferedPush {
-                tenant: Tenant(Uuid::from_u128(*tenant)),
+                scope: Tenant(Uuid::from_u128(*tenant)).into(),
                 messages: 1,
                 array: format!("[\"{text}\"]"),
             };
             buffer.append(&messages.iter().map(push).collect::<Vec<_>>()).unwrap();
             let (is_paused, database) = (watch::Sender::new(true), self.clone());
-            let store = move |tenant, messages| database.clone().store(tenant, messages);
+            let store = move |scope: Scope, messages| database.clone().store(scope.tenant, messages);
             tokio::spawn(run(buffer.clone(), is_paused.subscribe(), Hold::default(), store));
             tokio::time::sleep(Duration::from_millis(20)).await;
             assert!(self.stored.lock().unwrap().is_empty(), "buffered pushes stay on disk during push maintenance");

@@ -23,7 +23,7 @@ fn live(work: impl Future<Output = ()>) {
 }
 
 fn push() -> BufferedPush {
-    BufferedPush { tenant: Tenant::default(), messages: 3, array: "[1,2,3]".to_owned() }
+    BufferedPush { scope: Tenant::default().into(), messages: 3, array: "[1,2,3]".to_owned() }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Identifies the caller of each request, logs the request, and adds headers to its response.
 
-use crate::auth::Identity;
+use crate::auth::{Identity, check_service_route};
 use crate::database::shards::MissingShards;
 use crate::error::{ErrorText, Problem};
 use crate::http::caller::Caller;
@@ -12,7 +12,7 @@ use crate::middleware::body::read_within;
 use crate::middleware::{cross_site, parameters};
 use crate::state::Shared;
 use axum::body::HttpBody;
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_LENGTH, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
@@ -63,16 +63,28 @@ async fn admit(app: &Shared, request: Request, remarks: Remarks) -> Result<Reque
     }
     cross_site::check_page(path, headers)?;
     let identity = app.auth.authorize(method, path, headers).await?;
+    if identity.service.is_some() {
+        check_service_route(method, request.extensions.get().map_or("", MatchedPath::as_str))?;
+    }
     let tenant = if app.config.tenancy_header { Tenant::from_headers(headers)? } else { Tenant::default() };
     app.names.store(&app.database, tenant, &identity);
-    let Identity { subject, may_change, may_govern, .. } = identity;
+    let Identity { subject, may_change, may_govern, service, .. } = identity;
     let client = request.extensions.get().cloned().unwrap_or_default();
     let max_pause = Duration::from_secs(app.config.client_timeout_seconds);
     let (body, memory) = read_within(body, app.config.max_body_bytes, max_pause, &app.request_memory).await?;
     let body = json_body::in_utf8(body, &request.headers)?;
     parameters::check(&request, &body, &remarks)?;
     let body_memory = memory.map(Arc::new);
-    request.extensions.insert(Caller { tenant, subject, may_change, may_govern, client, remarks, body_memory });
+    request.extensions.insert(Caller {
+        tenant,
+        service,
+        subject,
+        may_change,
+        may_govern,
+        client,
+        remarks,
+        body_memory,
+    });
     Ok(Request::from_parts(request, body.into()))
 }
 

@@ -37,7 +37,7 @@ async fn ack(Context { app, caller, .. }: &Context, group: Option<&str>, acks: &
     if items.is_empty() {
         return Ok(json(StatusCode::OK, "[]"));
     }
-    let results = app.acks.submit(Ack::request(caller.tenant, &group, acks, &items)).await?;
+    let results = app.acks.submit(Ack::request(caller.scope(), &group, acks, &items)).await?;
     app.metrics.acked(caller.tenant, results.get());
     if items.iter().all(|item| item.unknown_status.is_none()) {
         return Ok(json(StatusCode::OK, results.get()));

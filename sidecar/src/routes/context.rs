@@ -71,9 +71,13 @@ impl Context {
 
     /// Runs a query that returns a JSON list, or uses a cached result if the request's `Cache-Control` allows it.
     pub async fn list(&self, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
-        let tenant = self.caller.tenant;
-        let query = async { self.app.database.query(tenant, statement, params).await.map(Some) };
-        Ok(self.app.recent_results.get((tenant, statement, params), self.max_age, query).await?.unwrap_or_default())
+        let query = async { self.app.database.query(self.caller.scope(), statement, params).await.map(Some) };
+        Ok(self
+            .app
+            .recent_results
+            .get((self.caller.scope(), statement, params), self.max_age, query)
+            .await?
+            .unwrap_or_default())
     }
 
     /// Responds with the JSON object that a query returns, or with 404 if the query finds nothing.
@@ -84,8 +88,8 @@ impl Context {
 
     /// Like [`Context::list`], for a query that returns one JSON object or no row.
     pub async fn object(&self, statement: Statement, params: &[Param<'_>]) -> Result<Option<String>, CallError> {
-        let query = self.app.database.find(self.caller.tenant, statement, params);
-        self.app.recent_results.get((self.caller.tenant, statement, params), self.max_age, query).await
+        let query = self.app.database.find(self.caller.scope(), statement, params);
+        self.app.recent_results.get((self.caller.scope(), statement, params), self.max_age, query).await
     }
 
     /// Calls an SQL function that changes data, with the HTTP caller as the audit log's actor, and returns its JSON.
@@ -96,7 +100,7 @@ impl Context {
     /// Calls an SQL function that changes data, like [`Context::change`], but `kind` can mark the call as expensive.
     /// Returns JSON `null` if the SQL function has no result. Payloads in the result stay text: see [`dead_letter_json`].
     pub async fn call(&self, kind: CallKind, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
-        let call = Call::new(kind, self.caller.tenant, statement, params);
+        let call = Call::new(kind, self.caller.scope(), statement, params);
         let result = self.app.database.call_with(Call { actor: self.caller.subject.as_deref(), ..call }).await;
         self.app.samples.note_change(self.caller.tenant);
         let result = result?;
@@ -105,7 +109,7 @@ impl Context {
 
     /// Runs a query in PostgreSQL, bypassing the sidecar's caches, and parses its JSON result.
     pub async fn read<T: DeserializeOwned>(&self, statement: Statement, params: &[Param<'_>]) -> Result<T, CallError> {
-        let result = self.app.database.query(self.caller.tenant, statement, params).await?;
+        let result = self.app.database.query(self.caller.scope(), statement, params).await?;
         serde_json::from_str(&result).map_err(|_| CallError::Lost)
     }
 

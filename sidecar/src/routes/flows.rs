@@ -17,6 +17,7 @@ const ONE: Statement = sql!(concat!(
     include_str!("../../sql/flows.sql"),
     ") list(page), json_array_elements(page::json -> 'flows') flow"
 ));
+const EXISTS: Statement = "SELECT (EXISTS (SELECT FROM queen.flow_state($1)))::text";
 const CANCEL: Statement =
     "SELECT coalesce((SELECT queen.cancel_flow(flow_id) FROM queen.flow_state($1)), 'null')::text";
 const UNKNOWN: &str = "there is no such flow; one that has ended is kept for 7 days";
@@ -35,6 +36,10 @@ pub async fn list(context: Context) -> HandlerResult {
 pub async fn one(context: Context, Path(flow): Path<String>) -> HandlerResult {
     let flow = id::read(&flow).map_err(invalid("flowId"))?;
     let (any_text, any_id, limit) = (None::<String>, None::<Uuid>, 1_i32);
+    // The view checks no grant, so `flow_state` must do that first.
+    if context.caller.service.is_some() && !context.read::<bool>(EXISTS, &[&flow]).await? {
+        return Err(Problem::new(StatusCode::NOT_FOUND, UNKNOWN));
+    }
     context.find(ONE, &[&any_text, &any_text, &any_id, &any_id, &limit, &flow], UNKNOWN).await
 }
 

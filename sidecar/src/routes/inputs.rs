@@ -178,7 +178,11 @@ impl Context {
     ) -> Result<String, CallError> {
         let tenant = self.caller.tenant;
         let query = async { self.app.database.call(tenant, statement, params).await.map(Some) };
-        self.app.recent_results.get((tenant, statement, params), max_age, query).await.map(Option::unwrap_or_default)
+        self.app
+            .recent_results
+            .get((tenant.into(), statement, params), max_age, query)
+            .await
+            .map(Option::unwrap_or_default)
     }
 
     /// Reads the member `name` of a body as a duration, and returns it as PostgreSQL reads an `interval`.

@@ -50,7 +50,7 @@ pub async fn read(context: Context, Path(path): Path<(String, String)>) -> Handl
     let result = context
         .app
         .database
-        .query(context.caller.tenant, RESULT, &[&job.queue, &job.id, &job.group, &is_redacted])
+        .query(context.caller.scope(), RESULT, &[&job.queue, &job.id, &job.group, &is_redacted])
         .await?;
     Ok(json(StatusCode::OK, result))
 }
@@ -86,6 +86,6 @@ pub async fn set_progress(context: Context, Path(lease): Path<String>, body: Byt
         return Err(Problem::bad_body("transactionId and progress are required, and must not be null"));
     };
     let answer =
-        context.app.database.call(context.caller.tenant, SET_PROGRESS, &[&lease, &transaction_id, &progress]).await?;
+        context.app.database.call(context.caller.scope(), SET_PROGRESS, &[&lease, &transaction_id, &progress]).await?;
     Ok(json(StatusCode::OK, answer))
 }

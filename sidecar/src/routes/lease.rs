@@ -27,7 +27,7 @@ pub async fn extend(context: Context, Path(lease): Path<String>, body: Bytes) ->
     let seconds = seconds.clamp(1, MAX_LEASE_SECONDS.into()) as i32;
     // Respond to a malformed lease id as if the lease had ended.
     let id = ids::parse(&lease).unwrap_or_default();
-    let renewed = context.app.database.call(context.caller.tenant, EXTEND, &[&id, &seconds]).await?;
+    let renewed = context.app.database.call(context.caller.scope(), EXTEND, &[&id, &seconds]).await?;
     let mut renewed: Value = serde_json::from_str(&renewed).map_err(|_| CallError::Lost)?;
     renewed["leaseId"] = lease.into();
     Ok(ok(&renewed))

@@ -15,6 +15,7 @@ mod dead_letters;
 mod dead_letters_queen_mq;
 mod discard_requests;
 mod flows;
+mod grants;
 mod health;
 mod inputs;
 mod job_results;
@@ -101,6 +102,7 @@ fn administration() -> Router<Shared> {
         .route("/api/v1/resources/queues", get(resources::queues))
         .route("/api/v1/resources/queues/{queue}", get(resources::queue).delete(resources::drop_queue))
         .route("/api/v1/resources/queues/{queue}/depth", get(resources::depth))
+        .route("/api/v1/resources/queues/{queue}/grants", get(grants::list))
         .route("/api/v1/resources/queues/{queue}/partitions", get(resources::partitions))
         .route("/api/v1/resources/queues/{queue}/key-history", get(message_search::key_history))
         .route("/api/v1/resources/find", get(resources::find))

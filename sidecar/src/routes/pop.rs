@@ -138,7 +138,7 @@ fn pop_request(context: &Context, target: Target, subscription_from: Option<Stri
         )));
     }
     Ok(PopRequest {
-        tenant: context.caller.tenant,
+        scope: context.caller.scope(),
         target,
         group: group.unwrap_or(QUEUE_MODE).to_owned(),
         batch,

@@ -44,7 +44,9 @@ pub async fn push(context: Context, body: Bytes) -> HandlerResult {
     if app.maintenance_mode.must_buffer().await {
         return buffer(&context, list, items).await;
     }
-    let pushed = app.pushes.submit(Push::request(caller, &items)).await?;
+    let pushed = app.pushes.submit(Push::request(caller, &items)).await;
+    app.push_grants.note(&caller.scope(), items.iter().map(|item| &*item.queue), &pushed);
+    let pushed = pushed?;
     app.metrics.pushed(caller.tenant, items.iter().map(|item| &*item.queue));
     items.chunk_by(|a, b| a.queue == b.queue).for_each(|same| app.samples.note_name(caller.tenant, &same[0].queue));
     let results = items.iter().zip(&pushed).enumerate().map(|(index, (item, pushed))| Pushed {
@@ -92,12 +94,13 @@ fn respond(status: StatusCode, results: &[Pushed<'_>]) -> HandlerResult {
 /// (`transaction_id`), so
 /// that the database stores it only once, even if the sidecar sends it twice.
 async fn buffer(Context { app, caller, .. }: &Context, list: &str, mut items: Vec<PushItem<'_>>) -> HandlerResult {
+    app.push_grants.check(&app.database, &caller.scope(), &items).await?;
     let ids: Vec<String> = items.iter().map(|_| Uuid::now_v7().to_string()).collect();
     for (item, id) in items.iter_mut().zip(&ids) {
         item.transaction_id.get_or_insert_with(|| Cow::Owned(id.clone()));
     }
     let array = Push::request(caller, &items).json_array();
-    let push = BufferedPush { tenant: caller.tenant, messages: items.len() as u32, array };
+    let push = BufferedPush { scope: caller.scope(), messages: items.len() as u32, array };
     if !app.maintenance_mode.store(push).await {
         return respond(StatusCode::INTERNAL_SERVER_ERROR, &buffered(&items, &ids, "failed"));
     }

@@ -134,9 +134,10 @@ pub async fn me(context: Context, headers: HeaderMap) -> Response {
     let app = &context.app;
     for (role, method, path, levels) in ROLES {
         if let Ok(identity) = app.auth.authorize(&method, path, &headers).await {
+            let (role, levels) = if identity.service.is_some() { ("service", &[][..]) } else { (role, levels) };
             let why_not = if !app.config.auth.jwt_enabled {
                 Some("Approving needs authentication, because the approval of a plan names the person.")
-            } else if !identity.may_change {
+            } else if !identity.may_change || identity.service.is_some() {
                 Some("Approving needs the role read-write.")
             } else if identity.subject.is_none() {
                 Some("Approving needs a token that names a person in the claim sub.")

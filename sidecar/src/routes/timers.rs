@@ -28,7 +28,7 @@ pub async fn cancel(context: Context, Path((queue, key)): Path<(String, String)>
 }
 
 async fn call(context: &Context, statement: Statement, params: &[Param<'_>]) -> HandlerResult {
-    let result = context.app.database.call(context.caller.tenant, statement, params).await;
+    let result = context.app.database.call(context.caller.scope(), statement, params).await;
     Ok(json(StatusCode::OK, result.map_err(with_code)?))
 }
 

@@ -32,7 +32,7 @@ pub async fn record(context: Context, body: Bytes) -> HandlerResult {
     };
     let partition = ids::parse(&partition).ok_or_else(no_message)?;
     let trace: [Param<'_>; 6] = [&partition, &transaction_id, &data, &group, &event, &names];
-    match context.app.database.call(context.caller.tenant, RECORD, &trace).await {
+    match context.app.database.call(context.caller.scope(), RECORD, &trace).await {
         Ok(id) => Ok(json(StatusCode::CREATED, serde_json::json!({ "success": true, "traceId": id }).to_string())),
         Err(error) if error.status() == StatusCode::NOT_FOUND => Err(no_message()),
         Err(error) => Err(error.into()),

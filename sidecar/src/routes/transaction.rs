@@ -18,7 +18,7 @@ pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
     json_body::check_json(text)?;
     check_lengths(text)?;
     let call =
-        LockingCall { tenant: context.caller.tenant, sql: TRANSACTION, params: &[&text, &context.caller.subject] };
+        LockingCall { scope: &context.caller.scope(), sql: TRANSACTION, params: &[&text, &context.caller.subject] };
     match Box::pin(context.app.transactions.call(call)).await {
         Ok(result) => {
             context.app.metrics.transacted(context.caller.tenant);

@@ -78,7 +78,8 @@ fn describe(route: &Route, document: &Value) -> String {
     let operation = route.operation;
     let resolve = |value| resolve(value, document);
     let mut section = format!("### `{}`\n\n", route.title);
-    let role = format!("Role: {}", text(&operation["x-level"]));
+    let grant = operation["x-grant"].as_str().map(|grant| format!(", or a service that may {grant}"));
+    let role = format!("Role: {}{}", text(&operation["x-level"]), grant.unwrap_or_default());
     section += &paragraph(&sentences([prose(&operation["summary"]), prose(&operation["description"]), role]));
 
     let parameters = elements(&operation["parameters"]).filter(|p| !is_common(p)).map(resolve);

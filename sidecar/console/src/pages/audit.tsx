@@ -20,7 +20,7 @@ export function Audit() {
             <h1>Audit log</h1>
             <p class="actions"><Download filter={filter} /></p>
         </div>
-        <p>Who decided what about dead letters, replays, jobs, schedules, groups and options of queues. No role can change or delete an entry.</p>
+        <p>Who decided what about dead letters, replays, jobs, schedules, groups, permissions and options of queues. No role can change or delete an entry.</p>
         <FilterLine words={[queue ?? "any queue", planId && "one replay", dlqId && "one dead letter", actor ? `by ${person(actor)}` : "by anyone", action && eventName(action)]} all={filtered ? {} : undefined}>
             <TextField name="queue" title="Queue" value={queue} /><TextField name="actor" title="Person" value={actor} />
             <TextField name="action" title="Event" value={action} hint="group_paused" />
@@ -44,9 +44,10 @@ export function Audit() {
 /** A name hides most of the id, which the filter needs, so it is a link to the person's entries. */
 const Actor = ({ id }: { id: string }) => names.value.has(id) ? <Link to={{ page: "audit", params: { actor: id } }}>{person(id)}</Link> : <>{person(id)}</>
 
-/** Names the schedule or the defaults of an event, or the jobs that it has changed. */
+/** Names the schedule, the role or the defaults of an event, or the jobs that it has changed. */
 function subjectOf({ action, detail }: AuditEvent): unknown[] {
     if (action.startsWith("schedule_")) return [detail?.name, detail?.from !== detail?.to && `${detail?.from} → ${detail?.to}`]
+    if (action.startsWith("rights_")) return [detail?.role, [detail?.rights].flat().join(", ")]
     if (action === "defaults_chosen") return [`${detail?.from ?? "original"} → ${detail?.to ?? "original"}`]
     if (action !== "jobs_cancelled" && action !== "jobs_run_now") return []
     const conditions = Object.entries(detail?.filter ?? {}).filter(([name]) => name !== "queue" && name !== "consumerGroup")
@@ -64,7 +65,8 @@ export function reasonsOf(detail: AuditEvent["detail"]): string {
 }
 
 const About = ({ event: { queue, consumerGroup, planId, dlqId, action, detail } }: { event: AuditEvent }) => <>
-    {queue && <Link to={{ page: "queue", params: { name: queue, group: consumerGroup ?? undefined } }}>{visibleName(queue)}{consumerGroup && `, ${groupName(consumerGroup)}`}</Link>}{" "}
+    {/* A grant can name a prefix, or a queue that does not exist. */}
+    {queue && action.startsWith("rights_") ? visible([queue, detail?.consumerGroup].filter(Boolean).join(", ")) : queue && <Link to={{ page: "queue", params: { name: queue, group: consumerGroup ?? undefined } }}>{visibleName(queue)}{consumerGroup && `, ${groupName(consumerGroup)}`}</Link>}{" "}
     {queue && action.startsWith("message_") && typeof detail?.messageId === "string" && (action === "message_cancelled" && detail.was === "scheduled"
         ? <code>{shortId(detail.messageId)}</code> : <Link to={{ page: "job", params: { queue, id: detail.messageId } }}>job</Link>)}
     {planId && <Link to={{ page: "replay", params: { id: planId } }}>replay</Link>}{" "}

@@ -19,6 +19,7 @@ import { PauseButton } from "../parts/group.tsx"
 import { ReasonTag } from "../parts/job.tsx"
 import { MoveButton } from "../parts/move-group.tsx"
 import { Pager } from "../parts/pager.tsx"
+import { Permissions } from "../parts/permissions.tsx"
 import { OptionsForm } from "../parts/queue-options.tsx"
 import { Track, TrackScale } from "../parts/track.tsx"
 import { trimmed } from "../typed.ts"
@@ -51,6 +52,7 @@ export function QueuePage() {
                 {data.groups.length > 0 ? <Groups page={data} reload={loaded.reload} /> : <p class="empty">No consumer group reads this queue yet.</p>}
                 <History queue={name} group={data.group ?? undefined} />
                 <Partitions page={data} paging={loaded} />
+                <Permissions queue={name} />
             </>}
             {deleting && <DeleteDialog page={data} close={() => setDeleting(false)} />}
         </>}</Show>

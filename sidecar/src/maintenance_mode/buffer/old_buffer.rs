@@ -122,7 +122,7 @@ fn record(bytes: &[u8]) -> Option<(BufferedPush, &[u8])> {
     let (tenant, body) = body.split_first_chunk()?;
     let (messages, array) = body.split_first_chunk()?;
     let push = BufferedPush {
-        tenant: Tenant(Uuid::from_bytes(*tenant)),
+        scope: Tenant(Uuid::from_bytes(*tenant)).into(),
         messages: u32::from_le_bytes(*messages),
         array: str::from_utf8(array).ok()?.trim().to_owned(),
     };
@@ -136,7 +136,7 @@ mod tests {
     use tempfile::tempdir;
 
     fn push(text: &str) -> BufferedPush {
-        BufferedPush { tenant: Tenant(Uuid::from_u128(7)), messages: 2, array: format!("[{text}]") }
+        BufferedPush { scope: Tenant(Uuid::from_u128(7)).into(), messages: 2, array: format!("[{text}]") }
     }
 
     /// Writes a file with one record for each letter, and returns its bytes.

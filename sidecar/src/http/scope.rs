@@ -1,0 +1,21 @@
+//! Says which queues a database call may reach.
+
+use crate::http::tenant::Tenant;
+use std::sync::Arc;
+
+/// The name of a PostgreSQL role that has only the grants of `queen.grant`.
+pub type Service = Arc<str>;
+
+/// Requests share a call, a wait or a cached result only if their scopes are equal.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Scope {
+    pub tenant: Tenant,
+    /// The role whose grants limit the call, or `None` for the sidecar's login, which reaches all queues.
+    pub service: Option<Service>,
+}
+
+impl From<Tenant> for Scope {
+    fn from(tenant: Tenant) -> Scope {
+        Scope { tenant, service: None }
+    }
+}
