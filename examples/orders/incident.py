@@ -46,6 +46,7 @@ class Incident(Services):
 
     def __init__(self, *, blocks: bool) -> None:
         super().__init__("ledger_example")
+        self.url = self.create_login("ledger_example")
         self.blocks = blocks
         self.random = random.Random(1)
         self.history: dict[int, list[Event]] = defaultdict(list)
@@ -147,10 +148,10 @@ class Incident(Services):
             old.terminate()
             old.wait()
         elif not self.blocks:
-            self.spawn(group, [*WORKER, module, "--declare"], BOOK=group, **environment)
+            self.spawn(group, [*WORKER, module, "--declare"], DATABASE_URL=self.url, BOOK=group, **environment)
             self.processes[group].wait()
             self.db.execute("""SELECT queen.configure_group(%s, %s, '{"blockOnDeadLetter": false}')""", [QUEUE, group])
-        self.spawn(group, [*WORKER, module], BOOK=group, **environment)
+        self.spawn(group, [*WORKER, module], DATABASE_URL=self.url, BOOK=group, **environment)
         self.wait_until("SELECT count(*) FROM queen.workers WHERE name LIKE %s", f"% {self.processes[group].pid}")
 
     def trade(self, accounts: Iterable[int]) -> None:

@@ -12,3 +12,9 @@ CREATE TABLE account (book text, id int, price int NOT NULL, balance bigint NOT 
 -- Another team owns this table.
 CREATE TABLE shipping (fee int NOT NULL);
 INSERT INTO shipping VALUES (490);
+
+-- The ledger's login. The prefix also covers the group of a rebuild.
+SELECT queen.grant('consume', 'ledger_example', 'ledger_example', consumer_group => 'ledger*');
+GRANT USAGE ON SCHEMA ledger_example TO ledger_example;
+GRANT SELECT, INSERT, UPDATE ON account TO ledger_example;
+GRANT SELECT ON shipping TO ledger_example;

@@ -25,4 +25,18 @@ CREATE TABLE fact (type text, currency text REFERENCES currency);
 INSERT INTO currency VALUES ('EUR');
 
 -- The ordered services note each event here, so that the story can check their order.
-CREATE TABLE handled (service text, event_id uuid, position serial);
+CREATE TABLE handled (service text, event_id uuid, position int GENERATED ALWAYS AS IDENTITY);
+
+-- Each service has a login in the role queen_service. It reads only as its own group, and only two may publish.
+SELECT queen.grant('consume, push', 'orders_example', 'orders_example_inventory', consumer_group => 'inventory');
+SELECT queen.grant('consume, push', 'orders_example', 'orders_example_payment', consumer_group => 'payment');
+SELECT queen.grant('consume', 'orders_example', 'orders_example_notification', consumer_group => 'notification');
+SELECT queen.grant('consume', 'orders_example', 'orders_example_analytics', consumer_group => 'analytics');
+
+GRANT USAGE ON SCHEMA orders_example
+   TO orders_example_inventory, orders_example_payment, orders_example_notification, orders_example_analytics;
+GRANT SELECT ON shelf TO orders_example_inventory;
+GRANT INSERT ON reservation, label, handled TO orders_example_inventory;
+GRANT INSERT ON charge, handled TO orders_example_payment;
+GRANT INSERT ON mail, handled TO orders_example_notification;
+GRANT INSERT ON fact TO orders_example_analytics;

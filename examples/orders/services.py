@@ -1,13 +1,17 @@
 """Starts and stops the services for `story.py` and `incident.py`, and watches their database."""
 
 import os
+import secrets
 import subprocess
 import sys
 import time
 from pathlib import Path
 from typing import Any, LiteralString
+from urllib.parse import quote, urlencode
 
 import psycopg
+from psycopg import sql
+from psycopg.conninfo import conninfo_to_dict
 
 STALL_SECONDS = 400
 
@@ -19,6 +23,16 @@ class Services:
         os.environ["PGOPTIONS"] = f"-c search_path={schema}"
         self.db = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    def create_login(self, name: str) -> str:
+        """Give a service a login with a new password, and return its URL. It may do nothing until it gets grants."""
+        login, password = sql.Identifier(name), secrets.token_hex()
+        if not self.value("SELECT to_regrole(%s)", name):
+            self.db.execute(sql.SQL("CREATE ROLE {} LOGIN IN ROLE queen_service").format(login))
+        self.db.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(login, password))
+        given = conninfo_to_dict(os.environ["DATABASE_URL"])
+        server = {key: value for key, value in given.items() if key not in ("user", "password", "dbname")}
+        return f"postgresql://{name}:{password}@/{quote(self.db.info.dbname)}?{urlencode(server, quote_via=quote)}"
 
     def spawn(self, name: str, command: list[str], **environment: str) -> None:
         """Start a process that logs to the file NAME.log."""

@@ -26,6 +26,10 @@ SELECT sum(pending + processing) = (SELECT coalesce(sum(waiting), 0) FROM queen.
 
 BLOCKED_KEYS = "SELECT array_agg(concat_ws(' ', consumer_group, partition)) FROM queen.blocked_keys WHERE queue = %s"
 
+LOGINS = """
+SELECT count(DISTINCT usename) FROM pg_stat_activity
+ WHERE datname = current_database() AND starts_with(usename, 'orders_example') AND queen.is_service(usename)"""
+
 DEAD_LETTERS = """
 SELECT array_agg(concat_ws(' ', consumer_group, payload ->> 'type', payload ->> 'order', error_code)
                  ORDER BY consumer_group, partition, "offset")
@@ -46,6 +50,7 @@ class Story(Services):
 
     def tell(self, services: list[str]) -> None:
         """Run from the first order to the last check."""
+        self.urls = {name: self.create_login(f"orders_example_{name}") for name in services}
         self.db.execute(Path("schema.sql").read_bytes())
         for name in services:
             self.start(name)
@@ -71,6 +76,7 @@ class Story(Services):
         self.check(
             "charges and their orders", [ORDERS] * 2, "SELECT ARRAY[count(*), count(DISTINCT order_id)] FROM charge"
         )
+        self.check("services with a login of their own", len(services), LOGINS)
         self.check("mails", ORDERS, "SELECT count(*) FROM mail")
         self.check("events in analytics", 4 * ORDERS + 1, "SELECT count(*) FROM fact")
         self.check("out of order, or twice", None, OUT_OF_ORDER, QUEUE)
@@ -78,7 +84,7 @@ class Story(Services):
     def start(self, name: str) -> None:
         """Start a service, and wait until it has subscribed."""
         print(f"{name} starts, and logs to {Path.cwd()}/{name}.log")
-        self.spawn(name, SERVICES[name])
+        self.spawn(name, SERVICES[name], DATABASE_URL=self.urls[name])
         self.wait_until(
             "SELECT count(*) FROM queen.consumer_groups WHERE (queue, consumer_group) = (%s, %s)", QUEUE, name
         )
