@@ -41,9 +41,10 @@ export function RepairForm({ record, done }: RepairProps) {
         await done(warning)
         change({ repair: undefined })
     })
-    const plan = attempt(async () => open({
-        page: "replay", params: { id: (await planRepair(record.id, text, fields.reason, fields.remediation || fields.reason)).planId! },
-    }))
+    const plan = attempt(async () => {
+        const { planId } = await planRepair(record.id, text, fields.reason, fields.remediation || fields.reason)
+        if (planId) open({ page: "replay", params: { id: planId } })
+    })
     const reveal = attempt(async () => {
         const payload = await revealDeadLetter(record.id)
         if (payload.length > LONGEST) throw new Error("This payload is too long for this page. Correct it in a file, and send it with queen dlq repair.")
@@ -77,7 +78,7 @@ export function RepairForm({ record, done }: RepairProps) {
             Plan this repair, and let another person approve it. They see what it changes.
         </p>}
         <p class="actions">
-            <button class="primary" disabled={busy || !!wrong || text === before}>Send corrected message</button>
+            <button type="submit" class="primary" disabled={busy || !!wrong || text === before}>Send corrected message</button>
             {refused?.status === 403 && <button type="button" disabled={busy || !!wrong} onClick={plan}>Plan this repair</button>}
             <button type="button" data-key="Escape" onClick={() => change({ repair: undefined })}>Back</button>
         </p>
