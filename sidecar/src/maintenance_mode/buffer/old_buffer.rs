@@ -143,7 +143,8 @@ mod tests {
     fn write(folder: &Path, number: u64, letters: &str) -> Vec<u8> {
         let mut bytes = Vec::new();
         for push in letters.chars().map(|letter| push(&letter.to_string())) {
-            let body = [&push.tenant.0.as_bytes()[..], &push.messages.to_le_bytes(), push.array.as_bytes()].concat();
+            let body =
+                [&push.scope.tenant.0.as_bytes()[..], &push.messages.to_le_bytes(), push.array.as_bytes()].concat();
             let length = (body.len() as u32).to_le_bytes();
             bytes.extend([&b"QBR1"[..], &length, &xxh3_64(&body).to_le_bytes(), &body].concat());
         }
