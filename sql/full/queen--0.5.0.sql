@@ -111,6 +111,24 @@ BEGIN
 END
 $roles$;
 
+-- The members of queen_service may do only what queen.grant allows them. An update runs this block, too.
+DO $service$
+BEGIN
+    IF pg_catalog.to_regrole('queen_service') IS NULL THEN
+        CREATE ROLE queen_service NOLOGIN;
+    ELSIF EXISTS (SELECT FROM pg_catalog.pg_roles r
+                   WHERE r.rolname OPERATOR(pg_catalog.=) 'queen_service'
+                     AND (r.rolcanlogin OR r.rolsuper
+                          OR EXISTS (SELECT FROM pg_catalog.pg_auth_members m WHERE m.member OPERATOR(pg_catalog.=) r.oid))) THEN
+        RAISE WARNING 'queen uses the existing role "queen_service" for services, but it can log in or has other roles'
+              USING DETAIL = 'It keeps its other roles, and every service that you add to it inherits them.',
+                    HINT = 'Before you use queen.grant, move your application to another login, and revoke the other roles of queen_service.';
+    END IF;
+EXCEPTION WHEN duplicate_object OR unique_violation THEN
+    NULL;   -- Another database has just created it.
+END
+$service$;
+
 -- Allow the sidecar to set queen.actor, because it authenticates its users, and the audit log must contain their names.
 DO $actor$
 BEGIN
@@ -902,7 +920,8 @@ CREATE TABLE queen.first_poll (
     namespace      text COLLATE "C",
     task           text COLLATE "C",
     at             timestamptz NOT NULL,
-    newest_qid     bigint NOT NULL         -- queues with a higher id did not exist yet
+    newest_qid     bigint NOT NULL,        -- queues with a higher id did not exist yet
+    queue_names    text                    -- of a service: the patterns of its grants, one in each line
 ) USING heap;
 CREATE INDEX first_poll_group_idx ON queen.first_poll (tenant, consumer_group, dropped_qid);
 ALTER TABLE queen.first_poll SET (vacuum_truncate = off);
@@ -1756,6 +1775,33 @@ CREATE TABLE queen.compatible_release (
 CREATE INDEX compatible_release_idx ON queen.compatible_release (release);
 ALTER TABLE queen.compatible_release REPLICA IDENTITY FULL;
 
+-- What services may do. The type regrole follows a rename, and a dump has the role's name.
+-- Bounded by: ends with queen.revoke, or with its role
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.queue_grant (
+    tenant         uuid NOT NULL,
+    role           regrole NOT NULL,
+    privilege      text COLLATE "C" NOT NULL,
+    queue          text COLLATE "C" NOT NULL,  -- a name, or a prefix and a star
+    consumer_group text COLLATE "C" NOT NULL,  -- likewise, and only the star for push
+    granted_by     text NOT NULL,
+    granted_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),
+    CONSTRAINT queue_grant_pkey PRIMARY KEY (tenant, role, privilege, queue, consumer_group)
+) USING heap;
+
+-- The role queen_service, so that its members stay limited if it is renamed. A subscription may add the same row again.
+-- Bounded by: a fixed size
+-- Dumped: no
+CREATE TABLE queen.service_role (
+    role regrole NOT NULL
+) USING heap;
+CREATE INDEX service_role_idx ON queen.service_role (role);
+ALTER TABLE queen.service_role REPLICA IDENTITY FULL;
+DO $service_role$
+BEGIN
+  INSERT INTO queen.service_role SELECT pg_catalog.to_regrole('queen_service') EXCEPT SELECT s.role FROM queen.service_role s;
+END $service_role$;
+
 -- The tables that a restore has loaded into this database. See note_restore.sql.
 -- Bounded by: a fixed size
 -- Dumped: no
@@ -1884,10 +1930,13 @@ BEGIN
     'trace',
     'trace_name',
     'version_history',
-    'compatible_release']
+    'compatible_release',
+    'queue_grant']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');
   END LOOP;
+  -- A dropped role would be dumped as its number, which another role can have in the new cluster.
+  PERFORM pg_catalog.pg_extension_config_dump('queen.queue_grant', 'WHERE role::text !~ ''^[0-9]+$''');
 END $$;
 
 -- functions/produce/cancel.sql
@@ -3282,17 +3331,8 @@ CREATE FUNCTION queen.flow_state(id uuid)
     RETURNS TABLE (flow_id uuid, name text, queue text, parent_id uuid, state text, total bigint, unfinished bigint,
                    completed bigint, dead bigint, cancelled bigint, skipped bigint, expired bigint, settled bigint,
                    created_at timestamptz, sealed_at timestamptz, ended_at timestamptz)
-    LANGUAGE plpgsql VOLATILE SECURITY DEFINER ROWS 1
-    SET search_path = pg_catalog, pg_temp
-    SET jit = off
-    AS $$
-BEGIN
-    RETURN QUERY
-    SELECT f.flow_id, f.name, f.queue, f.parent_id, f.state, f.total, f.unfinished, f.completed, f.dead, f.cancelled, f.skipped,
-           f.expired, f.settled, f.created_at, f.sealed_at, f.ended_at
-      FROM queen.flows f WHERE f.flow_id = $1;
-END
-$$;
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_flow_state';
 
 COMMENT ON FUNCTION queen.flow_state(uuid) IS
 'Returns the state and the counts of one flow, as in the view queen.flows, or no row.
@@ -4533,6 +4573,8 @@ BEGIN
           WHERE p.tenant = me AND p.namespace <> '' AND o.namespace = '' AND coalesce(p.task = split_part(q.name, '.', 2), true)
             AND q.name NOT LIKE '%.dead' AND q.name NOT IN (SELECT c.queue FROM copies c)
             AND NOT EXISTS (SELECT FROM queen.subscription s WHERE s.qid = q.qid AND s.name = p.consumer_group)
+            AND EXISTS (SELECT FROM string_to_table(coalesce(p.queue_names, '*'), chr(10)) n(pattern)
+                         WHERE n.pattern = q.name OR (right(n.pattern, 1) = '*' AND starts_with(q.name, left(n.pattern, -1))))
           GROUP BY q.name, p.namespace, o.task ORDER BY q.name LIMIT 10)
          UNION ALL
         SELECT warning, 0, 6, m.next_at, json_build_object(
@@ -4877,6 +4919,8 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 -- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
 -- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
 --
+-- A service needs the right declare, and may merge only the options that workers set: see docs/reference/rights.md.
+--
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
 --   options  A JSON object such as {"leaseTime": 120}. See docs/reference/options.md#queue-options.
@@ -5058,6 +5102,61 @@ COMMENT ON FUNCTION queen.erase(text, text, text, boolean, boolean) IS
 Example: SELECT queen.erase(queue, ''customer-17'', ''request 4711'', dry_run => true) FROM queen.queues;';
 REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBLIC;
 
+-- functions/admin/grant.sql
+
+-- Allows a service to push to, consume or declare some queues. Returns the number of new grants.
+--
+-- A service is a member of the role queen_service, and may do nothing without a grant. docs/reference/rights.md has the rules.
+-- The call warns if the role is not a service, or if it also has a role that reaches all queues.
+--
+-- Arguments:
+--   rights          One or more of push, consume and declare, separated by commas.
+--   queue           A queue's name, or a prefix followed by `*`. The queue need not exist.
+--   role            The exact name of a PostgreSQL role. Its members inherit the grant.
+--   consumer_group  For consume and declare: a group's name, or a prefix followed by `*`. NULL means all groups.
+-- Errors: 22023 (unknown right, or a group for push alone); QN001 (invalid name); 42704 (no such role).
+-- Example: SELECT queen.grant('push', 'mail.*', 'queen_service');  -- to every service
+-- Tables: queen.queue_grant, queen.dlq_event (written).
+-- Locks: The new grants, until the transaction ends. Services do not wait for this lock.
+-- Read-only: no
+-- Router: refused; it calls the shards with a role that reaches all queues
+CREATE FUNCTION queen.grant(rights text, queue text, role text, consumer_group text DEFAULT NULL)
+    RETURNS integer
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_grant';
+
+COMMENT ON FUNCTION queen.grant(text, text, text, text) IS
+'Allows a service to push to, consume or declare some queues. Returns the number of new grants.
+Example: SELECT queen.grant(''push'', ''mail.*'', ''queen_service'');  -- to every service';
+REVOKE ALL ON FUNCTION queen.grant(text, text, text, text) FROM PUBLIC;
+
+-- functions/admin/has_privilege.sql
+
+-- Tells whether a role may push to, consume or declare a queue.
+--
+-- The answer includes inherited grants, and roles that reach all queues, such as queen_producer.
+--
+-- Arguments:
+--   privilege       push, consume or declare.
+--   queue           Queue name. The queue need not exist.
+--   role            The exact name of a role. NULL means the caller. For a role that does not exist, the answer is false.
+--   consumer_group  For consume and declare. NULL means the group of consumers that do not name a group.
+-- Errors: 22023 (unknown right); QN001 (invalid name); 42501 (a service asks about another role).
+-- Example: SELECT queen.has_privilege('consume', 'orders', consumer_group => 'billing');
+-- Tables: queen.queue_grant (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: refused; it has no services
+CREATE FUNCTION queen.has_privilege(privilege text, queue text, role text DEFAULT NULL, consumer_group text DEFAULT NULL)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_has_privilege';
+
+COMMENT ON FUNCTION queen.has_privilege(text, text, text, text) IS
+'Tells whether a role may push to, consume or declare a queue.
+Example: SELECT queen.has_privilege(''consume'', ''orders'', consumer_group => ''billing'');';
+REVOKE ALL ON FUNCTION queen.has_privilege(text, text, text, text) FROM PUBLIC;
+
 -- functions/admin/pause_group.sql
 
 -- Pauses a consumer group in a queue: its pops return no messages until resume_group. Returns false if nothing changed.
@@ -5118,6 +5217,34 @@ COMMENT ON FUNCTION queen.resume_group(text, text) IS
 'Resumes a paused consumer group in a queue. Returns false if it was not paused.
 Example: SELECT queen.resume_group(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
+
+-- functions/admin/revoke.sql
+
+-- Takes back what queen.grant has allowed. Returns the number of deleted grants.
+--
+-- Open sessions obey from their next call after the commit. Scheduled messages, schedules and flows that the service has
+-- created stay. The call warns if it finds no such grant, or if the role still has the right in another way.
+--
+-- Arguments:
+--   rights          One or more of push, consume and declare, separated by commas.
+--   queue           The name or prefix, exactly as it was granted.
+--   role            The exact name of a PostgreSQL role.
+--   consumer_group  The name or prefix, exactly as it was granted. NULL means the grants for any group.
+-- Errors: 22023 (unknown right, or a group for push alone); QN001 (invalid name); 42704 (no such role).
+-- Example: SELECT queen.revoke('push', 'mail.*', 'queen_service');
+-- Tables: queen.queue_grant, queen.dlq_event (written).
+-- Locks: The deleted grants, until the transaction ends. Services do not wait for this lock.
+-- Read-only: no
+-- Router: refused; it calls the shards with a role that reaches all queues
+CREATE FUNCTION queen.revoke(rights text, queue text, role text, consumer_group text DEFAULT NULL)
+    RETURNS integer
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_revoke';
+
+COMMENT ON FUNCTION queen.revoke(text, text, text, text) IS
+'Takes back what queen.grant has allowed. Returns the number of deleted grants.
+Example: SELECT queen.revoke(''push'', ''mail.*'', ''queen_service'');';
+REVOKE ALL ON FUNCTION queen.revoke(text, text, text, text) FROM PUBLIC;
 
 -- functions/admin/run_jobs_now.sql
 
@@ -7439,8 +7566,9 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- - no_idle_timeout: the database has no idle_in_transaction_session_timeout.
 -- - kept_for_ever: it has no queen.trace_days or queen.audit_log_days. For the last five kinds, an explicit 0 counts as a decision.
 --
--- Kinds for the queues of the current tenant:
+-- Kinds for the services and the queues of the current tenant:
 --
+-- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues.
 -- - no_retention: nothing deletes its messages.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
 -- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
@@ -7646,6 +7774,12 @@ BEGIN
              WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))
         SELECT f.kind, f.subject, f.harm, f.statement, false FROM finding f ORDER BY f.place, f.subject;
     END IF;
+
+    RETURN QUERY
+    SELECT 'wide_service', w.service,
+           'This service also has rights that reach all queues, and its grants do not limit those. After the statement, its calls '
+           'FAIL without a grant, and it loses all that the revoked roles allow, in every database.', w.statement, false
+      FROM queen.wide_services() w;
 
     RETURN QUERY
     SELECT f.kind, f.queue, f.harm,
@@ -7856,7 +7990,7 @@ BEGIN
         (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases process_once original_message pop_each'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
-        (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group drop_consumer_group drop_queue erase run_jobs_now run_now'),
+        (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase run_jobs_now run_now'),
         (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
@@ -9825,6 +9959,32 @@ COMMENT ON FUNCTION queen.job_json(queen.job_entry) IS
 Example: SELECT queen.job_json(j) FROM queen.jobs(''running'') j;';
 REVOKE ALL ON FUNCTION queen.job_json(queen.job_entry) FROM PUBLIC;
 
+-- functions/sidecar/limit_to.sql
+
+-- Limits the rest of the transaction to the grants of a service. The sidecar calls it for a token that names a role.
+--
+-- The functions that push, pop and acknowledge then check that role's grants, even for a superuser. Views and SECURITY DEFINER
+-- functions are not limited. A rollback to a savepoint does not lift the limit.
+--
+-- Arguments:
+--   role     The exact name of a member of queen_service that has no other right to queen's functions.
+--   push_to  Queues to which the role must be allowed to push.
+-- Errors: 42501 (the role is not a service, or may not push to one of the queues; the transaction is limited already).
+-- Example: SELECT queen.limit_to('queen_service');
+-- Tables: queen.queue_grant (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: refused; it calls the shards with a role that reaches all queues
+CREATE FUNCTION queen.limit_to(role text, push_to text[] DEFAULT NULL)
+    RETURNS void
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_limit_to';
+
+COMMENT ON FUNCTION queen.limit_to(text, text[]) IS
+'Limits the rest of the transaction to the grants of a service. The sidecar calls it for a token that names a role.
+Example: SELECT queen.limit_to(''queen_service'');';
+REVOKE ALL ON FUNCTION queen.limit_to(text, text[]) FROM PUBLIC;
+
 -- functions/sidecar/pop_json.sql
 
 -- pop with the result as JSON text, for the sidecar.
@@ -10799,6 +10959,63 @@ COMMENT ON FUNCTION queen.first_place(uuid, text, uuid, bigint) IS
 'Part of other functions: returns where a replayed message has first stood in its partition.
 Example: SELECT queen.first_place(partition_id, consumer_group, message_id, at_offset) FROM queen.dead_letter_record;';
 REVOKE ALL ON FUNCTION queen.first_place(uuid, text, uuid, bigint) FROM PUBLIC;
+
+-- functions/internal/flow_row.sql
+
+-- Part of flow_state: reads one flow, without checking the grants of a service.
+--
+-- The function is VOLATILE so that it sees what the calling statement has changed.
+--
+-- Arguments:
+--   id  The flow's id.
+-- Example: SELECT * FROM queen.flow_row(NULL);
+-- Tables: queen.flow, queen.watched_job (read).
+-- Locks: None.
+-- Read-only: yes
+CREATE FUNCTION queen.flow_row(id uuid)
+    RETURNS TABLE (flow_id uuid, name text, queue text, parent_id uuid, state text, total bigint, unfinished bigint,
+                   completed bigint, dead bigint, cancelled bigint, skipped bigint, expired bigint, settled bigint,
+                   created_at timestamptz, sealed_at timestamptz, ended_at timestamptz)
+    LANGUAGE plpgsql VOLATILE ROWS 1
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT f.flow_id, f.name, f.queue, f.parent_id, f.state, f.total, f.unfinished, f.completed, f.dead, f.cancelled, f.skipped,
+           f.expired, f.settled, f.created_at, f.sealed_at, f.ended_at
+      FROM queen.flows f WHERE f.flow_id = $1;
+END
+$$;
+
+COMMENT ON FUNCTION queen.flow_row(uuid) IS
+'Part of flow_state: reads one flow, without checking the grants of a service.
+Example: SELECT * FROM queen.flow_row(NULL);';
+REVOKE ALL ON FUNCTION queen.flow_row(uuid) FROM PUBLIC;
+
+-- functions/internal/grants_changed.sql
+
+-- Part of the table queue_grant: tells all sessions that it has changed.
+--
+-- The trigger also fires for a row that a restore or logical replication brings.
+--
+-- Errors: None.
+-- Example: SELECT queen.grant('push', 'mail.*', 'queen_service');  -- fires the trigger
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.grants_changed()
+    RETURNS trigger
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_grants_changed';
+
+COMMENT ON FUNCTION queen.grants_changed() IS
+'Part of the table queue_grant: tells all sessions that it has changed.
+Example: SELECT queen.grant(''push'', ''mail.*'', ''queen_service'');  -- fires the trigger';
+REVOKE ALL ON FUNCTION queen.grants_changed() FROM PUBLIC;
+
+CREATE TRIGGER grants_changed AFTER INSERT OR UPDATE OR DELETE ON queen.queue_grant
+    FOR EACH ROW EXECUTE FUNCTION queen.grants_changed();
+ALTER TABLE queen.queue_grant ENABLE ALWAYS TRIGGER grants_changed;
 
 -- functions/internal/groups_json.sql
 
@@ -12344,6 +12561,52 @@ COMMENT ON FUNCTION queen.verify_tables(uuid, text) IS
 Example: SELECT * FROM queen.verify_tables(queen.current_tenant(), NULL);';
 REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
 
+-- functions/internal/wide_services.sql
+
+-- Part of checkup: lists the services with a grant whose other roles or single grants reach all queues.
+--
+-- Result: One row for each such role, with the statements that revoke those rights.
+-- Example: SELECT * FROM queen.wide_services();
+-- Tables: queen.queue_grant, queen.service_role (read); PostgreSQL's catalog.
+-- Locks: None.
+-- Read-only: yes
+CREATE FUNCTION queen.wide_services()
+    RETURNS TABLE (service text, statement text)
+    LANGUAGE plpgsql STABLE ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+BEGIN
+    RETURN QUERY
+    WITH member AS MATERIALIZED (
+        SELECT r.oid, r.rolname FROM pg_roles r
+         WHERE NOT r.rolsuper AND EXISTS (SELECT FROM queen.service_role s WHERE pg_has_role(r.oid, s.role, 'USAGE'))),
+    granted AS MATERIALIZED (
+        SELECT m.oid FROM member m
+         WHERE EXISTS (SELECT FROM queen.queue_grant g WHERE g.tenant = queen.current_tenant() AND pg_has_role(m.oid, g.role, 'USAGE'))),
+    wide AS MATERIALIZED (
+        SELECT a.grantee, string_agg(format('queen.%I', p.proname), ', ' ORDER BY p.proname) AS functions
+          FROM pg_proc p CROSS JOIN aclexplode(p.proacl) a
+         WHERE p.pronamespace = 'queen'::regnamespace AND a.grantee NOT IN (SELECT s.role::oid FROM queen.service_role s)
+         GROUP BY a.grantee)
+    SELECT m.rolname::text COLLATE "default", string_agg(format('REVOKE %s FROM %I;', x.what, m.rolname), ' ' ORDER BY x.what) COLLATE "default"
+      FROM member m
+     CROSS JOIN LATERAL (
+           SELECT 'ALL ON ROUTINE ' || w.functions FROM wide w WHERE w.grantee = m.oid
+            UNION
+           -- A parent that is a service itself gets a row of its own.
+           SELECT l.roleid::regrole::text FROM pg_auth_members l JOIN wide w ON pg_has_role(l.roleid, w.grantee, 'USAGE')
+            WHERE l.member = m.oid AND l.roleid NOT IN (SELECT o.oid FROM member o)) x(what)
+     WHERE EXISTS (SELECT FROM granted g WHERE pg_has_role(g.oid, m.oid, 'USAGE'))
+     GROUP BY m.rolname ORDER BY m.rolname;
+END
+$$;
+
+COMMENT ON FUNCTION queen.wide_services() IS
+'Part of checkup: lists the services with a grant whose other roles or single grants reach all queues.
+Example: SELECT * FROM queen.wide_services();';
+REVOKE ALL ON FUNCTION queen.wide_services() FROM PUBLIC;
+
 -- 40-views.sql
 
 -- Views for operators and monitoring. The views read the tables with the rights of their owner, and show only the
@@ -13164,6 +13427,24 @@ COMMENT ON COLUMN queen.flows.keeps_members IS 'As set by configure_flow.';
 COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
 COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member, also of a flow within it.';
 
+CREATE VIEW queen.grants WITH (security_barrier) AS
+SELECT r.rolname::text AS role,
+       g.privilege,
+       g.queue,
+       CASE WHEN g.privilege <> 'push' THEN g.consumer_group END AS consumer_group,
+       g.granted_by,
+       g.granted_at
+  FROM queen.queue_grant g
+  JOIN pg_catalog.pg_roles r ON r.oid = g.role
+ WHERE g.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.grants IS 'What queen.grant has allowed the services of the current tenant. Roles that reach all queues are not listed.';
+COMMENT ON COLUMN queen.grants.role IS 'The role that has the grant. Its members inherit it.';
+COMMENT ON COLUMN queen.grants.privilege IS 'push, consume or declare.';
+COMMENT ON COLUMN queen.grants.queue IS 'The name of a queue, or a prefix followed by a star.';
+COMMENT ON COLUMN queen.grants.consumer_group IS 'The name of a group, or a prefix followed by a star. NULL for push.';
+COMMENT ON COLUMN queen.grants.granted_by IS 'Who has granted it, as in the audit log.';
+COMMENT ON COLUMN queen.grants.granted_at IS 'When it was granted.';
+
 CREATE VIEW queen.workers WITH (security_barrier) AS
 SELECT DISTINCT ON (w.name, w.consumer_group)
        w.name,
@@ -13268,48 +13549,48 @@ $rights$;
 -- GRANT statements of all files
 
 GRANT USAGE ON SCHEMA queen
-   TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.push_items(text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;
+   TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.push_items(text) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer, queen_service;
 GRANT EXECUTE ON FUNCTION queen.run_schedule(text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_timers(int, boolean, jsonb) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) TO queen_producer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) TO queen_producer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.timer(text, text, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.unschedule(text, text) TO queen_producer, queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.ack_leases(uuid[]) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer;
-GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.original_message(uuid, bigint) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
-GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.ack_with_result(uuid, text, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.cancel_flow(uuid) TO queen_producer, queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.configure_flow(uuid, boolean, boolean) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.flow_members(uuid, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.flow_state(uuid) TO queen_producer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.job_result(text, uuid, text, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.seal_flow(uuid) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.set_progress(uuid, text, jsonb) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON PROCEDURE queen.wait_job(text, uuid, int, text, text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.unschedule(text, text) TO queen_producer, queen_operator, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.ack_leases(uuid[]) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.original_message(uuid, bigint) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer, queen_service;
+GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar, queen_service;
+GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.ack_with_result(uuid, text, text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.cancel_flow(uuid) TO queen_producer, queen_operator, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.configure_flow(uuid, boolean, boolean) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.flow_members(uuid, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.flow_state(uuid) TO queen_producer, queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.job_result(text, uuid, text, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.seal_flow(uuid) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.set_progress(uuid, text, jsonb) TO queen_consumer, queen_sidecar, queen_service;
+GRANT EXECUTE ON PROCEDURE queen.wait_job(text, uuid, int, text, text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.blocking_transactions() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.count_jobs(jsonb, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;
@@ -13330,13 +13611,16 @@ GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestampt
 GRANT EXECUTE ON FUNCTION queen.stalls(text[]) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.erase(text, text, text, boolean, boolean) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.grant(text, text, text, text) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.has_privilege(text, text, text, text) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.revoke(text, text, text, text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.run_now(text, uuid, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
@@ -13377,16 +13661,16 @@ GRANT EXECUTE ON FUNCTION queen.dlq_send_repair(uuid) TO queen_operator, queen_s
 GRANT EXECUTE ON FUNCTION queen.dlq_widen(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_replays(int, boolean, jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.delete_traces(interval) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.trace_names(int, int, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.traces(uuid, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.traces_by_name(text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.checkup() TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.decode_segment(bytea) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.defaults(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.defaults(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.key_problems() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.maintain() TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.oldest_transaction() TO queen_viewer, queen_sidecar;
@@ -13394,21 +13678,21 @@ GRANT EXECUTE ON PROCEDURE queen.run_maintenance(int, jsonb) TO queen_admin, que
 GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.use_defaults(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
-GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.count_blocked_keys(text, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.declare_jobs(text, text, jsonb) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.begin_once(text, uuid[], text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.count_blocked_keys(text, text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.declare_jobs(text, text, jsonb) TO queen_admin, queen_service;
+GRANT EXECUTE ON FUNCTION queen.fail_once(uuid, uuid[], json) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.finish_once(text, text, uuid[], text, uuid, int, json) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) TO queen_admin, queen_service;
+GRANT EXECUTE ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) TO queen_producer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) TO queen_consumer, queen_service;
+GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO queen_consumer, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_jobs(text, boolean) TO queen_viewer, queen_sidecar;
@@ -13429,6 +13713,7 @@ GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job_json(queen.job_entry) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.limit_to(text, text[]) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)
    TO queen_sidecar;
@@ -13462,5 +13747,6 @@ GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.schedules TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.schedule_runs TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.flows TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.grants TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.workers TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.maintenance TO queen_viewer, queen_sidecar;
