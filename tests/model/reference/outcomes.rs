@@ -107,7 +107,11 @@ impl State {
         }
         let mut ending = known.unwrap_or(Ending { outcomes, ..Ending::default() });
         // Neither a group's start nor a completion leaves a trace, so queen cannot always tell them apart.
-        let is_unclear = message.stored_at < group.start.max(group.latest_former_start) || group.conflates;
+        // A replay in the place of its original has that one's turn.
+        let at = self.position(place).place_of_replay(message.offset);
+        let stored = self.partition(place).stored();
+        let turn = stored.iter().find(|one| Some(one.offset) == at).map_or(message.stored_at, |one| one.stored_at);
+        let is_unclear = turn < group.start.max(group.latest_former_start) || group.conflates;
         if is_unclear && ending.outcomes.first() <= Some(&Outcome::Completed) {
             ending.outcomes.insert(Outcome::Settled);
         }
