@@ -1,9 +1,15 @@
--- Grants to this role would from now on reach no queue.
+-- An administrator's own role of this name would reach no queue with its single grants, so it inherits them from another.
 IF EXISTS (SELECT FROM jsonb_to_recordset(changed_rights) c(class oid, granted boolean, grantee oid)
             WHERE c.class = 'pg_proc'::regclass AND c.granted AND c.grantee = to_regrole('queen_service')) THEN
-    RAISE EXCEPTION 'queen cannot be updated, because it needs the name of your role "queen_service", which has grants on its functions'
-          USING ERRCODE = 'object_not_in_prerequisite_state',
-                HINT = 'Grant these functions to a new role, make queen_service a member of it, and revoke them from queen_service. Then repeat the command.';
+    IF to_regrole('queen_service_before_0_5') IS NULL THEN
+        CREATE ROLE queen_service_before_0_5 NOLOGIN;
+    END IF;
+    GRANT queen_service_before_0_5 TO queen_service;
+    SELECT jsonb_agg(CASE WHEN (c ->> 'grantee')::oid = to_regrole('queen_service')
+                          THEN c || jsonb_build_object('grantee', to_regrole('queen_service_before_0_5')::oid) ELSE c END)
+      INTO changed_rights FROM jsonb_array_elements(changed_rights) c;
+    RAISE WARNING 'the grants of your role "queen_service" on queen have moved to "queen_service_before_0_5", of which it is now a member'
+          USING HINT = 'If your role has NOINHERIT, run: ALTER ROLE queen_service INHERIT';
 END IF;
 ALTER TABLE queen.first_poll ADD queue_names text;
 ALTER TABLE queen.job_value ADD outlasts_seek boolean;

@@ -25,10 +25,6 @@ fn the_update_creates_the_role_of_services_and_takes_nothing_from_a_namesake() {
         &database,
         "CREATE ROLE queen_service LOGIN IN ROLE queen_producer; GRANT EXECUTE ON FUNCTION queen.pop TO queen_service",
     );
-    assert!(stderr(&cluster.try_psql(&database, UPDATE)).contains("it needs the name of your role"));
-    let as_the_hint_says = "CREATE ROLE popper ROLE queen_service; GRANT EXECUTE ON FUNCTION queen.pop TO popper;
-                            REVOKE EXECUTE ON FUNCTION queen.pop FROM queen_service";
-    cluster.psql(&database, as_the_hint_says);
     assert!(stderr(&cluster.try_psql(&database, UPDATE)).contains("WARNING:  queen uses the existing role"));
     cluster.psql(&database, &format!("SET ROLE queen_service; {PUSH}; SELECT queen.pop('q')"));
 }
