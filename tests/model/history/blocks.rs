@@ -160,7 +160,9 @@ impl History {
         let position = self.state().position(place);
         if !position.is_parallel {
             position.replay.into_iter().for_each(|replay| self.untake(place, replay));
-            self.untake_after(place, position.floor);
+            // A new position begins behind the deleted messages.
+            let deleted = if position.has_cursor { -1 } else { position.first_stored - 1 };
+            self.untake_after(place, position.floor.max(deleted));
             let place = place.clone();
             self.change(move |state| state.change_position(&place, Position::turn_parallel));
         }
