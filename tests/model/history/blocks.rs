@@ -192,7 +192,7 @@ impl History {
 
     /// Judges a pop in an ordered partition. It may stop after any move, so the stored cursor tells how far it has come.
     pub(super) fn follow_pop(&mut self, pop: &Pop, place: &Place, mut rows: &[&Value]) {
-        let cursor = self.read_cursor("cursor", place);
+        let (cursor, mut lowest) = (self.read_cursor("cursor", place), i64::MAX);
         loop {
             let state = self.state();
             let (mut position, partition) = (state.position(place), state.partition(place));
@@ -225,7 +225,8 @@ impl History {
             }
             let has_older = position.unsettled(partition).iter().any(|one| one.offset < first.offset);
             self.reach("a replay comes before older messages", has_older);
-            self.judge_taken(&state, pop, place, &taken);
+            lowest = lowest.min(first.offset);
+            self.judge_taken(&state, pop, place, &taken, lowest);
         }
     }
 

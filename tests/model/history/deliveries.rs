@@ -58,8 +58,8 @@ impl History {
             }
             ensure!(before.is_parallel(&place) || offsets.is_sorted(), "order: the pop returns {offsets:?} of {place}");
             taken.extend(self.read_given_up(&before, &place, &offsets).into_iter().map(|offset| (offset, None)));
-            if !taken.is_empty() {
-                self.judge_taken(&before, pop, &place, &taken);
+            if let Some(&first) = taken.keys().next() {
+                self.judge_taken(&before, pop, &place, &taken, first);
             }
             delivered.push((place, offsets));
         }
@@ -120,7 +120,8 @@ impl History {
         offsets.split_off(newest.filter(|_| state.group_at(place).conflates).unwrap_or(0))
     }
 
-    pub(super) fn judge_taken(&mut self, state: &State, pop: &Pop, place: &Place, taken: &Taken<'_>) {
+    /// `first` is the lowest offset that the pop has taken here so far.
+    pub(super) fn judge_taken(&mut self, state: &State, pop: &Pop, place: &Place, taken: &Taken<'_>, first: i64) {
         let (options, partition) = (state.options_at(place), state.partition(place));
         let position = state.position(place);
         ensure!(!state.group_at(place).is_paused, "the pop takes messages of {place}, which is paused");
@@ -144,7 +145,7 @@ impl History {
             // The window begins with the oldest message of a batch.
             let oldest = match state.group_at(place).conflates {
                 true => position.unsettled(partition)[0].offset,
-                false => *taken.keys().next().expect("a message"),
+                false => first,
             };
             let is_full = partition.last_offset() - position.floor >= FULL_WINDOW;
             ensure!(
