@@ -2,7 +2,7 @@
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL. Prints nothing if everything exists.
 #   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool] [nginx] [pgq]
-#                    [debootstrap] [dpkg-dev] [flex]
+#                    [debootstrap] [dpkg-dev] [flex] [arm64] [java] [go]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
 
@@ -41,6 +41,24 @@ case " $* " in
 esac
 case " $* " in
 *" shellcheck "*) command -v shellcheck >/dev/null || packages+=(shellcheck) ;;
+esac
+case " $* " in
+*" arm64 "*)
+    { command -v qemu-aarch64 && command -v aarch64-linux-gnu-gcc; } >/dev/null ||
+        packages+=(qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+    ;;
+esac
+case " $* " in
+*" java "*)
+    command -v javac >/dev/null || packages+=(default-jdk-headless)
+    [ -e /usr/share/java/postgresql.jar ] || packages+=(libpostgresql-jdbc-java)
+    ;;
+esac
+case " $* " in
+*" go "*)
+    command -v go >/dev/null || packages+=(golang-go)
+    [ -e /usr/share/gocode/src/github.com/lib/pq ] || packages+=(golang-github-lib-pq-dev)
+    ;;
 esac
 # Without apt-get, continue. The tests that need the browser or PgBouncer fail with a message.
 case " $* " in
