@@ -54,6 +54,7 @@ test-long: long-prerequisites ## run all tests on a release build, also on a Pos
 	QUEEN_LONG=1 QUEEN_ASSERTIONS=also QUEEN_TEST_PROFILE=$${QUEEN_TEST_PROFILE:-release} scripts/test.sh all
 	target/python/bin/python tests/databases/move.py
 	SOAK_MINUTES=9 SOAK_RATE=500 benches/week/soak.sh
+	@$(MAKE) test-languages
 	@$(MAKE) test-site
 	@$(MAKE) test-install
 
@@ -61,6 +62,13 @@ test-install: package package-libraries ## install each part from its package an
 	tests/install/packages.sh
 	tests/install/images.sh
 	$(CARGO) test --locked --manifest-path tests/install/cloudnative-pg/Cargo.toml --target-dir target/cloudnative-pg
+
+.PHONY: test-languages test-arm64
+test-languages: install ## run the examples in Java and Go
+	tests/install/languages.sh
+
+test-arm64: prerequisites ## cross-compile the extension for arm64, and run the layers sql and semantics under emulation
+	scripts/test-arm64.sh
 
 test-assert: assert-prerequisites ## run tests on a PostgreSQL with assertions, which is built from source
 	scripts/test-assert.sh
