@@ -28,7 +28,8 @@ BLOCKED_KEYS = "SELECT array_agg(concat_ws(' ', consumer_group, partition)) FROM
 
 LOGINS = """
 SELECT count(DISTINCT usename) FROM pg_stat_activity
- WHERE datname = current_database() AND starts_with(usename, 'orders_example') AND queen.is_service(usename)"""
+ WHERE datname = current_database() AND starts_with(usename, 'orders_example')
+   AND pg_has_role(usename, 'queen_service', 'USAGE')"""
 
 DEAD_LETTERS = """
 SELECT array_agg(concat_ws(' ', consumer_group, payload ->> 'type', payload ->> 'order', error_code)
