@@ -90,7 +90,7 @@ pub fn push_now<'a>(
 /// Validates a client's message, and converts it to a [`Push`]. Every way to push or schedule a message begins here.
 pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface: Interface) -> Result<Push<'a>> {
     names::check_queue(&item.queue)?;
-    rights::require_push(&item.queue)?;
+    rights::require_for_message(tenant, &item.queue)?;
     names::check_partition(&item.partition)?;
     if let Some(transaction_id) = &item.transaction_id {
         names::check_transaction_id(transaction_id)?;

@@ -14,12 +14,17 @@ use cache::Cache;
 pub use queen_core::rights::Right;
 use queen_core::rights::{Grant, Need};
 use queen_core::{id, names};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 /// Whoever produces or consumes a job may read its state and its result.
 pub const READ: &[Right] = &[Right::Consume, Right::Push];
 
+/// The [generation] of the rights, a role and its tenant.
+type Pusher = (u64, Role, u128);
+
 thread_local! {
+    static LAST_PUSH: RefCell<Option<(Pusher, String)>> = const { RefCell::new(None) };
     static GRANTS: Cache<(Role, u128), Rc<[Grant]>> = const { Cache::new() };
     static GROUP_NAMES: Cache<i64, Rc<str>> = const { Cache::new() };
     static QUEUES_OF_OTHERS: Cache<(Role, u128, String), Vec<String>> = const { Cache::new() };
@@ -88,6 +93,17 @@ fn in_tenant(mut refusal: Error) -> Error {
 
 pub fn require_push(queue: &str) -> Result<()> {
     require(&[Right::Push], queue, None)
+}
+
+/// Like [`require_push`], but the messages of a batch share one search of the grants. `tenant` is the session's.
+pub fn require_for_message(tenant: u128, queue: &str) -> Result<()> {
+    let Some(limit) = caller::limit().filter(|limit| limit.except != Some(Right::Push)) else { return Ok(()) };
+    let pusher = (generation(), limit.role, tenant);
+    if !LAST_PUSH.with_borrow(|last| last.as_ref().is_some_and(|(by, to)| *by == pusher && to == queue)) {
+        require_push(queue)?;
+        LAST_PUSH.set(Some((pusher, queue.to_owned())));
+    }
+    Ok(())
 }
 
 pub fn require_consume(queue: &str, group: &str) -> Result<()> {

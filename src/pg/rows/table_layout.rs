@@ -37,7 +37,8 @@ pub struct LazyTables<T> {
 
 impl<T> Default for LazyTables<T> {
     fn default() -> Self {
-        Self { slots: [const { OnceCell::new() }; TABLE_COUNT] }
+        // An optimized build would copy a constant array whole. This only marks each slot as empty.
+        Self { slots: std::array::from_fn(|_| OnceCell::new()) }
     }
 }
 
