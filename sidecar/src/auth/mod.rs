@@ -19,10 +19,9 @@ pub use config::AuthConfig;
 pub use names::Name;
 pub use refusal::add_challenge;
 pub use roles::{Level, Role, required_level};
-pub use services::check_service_route;
+pub use services::{Service, check_service_route};
 
 use crate::error::Problem;
-use crate::http::scope::Service;
 use axum::http::{HeaderMap, Method};
 use refusal::Refusal;
 use std::time::{SystemTime, UNIX_EPOCH};

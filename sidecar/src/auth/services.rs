@@ -3,11 +3,13 @@
 use super::refusal::Refusal;
 use super::role_claim;
 use crate::error::Problem;
-use crate::http::scope::Service;
 use axum::http::Method;
 use serde_json::{Map, Value};
 use std::collections::HashSet;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
+
+/// The name of a PostgreSQL role that has only the grants of `queen.grant`.
+pub type Service = Arc<str>;
 
 /// PostgreSQL would cut a longer name, and so could find another role.
 const MAX_ROLE_BYTES: usize = 63;

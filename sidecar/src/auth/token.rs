@@ -7,7 +7,7 @@ use super::one_or_list;
 use super::refusal::Refusal;
 use super::role_claim::{self, texts};
 use super::services;
-use crate::http::scope::Service;
+use super::services::Service;
 use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

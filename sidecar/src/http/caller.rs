@@ -1,8 +1,9 @@
 //! Describes the sender of a request.
 
+use crate::auth::Service;
 use crate::http::connection::Client;
 use crate::http::remarks::Remarks;
-use crate::http::scope::{Scope, Service};
+use crate::http::scope::Scope;
 use crate::http::tenant::Tenant;
 use crate::memory::MemoryPermit;
 use std::sync::Arc;

@@ -1,10 +1,7 @@
 //! Says which queues a database call may reach.
 
+use crate::auth::Service;
 use crate::http::tenant::Tenant;
-use std::sync::Arc;
-
-/// The name of a PostgreSQL role that has only the grants of `queen.grant`.
-pub type Service = Arc<str>;
 
 /// Requests share a call, a wait or a cached result only if their scopes are equal.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
