@@ -86,7 +86,7 @@ pub fn require_to_declare_for(queue: &str, other_group: &str) -> Result<()> {
 fn in_tenant(mut refusal: Error) -> Error {
     if let Some(tenant) = settings::tenant().ok().filter(|&tenant| tenant != settings::DEFAULT_TENANT) {
         let tenant = id::format(tenant);
-        refusal.hint = refusal.hint.map(|grant| format!("SET queen.tenant = '{tenant}'; {grant} RESET queen.tenant;"));
+        refusal.hint = refusal.hint.map(|grant| format!("BEGIN; SET LOCAL queen.tenant = '{tenant}'; {grant} COMMIT;"));
     }
     refusal
 }
