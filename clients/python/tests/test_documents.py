@@ -52,6 +52,36 @@ def test_a_guide_shows_what_its_examples_print(guide: str, recommended: psycopg.
     assert (result.returncode, result.stdout) == (0, "".join(outputs)), result.stderr
 
 
+@pytest.mark.parametrize(
+    "change",
+    [
+        "INSERT INTO product VALUES (3, 999)",
+        "UPDATE product SET id = 3 - id",
+        "UPDATE product SET id = id + 1",
+        "UPDATE product SET price = 5 WHERE id = 1; DELETE FROM product WHERE id = 2",
+    ],
+)
+def test_captured_changes_lead_to_the_rows_of_the_table(change: str, recommended: psycopg.Connection) -> None:
+    page = (ROOT / "docs/guides/change-data-capture.md").read_text()
+    trigger, snapshot, _ = re.findall(r"^```sql\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    recommended.execute(trigger)
+    recommended.execute(snapshot)
+    # Triggers fire in the order of their names, so this one comes first.
+    recommended.execute("""
+        ALTER TABLE product DROP CONSTRAINT product_pkey, ADD PRIMARY KEY (id) DEFERRABLE;
+        CREATE FUNCTION cap() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN UPDATE product SET price = 100 WHERE id = NEW.id; RETURN NULL; END';
+        CREATE TRIGGER cap AFTER INSERT ON product FOR EACH ROW EXECUTE FUNCTION cap()""")
+    recommended.execute(change)
+    prices = {}
+    events = "SELECT payload FROM queen.pop('products', 'search', 500, max_partitions => 64) ORDER BY \"offset\""
+    for [event] in recommended.execute(events):
+        prices[event["row"]["id"]] = event["row"]["price"]
+        if event["type"] == "ProductDeleted":
+            del prices[event["row"]["id"]]
+    assert prices == dict(recommended.execute("SELECT id, price FROM product").fetchall())
+
+
 def test_the_example_of_hooks_runs() -> None:
     [hooks] = re.findall(r"^```python hooks\n(.*?)^```$", (ROOT / README).read_text(), re.DOTALL | re.MULTILINE)
     program = hooks + examples(README)[0].replace("Worker(greet", "Worker(greet, until_empty=True, concurrency=1")
