@@ -7,6 +7,8 @@ use libc::{SIGINT, SIGTERM};
 use queen_tests::Cluster;
 use serde_json::json;
 
+const GOES_ON: &str = "go on although their jobs are given back";
+
 pub async fn a_signal_lets_running_jobs_end_and_starts_no_others(language: Language) {
     for (signal, name) in [(SIGTERM, "task"), (SIGINT, "thread")] {
         let scene = Scene::new(language).await;
@@ -20,6 +22,7 @@ pub async fn a_signal_lets_running_jobs_end_and_starts_no_others(language: Langu
         scene.event("done", "running").await;
         assert_eq!(scene.attempts("waiting"), [0; 0]);
         assert_eq!(scene.unsettled().await, 1, "the job that has ended is settled");
+        assert!(!worker.log().contains(GOES_ON));
     }
 }
 
@@ -49,6 +52,10 @@ pub async fn grace_bounds_a_stop_although_a_job_cannot_be_interrupted(language: 
         worker.stop().await;
         assert_eq!(scene.unsettled().await, 2);
         scene.assert_no_dead_letter().await;
+        // No library sees the threads that an async function has started.
+        if name == "thread" {
+            assert!(worker.log().contains(GOES_ON), "{}", worker.log());
+        }
     }
 }
 
@@ -83,6 +90,7 @@ pub async fn stops_are_neither_attempts_nor_crashes(language: Language) {
             scene.event_in(&worker, "start", "long").await;
             worker.stop().await;
             scene.event_in(&worker, "interrupted", "long").await;
+            assert!(!worker.log().contains(GOES_ON));
         }
         scene.open_gate();
         let _worker = scene.worker(settings);
