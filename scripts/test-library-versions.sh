@@ -73,8 +73,9 @@ for part; do
     case $part in
     python)
         # The first release of that version, because distributions keep early ones, whose asyncio differs. OpenTelemetry's
-        # current packages for psycopg and Django do not work with its lowest API, and the example needs SQLAlchemy 2.0.22.
-        PYTEST_ADDOPTS='-k "not a_tracer_sees and not a_request_to_its_task and not fastapi_project"' \
+        # current packages for psycopg and Django do not work with its lowest API. The example needs SQLAlchemy 2.0.22,
+        # and SQLModel needs SQLAlchemy 2.0.14.
+        PYTEST_ADDOPTS='-k "not a_tracer_sees and not a_request_to_its_task and not fastapi_project and not sqlmodel"' \
             step "Python ${versions[0]}.0 with the lowest versions" test_python "${versions[0]}.0" "${lowest[@]}"
         ;;
     newest) step "Python ${versions[-1]} with Django 6" test_python "${versions[-1]}" 'django==6.*' ;;

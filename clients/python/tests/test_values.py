@@ -14,7 +14,6 @@ from uuid import UUID, uuid4
 
 import psycopg
 import pytest
-import sqlmodel
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -127,21 +126,35 @@ class PartlyReadable:
     share: "Fraction | None" = None
 
 
-class Holiday(sqlmodel.SQLModel, table=True):
-    """A table, whose constructor converts nothing."""
+async def check_that_only_the_new_defaults_convert(
+    kinds: tuple[Any, ...], database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
+) -> None:
+    payload = {"all": [{"day": "2030-01-02"}] * len(kinds)}
+    for connection, day, warned in [(recommended, date(2030, 1, 2), 0), (database, "2030-01-02", len(kinds))]:
+        [event] = await received(connection, dict[str, tuple[kinds]], [json.dumps(payload)])
+        assert [one.day for one in event["all"]] == [day] * len(kinds)
+        assert warnings.text.count("a worker converts them") == warned
 
-    day: date = sqlmodel.Field(primary_key=True)
+
+async def test_sqlmodel_tables_are_converted_with_the_new_defaults(
+    database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
+) -> None:
+    # The other tests also run with a SQLAlchemy that is too old for this import.
+    import sqlmodel
+
+    class Holiday(sqlmodel.SQLModel, table=True):
+        """A table, whose constructor converts nothing."""
+
+        day: date = sqlmodel.Field(primary_key=True)
+
+    await check_that_only_the_new_defaults_convert((Holiday,), database, recommended, warnings)
 
 
 async def test_more_annotations_are_converted_with_the_new_defaults(
     database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
 ) -> None:
-    kinds = tuple[Envelope[date], Dated, PartlyReadable, Holiday]
-    payload = {"all": [{"day": "2030-01-02"}] * 4}
-    for connection, day, warned in [(recommended, date(2030, 1, 2), 0), (database, "2030-01-02", 4)]:
-        [event] = await received(connection, dict[str, kinds], [json.dumps(payload)])
-        assert [one.day for one in event["all"]] == [day] * 4
-        assert warnings.text.count("a worker converts them") == warned
+    kinds = (Envelope[date], Dated, PartlyReadable)
+    await check_that_only_the_new_defaults_convert(kinds, database, recommended, warnings)
 
     @job("q", convert=True)
     def task(event: Dated) -> None:
