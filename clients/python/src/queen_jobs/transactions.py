@@ -3,6 +3,7 @@
 The coroutines here also serve drivers that are not async. They then never suspend, so they need no event loop.
 """
 
+import asyncio
 import inspect
 import json
 from contextlib import AsyncExitStack, ExitStack, suppress
@@ -190,6 +191,7 @@ class _Psycopg2(Transaction):
 
 class _Asyncpg(Transaction):
     _block: Any = None
+    _rollback_deadline: asyncio.Timeout | None = None
 
     async def _begin(self) -> None:
         self.is_nested = self.connection.is_in_transaction()
@@ -204,7 +206,18 @@ class _Asyncpg(Transaction):
 
     async def rollback(self) -> None:
         if self._block:
-            await self._block.rollback()
+            try:
+                async with asyncio.timeout(None) as self._rollback_deadline:
+                    await self._block.rollback()
+            finally:
+                self._rollback_deadline = None
+
+    def cut(self) -> None:
+        super().cut()
+        # A rollback first waits for the answer to a cancelled statement. `terminate` does not end that wait
+        # in asyncpg 0.29.
+        if self._rollback_deadline:
+            self._rollback_deadline.reschedule(0)
 
 
 class _SqlAlchemy(Transaction):
