@@ -10,7 +10,7 @@ import { now } from "./waiting.js";
 /** The seconds between two counts while keys are blocked. Only a count of 0 is cheap. */
 const RECOUNT_INTERVAL = 60;
 
-const ADVICE = "Their later messages wait until you replay, repair or discard the dead letters in queen.blocked_keys";
+const ADVICE = "A key stays blocked until you replay, repair or discard its dead letters in queen.blocked_keys";
 
 /** Watches the ordered queues of one worker. */
 export class BlockedKeys {

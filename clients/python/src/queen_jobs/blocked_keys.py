@@ -17,7 +17,7 @@ logger = logging.getLogger("queen_jobs")
 RECOUNT_INTERVAL = 60.0
 """The seconds between two counts while keys are blocked. Only a count of 0 is cheap."""
 
-ADVICE = "Their later messages wait until you replay, repair or discard the dead letters in queen.blocked_keys"
+ADVICE = "A key stays blocked until you replay, repair or discard its dead letters in queen.blocked_keys"
 
 
 class BlockedKeys:

@@ -12,8 +12,7 @@ use tracing::{info, warn};
 /// The time between two counts while keys are blocked. Only a count of 0 is cheap.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(60);
 
-const ADVICE: &str =
-    "Their later messages wait until you replay, repair or discard the dead letters in queen.blocked_keys";
+const ADVICE: &str = "A key stays blocked until you replay, repair or discard its dead letters in queen.blocked_keys";
 
 /// Watches the ordered queues of one worker.
 pub(super) struct BlockedKeys {
