@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs the tests of the libraries with the lowest versions that their packages allow, and those of Python also with the newest.
-#   test-library-versions.sh [python] [typescript] [rust] [newest]
+#   test-library-versions.sh [python] [asyncpg] [typescript] [rust] [newest]
 # DATABASE_URL   a superuser's URL, with ?host=…&port=…, of a server with the extension. By default, the script installs it
 #                and starts a temporary cluster; test-layers.sh lists the variables for that.
 # shellcheck disable=SC2317 # `step` calls the functions
@@ -68,7 +68,7 @@ test_rust() (
 mapfile -t lowest < <(sed -n '/^dependencies/,/^test/p' clients/python/pyproject.toml | grep -o '[^"]*>=[0-9.]*' | sed 's/>=/==/')
 # What belongs to these versions, and the lowest asgiref that Django allows.
 lowest+=(psycopg-binary==3.2.1 opentelemetry-sdk asgiref==3.8.1)
-if [ $# = 0 ]; then set -- python typescript rust newest; fi
+if [ $# = 0 ]; then set -- python asyncpg typescript rust newest; fi
 for part; do
     case $part in
     python)
@@ -77,6 +77,11 @@ for part; do
         # and SQLModel needs SQLAlchemy 2.0.14.
         PYTEST_ADDOPTS='-k "not a_tracer_sees and not a_request_to_its_task and not fastapi_project and not sqlmodel"' \
             step "Python ${versions[0]}.0 with the lowest versions" test_python "${versions[0]}.0" "${lowest[@]}"
+        ;;
+    asyncpg)
+        # The last version that needs old_asyncpg.py. Unlike the lowest SQLAlchemy, a current one waits in its `close`.
+        QUEEN_LONG=1 PYTEST_ADDOPTS='-k asyncpg' \
+            step "Python ${versions[1]} with asyncpg 0.31" test_python "${versions[1]}" 'asyncpg==0.31.*'
         ;;
     newest) step "Python ${versions[-1]} with Django 6" test_python "${versions[-1]}" 'django==6.*' ;;
     *) step "$part with the lowest versions" "test_$part" ;;

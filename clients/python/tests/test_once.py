@@ -30,6 +30,7 @@ from queen_jobs.worker_connection import WorkerConnection
 
 TWICE = Retry(attempts=2, first_pause=0)
 NO_RETRY = Retry(attempts=1)
+QUERY_CANCELED = b"C57014\0"
 SYNC_AND_ASYNC = ["psycopg pool", "async psycopg pool"]
 
 
@@ -292,6 +293,7 @@ class Proxy:
     loses_commit = False
     silence_at = b""
     """The next connection with this text in an answer passes no more answers."""
+    closes_silent = False
 
     async def serve(self, server: psycopg.ConnectionInfo, reader: Any, writer: Any) -> None:
         """Serve one connection."""
@@ -315,7 +317,8 @@ class Proxy:
                     break
                 if self.silence_at and self.silence_at in body:
                     self.silence_at = b""
-                    await forwarding
+                    if not self.closes_silent:
+                        await forwarding
                     break
                 self.round_trips += head.startswith(b"Z")
                 writer.write(head + body)
@@ -367,6 +370,41 @@ async def test_a_silent_connection_frees_its_slot_and_its_place_in_the_pool(
                     await wait_until_settled(database, queue)
     assert booked(database) == ["begin", "begin, next", "commit", "commit, next", "handler, next"]
     assert dead_letters(database, queue) == []
+
+
+@pytest.mark.parametrize("connection", ["silent", "silent and then closed", "healthy"])
+@pytest.mark.parametrize("kind", main_or_long(kind for kind in KINDS if "asyncpg" in kind))
+async def test_a_handler_that_is_cancelled_in_a_savepoint_cleans_up_and_frees_its_slot(
+    kind: str, connection: str, database: psycopg.Connection, queue: str, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cleaned_up = []
+    lock = f"SELECT pg_advisory_lock({database.info.backend_pid})"
+
+    async def body(entry: str, tx: Any) -> None:
+        try:
+            async with tx.begin_nested() if is_sqlalchemy(tx) else tx.transaction():
+                await book(entry, tx)
+                if entry == "cancelled":
+                    await execute(tx, lock)
+        finally:
+            # The watchdog acts meanwhile.
+            await asyncio.sleep(0.2)
+            cleaned_up.append(entry)
+
+    monkeypatch.setattr("queen_jobs.watchdog.CHECK_INTERVAL", 0.02)
+    database.execute(lock)
+    waits = "SELECT count(*) FROM pg_stat_activity WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+    async with open_source(kind, proxy.url) as source:
+        entry = job(queue, name="entry", retry=NO_RETRY)(source.once(body))
+        async with running(Worker(entry, concurrency=1)):
+            message_id = entry.enqueue(database, "cancelled")
+            await wait_for(lambda: value(database, waits))
+            if connection != "healthy":
+                proxy.silence_at, proxy.closes_silent = QUERY_CANCELED, connection != "silent"
+            cancel(database, queue, message_id)
+            entry.enqueue(database, "next")
+            await wait_until_settled(database, queue)
+    assert (booked(database), cleaned_up, dead_letters(database, queue)) == (["next"], ["cancelled", "next"], [])
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 The coroutines here also serve drivers that are not async. They then never suspend, so they need no event loop.
 """
 
-import asyncio
 import inspect
 import json
 from contextlib import AsyncExitStack, ExitStack, suppress
@@ -12,6 +11,7 @@ from typing import Any
 import psycopg
 from psycopg.rows import scalar_row
 
+from . import old_asyncpg
 from .connections import driver_of, for_cursor, is_django, is_idle, is_instance, is_scoped_session, is_sqlalchemy
 from .worker_connection import shut_down_socket
 
@@ -42,6 +42,7 @@ class Transaction:
     """Whether a block of the user surrounds the transaction. Only the end of that block can commit."""
     is_commit_sent = False
     source: object = None
+    _old_protocol: object = None
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
@@ -97,6 +98,8 @@ class Transaction:
                 connection.terminate()
         elif connection is not None:
             shut_down_socket(connection)
+        if self._old_protocol:
+            old_asyncpg.end_waits(self._old_protocol)
 
     async def _begin(self) -> None:
         """By default, the driver begins at the first statement."""
@@ -191,7 +194,9 @@ class _Psycopg2(Transaction):
 
 class _Asyncpg(Transaction):
     _block: Any = None
-    _rollback_deadline: asyncio.Timeout | None = None
+
+    async def connect(self) -> None:
+        self._old_protocol = old_asyncpg.protocol_of(self.connection)
 
     async def _begin(self) -> None:
         self.is_nested = self.connection.is_in_transaction()
@@ -206,24 +211,14 @@ class _Asyncpg(Transaction):
 
     async def rollback(self) -> None:
         if self._block:
-            try:
-                async with asyncio.timeout(None) as self._rollback_deadline:
-                    await self._block.rollback()
-            finally:
-                self._rollback_deadline = None
-
-    def cut(self) -> None:
-        super().cut()
-        # A rollback first waits for the answer to a cancelled statement. `terminate` does not end that wait
-        # in asyncpg 0.29.
-        if self._rollback_deadline:
-            self._rollback_deadline.reschedule(0)
+            await self._block.rollback()
 
 
 class _SqlAlchemy(Transaction):
     async def connect(self) -> None:
         if self.driver.is_async:
             await self.connection.run_sync(self._connect)
+            self._old_protocol = old_asyncpg.protocol_of(self.driver_connection())
         else:
             self._connect(self.connection)
 

@@ -1,0 +1,32 @@
+"""Ends a wait that asyncpg before 0.32 continues after its connection is closed.
+
+After a cancelled statement, each later call first waits for the server's answer to it: a rollback, the end of a
+savepoint, and `close`. On a silent connection, that answer never comes. A second cancellation of the task would also
+interrupt a handler's healthy cleanup, so this fails only that wait. It uses private names, but only of past releases.
+"""
+
+import asyncio
+import sys
+from contextlib import suppress
+from typing import Any
+
+from .connections import is_instance
+
+AFFECTED_VERSIONS = ("0.29.", "0.30.", "0.31.")
+
+
+def protocol_of(connection: Any) -> object:
+    """Return the argument of `end_waits`, or `None` if the driver needs no help. A closed connection has lost it."""
+    if not is_instance(connection, "asyncpg", "Connection"):
+        return None
+    return connection._protocol if sys.modules["asyncpg"].__version__.startswith(AFFECTED_VERSIONS) else None
+
+
+def end_waits(protocol: Any) -> None:
+    """Fail the calls that wait on a closed connection. An open one may be back in its pool, and is left alone."""
+    if not protocol.is_closed():
+        return
+    # Python cannot read the future for which they wait, but a new statement yields the same one. It sends nothing.
+    with suppress(Exception, asyncio.CancelledError):
+        for answer in protocol.query("", None).__await__():
+            answer.set_exception(ConnectionAbortedError("the connection to the database has gone silent"))
