@@ -52,6 +52,13 @@ impl Scene<'_> {
         format!("\n[databases]\n* = host={host} port={port} user={}", self.login())
     }
 
+    /// Returns the server's process for each error of this login in the log.
+    fn processes_of_errors(&self, login: &str) -> Vec<String> {
+        let mark = format!("] {login}@{} ERROR:", self.database);
+        let process = |line: &str| Some(line.split_once(&mark)?.0.rsplit_once('[')?.1.to_owned());
+        self.cluster.log().lines().filter_map(process).collect()
+    }
+
     async fn revoke(&self, rights: &str, queue: &str) {
         assert!(self.session.number(&format!("SELECT queen.revoke('{rights}', '{queue}', '{SERVICE}')")).await > 0);
     }
@@ -136,4 +143,27 @@ pub async fn a_worker_takes_only_the_queues_that_it_may_not_declare_as_they_are(
         worker.stop().await;
         assert_eq!(worker.warnings().len(), 1, "{}", worker.log());
     }
+}
+
+pub async fn a_missing_grant_costs_no_new_connection(language: Language) {
+    // With the second level, a worker's statements run in transaction blocks.
+    for level in ["read committed", "serializable"] {
+        let scene = Scene::new(language).await;
+        let database = &scene.database;
+        scene.session.run(&format!("ALTER DATABASE {database} SET default_transaction_isolation = '{level}'")).await;
+        scene.revoke("declare", QUEUE).await;
+        scene.revoke("declare", "passwords").await;
+        let _worker = scene.ready_worker(json!({})).await;
+        let processes = scene.processes_of_errors(SERVICE);
+        assert!(matches!(&processes[..], [first, second, ..] if first == second), "{level}: {processes:?}");
+    }
+}
+
+pub async fn a_missing_role_is_refused_once_for_all_queues(language: Language) {
+    const LOGIN: &str = "worker_consumer";
+    let scene = Scene::new(language).await;
+    scene.cluster.create_login(LOGIN, &["queen_consumer"]);
+    let worker = scene.ready_worker(json!({"database": scene.url().replace(SERVICE, LOGIN)})).await;
+    assert_eq!(scene.processes_of_errors(LOGIN).len(), 1);
+    assert!(worker.warnings().iter().any(|line| line.contains(QUEUE) && line.contains("passwords")));
 }

@@ -50,11 +50,18 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
   const wishes = wishesOf(settings);
   const orderedQueues = new Set(ordered ? settings.queues : []);
   const refusals = new Map<string, unknown>();
+  // A role holds for all queues, and each refusal is an error in the server's log.
+  let missingRole: unknown;
   for (const queue of settings.queues) {
+    if (missingRole) {
+      refusals.set(queue, missingRole);
+      continue;
+    }
     const values = [queue, group, JSON.stringify(wishes)];
     const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, values).catch((error) => {
       if (events || sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;
       refusals.set(queue, error);
+      if (!missingGrant(error)) missingRole = error;
       return { rows: undefined };
     });
     if (!rows) continue;

@@ -86,9 +86,14 @@ pub(crate) fn database<P: Pool>(pool: P) -> Database {
     }))
 }
 
+/// Returns whether a new connection would get the same error. A router that has lost a shard still has its connections
+/// to the other shards.
+fn keeps_session(error: &Error) -> bool {
+    error.is_shard_lost() || error.is_locked() || error.missing_grant().is_some()
+}
+
 /// A call takes its connection out of its place, and puts it back only if it succeeds. So after an error, a missed
-/// deadline or a dropped future, the next call has a new connection. The session stays only after a lock timeout, and at a
-/// router that has lost a shard, with its connections to the other shards.
+/// deadline or a dropped future, the next call has a new connection. [`keeps_session`] has the exceptions.
 struct Connections<P: Pool> {
     pool: P,
     taking: Mutex<Place<P>>,
@@ -194,7 +199,7 @@ impl<P: Pool> Driver for Connections<P> {
             if rows.as_ref().is_err_and(|error| error.sqlstate().is_none()) && sent.elapsed() >= MIN_SILENCE {
                 *self.last_silence.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
             }
-            if rows.as_ref().err().is_none_or(|error| error.is_shard_lost() || error.is_locked()) {
+            if rows.as_ref().err().is_none_or(keeps_session) {
                 *place = Place { session: Some(Session { is_new: false, ..session }), doublings: 0 };
             } else if sent.elapsed() >= timeout.mul_f64(STATEMENT_SHARE) {
                 place.doublings = (place.doublings + 1).min(MAX_DOUBLINGS);
@@ -215,7 +220,7 @@ impl<P: Pool> Driver for Connections<P> {
             let sql = wait_statement(time);
             let ready = self.within(time + WAIT_MARGIN, P::query(&mut session.connection, None, &sql, argument)).await;
             let waited = match ready {
-                Err(error) if error.is_shard_lost() => Err(error),
+                Err(error) if keeps_session(&error) => Err(error),
                 Err(error) if error.sqlstate().as_deref() != Some(QUERY_CANCELED) => return Err(error),
                 Ok(queues) if queues.is_empty() => Ok(Waited::NoMessages),
                 _ => Ok(Waited::MayHaveMessages),

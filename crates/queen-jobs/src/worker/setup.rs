@@ -97,20 +97,29 @@ impl Setup {
 pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
     let defaults = broker.defaults().await?;
     let (mut queues, mut others, mut grants) = (Vec::new(), Vec::new(), Vec::new());
+    // A role holds for all queues, and each refusal is an error in the server's log.
+    let mut lacks_role = false;
     for name in worker.all_queues() {
         let setup = wanted(worker, &defaults, &name, &BTreeMap::new());
-        let (mode, settings) = match broker.declare(&setup).await {
-            Err(refusal) if refusal.is_permission_denied() && worker.events.is_none() => {
-                let (mode, is_declared) = read_setup(broker, &wanted(worker, &defaults, &name, &worker.rates)).await?;
-                if !is_declared {
-                    others.push(name.clone());
-                    grants.extend(refusal.missing_grant().map(str::to_owned));
+        let mut grant = None;
+        if !lacks_role {
+            match broker.declare(&setup).await {
+                Err(refusal) if refusal.is_permission_denied() && worker.events.is_none() => {
+                    grant = refusal.missing_grant().map(str::to_owned);
+                    lacks_role = grant.is_none();
                 }
-                (mode, None)
+                mode => {
+                    queues.push(Queue { mode: mode?, settings: Some(setup.settings()), name });
+                    continue;
+                }
             }
-            mode => (mode?, Some(setup.settings())),
-        };
-        queues.push(Queue { name, mode, settings });
+        }
+        let (mode, is_declared) = read_setup(broker, &wanted(worker, &defaults, &name, &worker.rates)).await?;
+        if !is_declared {
+            others.push(name.clone());
+            grants.extend(grant);
+        }
+        queues.push(Queue { name, mode, settings: None });
     }
     if !grants.is_empty() {
         tracing::warn!(
