@@ -1,8 +1,8 @@
 #!/bin/bash
-# Measures the rates of docs/reference/benchmarks.md with the installed queen, in about 40 minutes on an idle machine.
+# Measures the figures of docs/reference/benchmarks.md with the installed queen, in about an hour on an idle machine.
 # Each part writes its tables to target/benchmarks/PART.txt, and its messages to PART.log. After a failure, the next part runs.
 #   all.sh [PART...]             runs these parts, or all: sql rivals events libraries many-clients http libraries-under-stress
-#                                once databases router
+#                                once databases router many-keys blocked-keys
 #   all.sh --prepare [PART...]   only builds and installs what they need
 #   all.sh --check [PART...]     runs them briefly to see whether they work, and writes to target/benchmarks/check/
 # The parts `sql` and `many-clients` also rewrite their sections of the page. AGAINST adds another build to the second, and to `events`.
@@ -10,7 +10,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 cargo=${CARGO:-cargo}
-all_parts=(sql rivals events libraries many-clients http libraries-under-stress once databases router)
+all_parts=(sql rivals events libraries many-clients http libraries-under-stress once databases router many-keys blocked-keys)
 
 prepare() {
     case $1 in
@@ -19,6 +19,7 @@ prepare() {
     events) benches/events/run.sh --rounds 0 ;;
     libraries*) benches/jobs/run.sh --rounds 0 ;;
     many-clients | once | databases) make python-packages ;;
+    *-keys) make python-packages && "$cargo" build --release --locked -p queen-sidecar ;;
     router) scripts/prerequisites.sh plproxy ;;
     http)
         scripts/pgmq.sh && "$cargo" build --release --locked -p queen-benches --bin http-load &&
@@ -47,6 +48,8 @@ measure() {
     http) benches/http/run.sh "$@" ;;
     once | databases) target/python/bin/python "benches/$part.py" "$@" ;;
     router) benches/router.sh "$@" ;;
+    many-keys) benches/keys/run.sh many_keys --events 1 --readers 1 "$@" ;;
+    blocked-keys) benches/keys/run.sh blocked_keys "$@" ;;
     libraries-under-stress)
         benches/jobs/run.sh --measurements old-snapshot=8 "$@" || status=1
         benches/jobs/run.sh --measurements failures --libraries queen-jobs,queen-jobs-ts,graphile-worker "$@" || status=1
@@ -62,6 +65,7 @@ check() {
     events | once) measure "$1" --rounds 1 --scale 0.1 ;;
     databases) measure databases --rounds 1 ;;
     router) measure router 1 ;;
+    *-keys) measure "$1" --keys 2000 ;;
     libraries*) measure "$1" --rounds 1 --libraries queen-jobs,queen-jobs-ts,queen-jobs-py ;;
     many-clients) measure "$1" --rounds 1 --cases 'push-16$|python-8' ;;
     *) measure "$1" --rounds 1 --seconds 1 ;;

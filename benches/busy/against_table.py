@@ -51,7 +51,8 @@ def report(table: Cluster, builds: list[Cluster], options: argparse.Namespace) -
     postgres = table.sql("postgres", "SHOW server_version").split()[0]
     yield f"queen {names[0]} on PostgreSQL {postgres}, with {os.cpu_count()} cores of {processor[0]}."
     yield f"\n**Waiting workers.** Medians of {options.waiting_rounds} rounds of {SECONDS} s."
-    yield head(*(f"{name}: {title}" for name in names for title in ("jobs/s", "CPU ms per job", "p50 ms")))
+    prefixes = [f"{name}: " for name in names] if options.against else [""]
+    yield head(*(prefix + title for prefix in prefixes for title in ("jobs/s", "CPU ms per job", "p50 ms")))
     for waiting in (one for one in WAITING if re.search(options.cases, one.name)):
         rounds = [[n for one in builds for n in measure_waiting(one, waiting)] for _ in range(options.waiting_rounds)]
         medians = [median(column) for column in zip(*rounds, strict=True)]
