@@ -26,10 +26,13 @@ from queen_jobs.sources import borrow
 from queen_jobs.testing import adeliver, capture, use_transaction
 from queen_jobs.threads import job_threads
 from queen_jobs.transactions import NO_OPERATION, resolved
+from queen_jobs.watchdog import Watched
 from queen_jobs.worker_connection import WorkerConnection
 
 TWICE = Retry(attempts=2, first_pause=0)
 NO_RETRY = Retry(attempts=1)
+BLOCKED_SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+CANCEL_REQUEST = (80877102).to_bytes(4)
 QUERY_CANCELED = b"C57014\0"
 SYNC_AND_ASYNC = ["psycopg pool", "async psycopg pool"]
 
@@ -294,6 +297,8 @@ class Proxy:
     silence_at = b""
     """The next connection with this text in an answer passes no more answers."""
     closes_silent = False
+    loses_cancels = False
+    silent_connections = 0
 
     async def serve(self, server: psycopg.ConnectionInfo, reader: Any, writer: Any) -> None:
         """Serve one connection."""
@@ -305,7 +310,8 @@ class Proxy:
 
         async def forward_requests() -> None:
             while data := await reader.read(65_536):
-                requests.write(data)
+                if not (self.loses_cancels and data[4:8] == CANCEL_REQUEST):
+                    requests.write(data)
             requests.close()
 
         forwarding = asyncio.create_task(forward_requests())
@@ -318,7 +324,9 @@ class Proxy:
                 if self.silence_at and self.silence_at in body:
                     self.silence_at = b""
                     if not self.closes_silent:
-                        await forwarding
+                        self.silent_connections += 1
+                        await asyncio.wait([forwarding])
+                        self.silent_connections -= 1
                     break
                 self.round_trips += head.startswith(b"Z")
                 writer.write(head + body)
@@ -393,18 +401,45 @@ async def test_a_handler_that_is_cancelled_in_a_savepoint_cleans_up_and_frees_it
 
     monkeypatch.setattr("queen_jobs.watchdog.CHECK_INTERVAL", 0.02)
     database.execute(lock)
-    waits = "SELECT count(*) FROM pg_stat_activity WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))"
     async with open_source(kind, proxy.url) as source:
         entry = job(queue, name="entry", retry=NO_RETRY)(source.once(body))
         async with running(Worker(entry, concurrency=1)):
             message_id = entry.enqueue(database, "cancelled")
-            await wait_for(lambda: value(database, waits))
+            await wait_for(lambda: value(database, BLOCKED_SESSIONS))
             if connection != "healthy":
                 proxy.silence_at, proxy.closes_silent = QUERY_CANCELED, connection != "silent"
             cancel(database, queue, message_id)
             entry.enqueue(database, "next")
             await wait_until_settled(database, queue)
+            await wait_for(lambda: not proxy.silent_connections)
     assert (booked(database), cleaned_up, dead_letters(database, queue)) == (["next"], ["cancelled", "next"], [])
+
+
+@pytest.mark.parametrize("cause", ["cancel", "shutdown"])
+@pytest.mark.parametrize("kind", main_or_long(kind for kind in KINDS if kind.endswith("pool") or "asyncpg" in kind))
+async def test_an_ended_attempt_leaves_its_statement_although_the_cancel_request_is_lost(
+    kind: str, cause: str, database: psycopg.Connection, queue: str, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ended = []
+    lock = f"SELECT pg_advisory_lock({database.info.backend_pid})"
+    database.execute(lock)
+    proxy.loses_cancels = True
+    monkeypatch.setattr("queen_jobs.watchdog.CHECK_INTERVAL", 0.02)
+    monkeypatch.setattr("queen_jobs.loop.CLEANUP_TIME", 0.1)
+    monkeypatch.setattr(Watched, "__exit__", lambda *given, end=Watched.__exit__: ended.append(end(*given)))
+    async with open_source(kind, proxy.url) as source:
+        entry = job(queue, name="entry", retry=NO_RETRY)(source.once(lambda sql, tx: execute(tx, sql)))
+        try:
+            async with running(Worker(entry, grace=0)):
+                message_id = entry.enqueue(database, lock)
+                await wait_for(lambda: value(database, BLOCKED_SESSIONS))
+                if cause == "cancel":
+                    cancel(database, queue, message_id)
+                    await wait_for(lambda: ended)
+            await wait_for(lambda: ended)
+        finally:
+            database.execute("SELECT pg_advisory_unlock_all()")
+    assert dead_letters(database, queue) == []
 
 
 @pytest.mark.parametrize(

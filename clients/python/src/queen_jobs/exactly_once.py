@@ -20,7 +20,7 @@ from .policy import CommittedEarlyError
 from .sources import borrow, check_source, close_idle, is_pool_exhausted
 from .subscriber import subscribed_functions
 from .transactions import NO_OPERATION, Transaction, resolved, transaction_on
-from .watchdog import Step
+from .watchdog import Step, Watched
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -145,8 +145,7 @@ class _Handler:
             transaction = await self._wait_for_connection(stack, run)
             run.check_may_go_on()
             stack.callback(run.end)
-            stack.push_async_exit(_rollback_after_error(transaction))
-            stack.callback(run.watched.enter, Step.ENDING)
+            stack.push_async_exit(_watched_rollback_after_error(transaction, run.watched))
             try:
                 await run.begin(transaction)
             finally:
@@ -259,5 +258,17 @@ def _rollback_after_error(transaction: Transaction) -> Callable[..., Awaitable[N
             # On a broken connection, this fails too. The first exception says why.
             with suppress(Exception):
                 await transaction.rollback()
+
+    return end
+
+
+def _watched_rollback_after_error(transaction: Transaction, watched: Watched) -> Callable[..., Awaitable[None]]:
+    async def end(error_type: object, *_: object) -> None:
+        watched.enter(Step.ROLLING_BACK if error_type else Step.ENDING)
+        if error_type:
+            await _rollback_after_error(transaction)(error_type)
+            # The connection now returns to its pool, unless the user's block has yet to roll back.
+            if not transaction.is_nested:
+                watched.enter(Step.ENDING)
 
     return end

@@ -11,8 +11,8 @@ from typing import Any
 import psycopg
 from psycopg.rows import scalar_row
 
-from . import old_asyncpg
 from .connections import driver_of, for_cursor, is_django, is_idle, is_instance, is_scoped_session, is_sqlalchemy
+from .old_asyncpg import OldAsyncpg
 from .worker_connection import shut_down_socket
 
 Statement = tuple[str, str]
@@ -42,7 +42,7 @@ class Transaction:
     """Whether a block of the user surrounds the transaction. Only the end of that block can commit."""
     is_commit_sent = False
     source: object = None
-    _old_protocol: object = None
+    _old_asyncpg: OldAsyncpg | None = None
 
     def __init__(self, connection: Any) -> None:
         self.connection = connection
@@ -98,8 +98,8 @@ class Transaction:
                 connection.terminate()
         elif connection is not None:
             shut_down_socket(connection)
-        if self._old_protocol:
-            old_asyncpg.end_waits(self._old_protocol)
+        if self._old_asyncpg:
+            self._old_asyncpg.end_waits()
 
     async def _begin(self) -> None:
         """By default, the driver begins at the first statement."""
@@ -196,7 +196,7 @@ class _Asyncpg(Transaction):
     _block: Any = None
 
     async def connect(self) -> None:
-        self._old_protocol = old_asyncpg.protocol_of(self.connection)
+        self._old_asyncpg = OldAsyncpg.of(self.connection)
 
     async def _begin(self) -> None:
         self.is_nested = self.connection.is_in_transaction()
@@ -218,7 +218,7 @@ class _SqlAlchemy(Transaction):
     async def connect(self) -> None:
         if self.driver.is_async:
             await self.connection.run_sync(self._connect)
-            self._old_protocol = old_asyncpg.protocol_of(self.driver_connection())
+            self._old_asyncpg = OldAsyncpg.of(self.driver_connection())
         else:
             self._connect(self.connection)
 

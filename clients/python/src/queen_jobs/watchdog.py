@@ -32,11 +32,12 @@ only for `POOL_TIMEOUT` seconds before it is given back."""
 
 
 class Step(Enum):
-    """What `once` waits for. `ENDING` is a commit or a rollback."""
+    """What `once` waits for. `ENDING` is a commit, or the return of the connection to its source."""
 
     CONNECTING = auto()
     BEGINNING = auto()
     WORKING = auto()
+    ROLLING_BACK = auto()
     ENDING = auto()
     DONE = auto()
 
@@ -97,6 +98,13 @@ class Watchdog:
                 for names in self.abandoned.copy():
                     await self._free_locks(names)
 
+    def cut_uncommitted(self) -> None:
+        """End the transactions of jobs that a stopping worker has given back. Their next attempts need the locks."""
+        for watched in self.running.copy():
+            with watched.lock:
+                if watched.held.is_interrupted and watched.step in (Step.BEGINNING, Step.WORKING, Step.ROLLING_BACK):
+                    self._cut(watched)
+
     def _check_clock(self, watched: Watched) -> None:
         held, now = watched.held, time.monotonic()
         waited = now - watched.heard_at
@@ -105,15 +113,15 @@ class Watchdog:
                 self._give_up(watched)
             case Step.BEGINNING if waited > ANSWER_TIMEOUT:
                 self._give_up(watched)
-            case Step.WORKING if now > min(held.lost_at, held.overdue_at) + CHECK_INTERVAL:
-                # Nothing else ends the statement of a thread.
+            case Step.WORKING | Step.ROLLING_BACK if now > min(held.lost_at, held.overdue_at) + CHECK_INTERVAL:
+                # Nothing else ends the statement of a thread, or one whose cancel request is lost.
                 self._cut(watched)
-            case Step.ENDING if waited > ANSWER_TIMEOUT and not watched.names:
+            case Step.ROLLING_BACK | Step.ENDING if waited > ANSWER_TIMEOUT and not watched.names:
                 self._cut(watched)
 
     async def _ask_server(self, watched: Watched) -> None:
         heard_at = watched.heard_at
-        is_late = watched.step is Step.ENDING and time.monotonic() > heard_at + ANSWER_TIMEOUT
+        is_late = watched.step in (Step.ROLLING_BACK, Step.ENDING) and time.monotonic() > heard_at + ANSWER_TIMEOUT
         is_suspect = watched.step is Step.WORKING and self._connection.silent_at > heard_at
         if watched.is_cut or not watched.names or not (is_late or is_suspect):
             return
