@@ -181,6 +181,7 @@ fn main() -> ExitCode {
         a_revoke_fails_the_probe_until_the_next_grant_and_other_queues_go_on,
         a_revoke_ends_no_lease_in_another_queue,
         a_worker_takes_only_the_queues_that_it_may_not_declare_as_they_are,
+        a_grant_during_an_attempt_to_start_counts_in_full,
         a_missing_grant_costs_no_new_connection,
         a_missing_role_is_refused_once_for_all_queues,
     }];

@@ -167,3 +167,26 @@ pub async fn a_missing_role_is_refused_once_for_all_queues(language: Language) {
     assert_eq!(scene.processes_of_errors(LOGIN).len(), 1);
     assert!(worker.warnings().iter().any(|line| line.contains(QUEUE) && line.contains("passwords")));
 }
+
+pub async fn a_grant_during_an_attempt_to_start_counts_in_full(language: Language) {
+    // A worker calls this function after a refused declaration. Its second call waits for the test.
+    const HOLD_SECOND_ATTEMPT: &str = "
+        ALTER FUNCTION queen.job_setup RENAME TO real_job_setup;
+        CREATE SEQUENCE calls;
+        CREATE FUNCTION queen.job_setup(text, text, jsonb) RETURNS jsonb LANGUAGE sql SET lock_timeout = 0 AS $$
+            SELECT pg_advisory_xact_lock(1) WHERE nextval('public.calls') > 1;
+            SELECT queen.real_job_setup($1, $2, $3) $$;
+        SELECT pg_advisory_lock(1)";
+    const IS_HELD: &str =
+        "SELECT count(*) > 0 FROM pg_stat_activity WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+    let scene = Scene::new(language).await;
+    scene.revoke("consume, declare", QUEUE).await;
+    scene.session.run(HOLD_SECOND_ATTEMPT).await;
+    let worker = scene.worker(json!({"rate": [50, 1]}));
+    scene.session.wait_for(IS_HELD).await;
+    scene.session.run(&format!("SELECT queen.grant('consume, declare', '{QUEUE}', '{SERVICE}')")).await;
+    scene.session.run("SELECT pg_advisory_unlock(1)").await;
+    scene.run_one("first").await;
+    assert_eq!(scene.option("rateLimit").await, "50");
+    assert!(!worker.log().contains("may not set up"), "{}", worker.log());
+}

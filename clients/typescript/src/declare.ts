@@ -99,18 +99,26 @@ export async function declareAtStart(
   stop: AbortSignal,
 ): Promise<Declared | undefined> {
   await checkPayloads(settings);
+  const setUp = async (): Promise<[Declared, Set<string>]> => {
+    const declared = await declareQueues(connection, settings).catch((error) => {
+      if (missingGrant(error)) throw error;
+      return throwWithAdvice(error, settings.events ? "queen_consumer" : "queen_admin");
+    });
+    return [declared, await readSetup(declared, connection, settings)];
+  };
+  let hasWaited = false;
   do {
     try {
-      const declared = await declareQueues(connection, settings).catch((error) => {
-        if (missingGrant(error)) throw error;
-        return throwWithAdvice(error, settings.events ? "queen_consumer" : "queen_admin");
-      });
-      await readSetup(declared, connection, settings);
+      let [declared, lacking] = await setUp();
+      // The grant that has ended the wait may have come after the refusals.
+      if (hasWaited && declared.refusals.size > 0) [declared, lacking] = await setUp();
+      warnOfRefusals(lacking, declared, settings);
       await keeper.start((queue) => !declared.refusals.has(queue));
       return declared;
     } catch (error) {
       const isUnavailable = error instanceof UnavailableError || isShardLost(error);
       if (!(isUnavailable || missingGrant(error) || PASSING_AT_START.includes(sqlState(error) ?? ""))) throw error;
+      if (missingGrant(error)) hasWaited = true;
       settings.logger.warn(`cannot set up the queues, trying again: ${explain(error)}`);
     }
   } while (await sleep(RETRY_PAUSE, stop));
@@ -123,10 +131,10 @@ async function checkPayloads({ schedules }: Settings): Promise<void> {
   }
 }
 
-/** Takes the queues that the login may not declare as they are, and warns of those that lack something. */
-async function readSetup(declared: Declared, connection: Connection, settings: Settings): Promise<void> {
+/** Takes the queues that the login may not declare as they are, and returns those that lack something. */
+async function readSetup(declared: Declared, connection: Connection, settings: Settings): Promise<Set<string>> {
   const { refusals, orderedQueues } = declared;
-  const { group, rates, logger } = settings;
+  const { group, rates } = settings;
   const others = new Set(refusals.keys());
   try {
     for (const queue of refusals.keys()) {
@@ -141,6 +149,10 @@ async function readSetup(declared: Declared, connection: Connection, settings: S
     // If it lacks a role, its pops say which.
     if (sqlState(refusal) !== INSUFFICIENT_PRIVILEGE || missingGrant(refusal)) throw refusal;
   }
+  return others;
+}
+
+function warnOfRefusals(others: Set<string>, { refusals }: Declared, { logger }: Settings): void {
   const grants = [...others].flatMap((queue) => missingGrant(refusals.get(queue)) ?? []);
   if (grants.length > 0) {
     const names = [...others].join(", ");

@@ -269,6 +269,7 @@ class Worker:
 
     async def _declare_at_start(self, database: str, rates: Mapping[str, Kept]) -> set[str]:
         """Return the queues that the login may declare. A service waits until it may consume."""
+        has_waited = False
         while True:
             refused: dict[str, str | None] = {}
             try:
@@ -278,17 +279,22 @@ class Worker:
                     if self.reads_events:
                         raise
                     refused = dict.fromkeys(self.queues)
-                if refused:
-                    await self._read_setup(database, refused)
+                lacking = await self._read_setup(database, refused) if refused else {}
+                if refused and has_waited:
+                    # The grant that has ended the wait may have come after the refusals.
+                    has_waited = False
+                    continue
+                self._warn_of_refusals(lacking)
                 return set(self.queues).difference(refused)
             except psycopg.Error as error:
                 if not (isinstance(error, PASSING_AT_START) or missing_grant(error)):
                     raise
+                has_waited = has_waited or bool(missing_grant(error))
                 logger.warning("cannot set up the queues, trying again: %s", explain(error))
                 await asyncio.sleep(RETRY_PAUSE)
 
-    async def _read_setup(self, database: str, refused: Mapping[str, str | None]) -> None:
-        """Take these queues as they are, and warn of those that are not as this worker would declare them."""
+    async def _read_setup(self, database: str, refused: Mapping[str, str | None]) -> dict[str, str | None]:
+        """Take these queues as they are, and return those that are not as this worker would declare them."""
         connection, others = WorkerConnection(database, self.lease), list(refused)
         try:
             for queue in refused:
@@ -308,7 +314,12 @@ class Worker:
                 raise
         finally:
             await connection.close()
-        if grants := [grant for queue in others if (grant := refused[queue])]:
+        return {queue: refused[queue] for queue in others}
+
+    @staticmethod
+    def _warn_of_refusals(others: Mapping[str, str | None]) -> None:
+        """Warn of the queues that lack something. Each has its missing grant, or `None` if the login lacks a role."""
+        if grants := [grant for grant in others.values() if grant]:
             text = "the worker may not set up its queues (%s), which lack its rate limits or options. %s"
             logger.warning(text, ", ".join(others), " ".join(grants))
         elif others:

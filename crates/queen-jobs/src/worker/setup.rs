@@ -4,8 +4,11 @@ use super::{DeadLetterCopies, Worker};
 use crate::backend::{Backend, Database, QueueSetup, Rate};
 use crate::defaults::Defaults;
 use crate::error::Error;
+use crate::failover::wait_for_primary;
 use crate::policy::Mode;
 use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 impl Worker {
@@ -85,16 +88,50 @@ fn wanted<'a>(
 pub(super) struct Setup {
     pub queues: Vec<Queue>,
     pub defaults: Defaults,
+    /// The queues that are not as the worker would declare them, and the statements that would allow it.
+    lacking: Vec<String>,
+    grants: Vec<String>,
 }
 
 impl Setup {
     pub fn may_declare(&self, name: &str) -> bool {
         self.queues.iter().any(|queue| queue.name == name && queue.settings.is_some())
     }
+
+    fn warn_of_refusals(&self) {
+        if !self.grants.is_empty() {
+            tracing::warn!(
+                "the worker may not set up its queues ({}), which lack its rate limits or options. {}",
+                self.lacking.join(", "),
+                self.grants.join(" ")
+            );
+        } else if !self.lacking.is_empty() {
+            warn_of_unchecked_queues(&self.lacking);
+        }
+    }
+}
+
+/// Waits for a primary, and until a service may consume. Returns `None` if `stop` is ready before.
+pub(super) async fn declare_at_start(
+    broker: &dyn Backend,
+    worker: &Worker,
+    stop: Pin<&mut impl Future<Output = ()>>,
+) -> Result<Option<Setup>, Error> {
+    let has_waited = AtomicBool::new(false);
+    let attempt = || async {
+        let result = declare_if_allowed(broker, worker).await;
+        let setup = result.inspect_err(|error| _ = has_waited.fetch_or(error.missing_grant().is_some(), Relaxed))?;
+        // The grant that has ended the wait may have come after the refusals.
+        if has_waited.load(Relaxed) && setup.queues.iter().any(|queue| queue.settings.is_none()) {
+            return declare_if_allowed(broker, worker).await;
+        }
+        Ok(setup)
+    };
+    Ok(wait_for_primary(stop, attempt).await?.inspect(Setup::warn_of_refusals))
 }
 
 /// As [`declare_on`] without rate limits, but takes a queue as it is if the login may not declare it.
-pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
+async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
     let defaults = broker.defaults().await?;
     let (mut queues, mut others, mut grants) = (Vec::new(), Vec::new(), Vec::new());
     // A role holds for all queues, and each refusal is an error in the server's log.
@@ -121,16 +158,7 @@ pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) ->
         }
         queues.push(Queue { name, mode, settings: None });
     }
-    if !grants.is_empty() {
-        tracing::warn!(
-            "the worker may not set up its queues ({}), which lack its rate limits or options. {}",
-            others.join(", "),
-            grants.join(" ")
-        );
-    } else if !others.is_empty() {
-        warn_of_unchecked_queues(&others);
-    }
-    Ok(Setup { queues, defaults })
+    Ok(Setup { queues, defaults, lacking: others, grants })
 }
 
 /// Returns the mode of a queue, and whether it is as the worker would declare it.

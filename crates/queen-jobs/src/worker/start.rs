@@ -4,11 +4,10 @@ use super::keep::Keepers;
 use super::leases::{CountLost, Leases};
 use super::presence::{Reporter, new_name};
 use super::probe::Probe;
-use super::setup::{Setup, declare_if_allowed};
+use super::setup::{Setup, declare_at_start};
 use super::{Worker, run};
 use crate::backend::Database;
 use crate::error::Error;
-use crate::failover::wait_for_primary;
 use futures_util::FutureExt;
 use std::pin::{Pin, pin};
 use tracing::info;
@@ -29,7 +28,7 @@ async fn serve(
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error> {
     let (mut stop, broker) = (pin!(stop), database.0.clone());
-    let Some(setup) = wait_for_primary(stop.as_mut(), || declare_if_allowed(&*broker, &worker)).await? else {
+    let Some(setup) = declare_at_start(&*broker, &worker, stop.as_mut()).await? else {
         return Ok(());
     };
     if let Some(description) = &setup.defaults.description {
