@@ -7,6 +7,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/test-layers.sh
 source scripts/steps.sh
+# On two cores, the emulated layer semantics can exceed the usual limit.
+export QUEEN_STEP_LIMIT=${QUEEN_STEP_LIMIT:-2h}
 
 layers=("$@")
 if [ $# = 0 ]; then layers=(sql semantics); fi
