@@ -149,6 +149,7 @@ STEPS = [
     (r"/pop$", [Scene.configure, Scene.backlog]),
     (r"/pop/", [Scene.backlog]),
     (r"/result/reveal$", [Scene.job_with_result]),
+    (r"/dlq/.*/reveal$", [Scene.known_dead_letter]),
     (r"/(ack|ack/batch|extend|transaction|traces|reveal)$", [Scene.lease]),
     (r"/discard-requests/", [Scene.dead_letter, Scene.discard_request]),
     (r"/plans/.*/approve", [Scene.require_approval, Scene.dead_letter, Scene.plan]),
