@@ -22,6 +22,8 @@ assertion_layers=(sql semantics races model durability twin)
 
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
 packages=(--workspace --exclude queen --exclude queen-benches --exclude queen-test-macros --features queen-jobs/opentelemetry)
+# Leaves out the unit tests of queen-jobs, which need sqlx and much else. A test checks that the features stay the same.
+main_packages=("${packages[@]}" --exclude queen-jobs)
 
 # The layers, and cargo's options for the test programs of the other packages.
 all_layers=() crate_tests=()
@@ -47,7 +49,7 @@ build_layers() { "$cargo" build "${packages[@]}" --bin queen "${@/#/--test=}"; }
 debian_package=a_debian_package_has_its_licences
 
 # run_unit_tests [FILTER...]
-run_unit_tests() { "$cargo" test --no-fail-fast "${packages[@]}" --lib --bins -- --skip $debian_package "$@"; }
+run_unit_tests() { "$cargo" test --no-fail-fast "${main_packages[@]}" --lib --bins -- --skip $debian_package "$@"; }
 
 # listed_tests FILE LAYER: prints the parts of names that a file such as tests/long.txt has for this layer.
 listed_tests() { sed -nE "s/^$2 +//p" "$1"; }

@@ -67,6 +67,7 @@ run_rest() {
     step "monitoring, packages and scripts" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio \
         tests/{monitoring,packages,scripts}
     step "Debian's package" "$cargo" test "${packages[@]}" --bins $debian_package
+    step "unit tests of queen-jobs" "$cargo" test "${packages[@]}" --lib
     step "tests of the crates" "$cargo" test --no-fail-fast "${packages[@]}" "${crate_tests[@]}"
     step "examples in Rust's documentation" "$cargo" test --no-fail-fast "${packages[@]}" --doc
     run_layers "${other_layers[@]}"

@@ -87,7 +87,7 @@ def build_rust(libraries: Path, source: Path, folder: Path) -> None:
         externs = [f"--extern={name.replace('-', '_')}={file}" for name, file in files.items()]
         folders = [f"-Ldependency={parent}" for parent in {file.parent for file in files.values()}]
         # The macros of queuey look for their crate in a manifest.
-        environment = {**os.environ, "CARGO_PKG_VERSION": version, "CARGO_MANIFEST_DIR": str(ROOT / "tests")}
+        environment = {**os.environ, "CARGO_PKG_VERSION": version, "CARGO_MANIFEST_DIR": str(ROOT / "tests/libraries")}
         options = [f"--edition={edition}", "--cap-lints=allow", "-Cstrip=debuginfo", *externs, *folders]
         subprocess.run(["rustc", *options, *arguments], cwd=ROOT, env=environment, check=True)
 

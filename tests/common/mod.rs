@@ -42,6 +42,8 @@ pub mod session;
 pub mod sidecar;
 pub mod sidecar_sql;
 pub mod stopped_commit;
+pub mod tcp_server;
+pub mod temporary;
 pub mod tokens;
 
 use folders::Folder;

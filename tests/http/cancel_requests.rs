@@ -1,11 +1,11 @@
 //! A cancel request reaches its statement on each kind of connection, and PgBouncer survives it.
 
-use crate::connection_strings::Server;
 use crate::server_keepalives::settings;
 use queen_connect::Connector;
 use queen_tests::client_host::unused_address;
 use queen_tests::pgbouncer::PgBouncer;
 use queen_tests::session::{Session, sqlstate};
+use queen_tests::tcp_server::Server;
 
 #[tokio::test]
 async fn statements_are_cancelled_with_and_without_tls_and_through_pgbouncer() {

@@ -2,8 +2,9 @@
 //! `certificates.txt`.
 
 use queen_connect::{Connector, Environment, Settings};
+use queen_tests::SUPERUSER;
 use queen_tests::sidecar::program;
-use queen_tests::{Cluster, NO_BACKGROUND_WORKER, SUPERUSER};
+use queen_tests::tcp_server::Server;
 use std::net::TcpListener;
 use std::process::Command;
 use tokio_postgres::SimpleQueryMessage;
@@ -11,59 +12,8 @@ use tokio_postgres::SimpleQueryMessage;
 const WHO_AM_I: &str = "SELECT concat_ws(' ', CASE WHEN ssl THEN 'tls' ELSE 'plain' END, host(inet_server_addr()), session_user, \
                         current_user, current_database(), version, client_dn, nullif(current_setting('application_name'), 'psql')) \
                         FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
-const LOGINS: &str = "CREATE ROLE ada LOGIN PASSWORD 's3cret'; CREATE ROLE odd LOGIN PASSWORD 'a://b c@&';
-                      CREATE ROLE slash LOGIN PASSWORD 'a/b%'; CREATE ROLE certified LOGIN; CREATE ROLE reader LOGIN;
-                      CREATE ROLE only_tls LOGIN; CREATE ROLE only_plain LOGIN";
-const HBA: &str = "local all all trust\nhostssl all certified all cert\nhostssl all only_tls all trust\n\
-                   hostnossl all only_plain all trust\nhost all reader all trust\n\
-                   host all ada,odd,slash all scram-sha-256\n";
 
 type Variables = [(String, String)];
-
-pub struct Server {
-    pub cluster: Cluster,
-    pub address: &'static str,
-    pub folder: String,
-}
-
-impl Server {
-    /// Each test has its own addresses in 127.0.0.0/8.
-    fn start(address: &'static str) -> Server {
-        let server = Server::create(address);
-        // PostgreSQL refuses the method `cert` without TLS.
-        std::fs::write(server.cluster.data().join("pg_hba.conf"), HBA.replace(" cert\n", " reject\n")).unwrap();
-        server.cluster.restart();
-        server
-    }
-
-    pub fn start_with_tls(address: &'static str) -> Server {
-        let server = Server::create(address);
-        let (cluster, folder) = (&server.cluster, &server.folder);
-        std::fs::write(format!("{folder}/certificates.sh"), include_str!("certificates.sh")).unwrap();
-        // PostgreSQL runs the script, because its user must own the keys.
-        cluster.psql(
-            SUPERUSER,
-            &format!("COPY (SELECT WHERE false) TO PROGRAM 'cd {folder} && sh certificates.sh {address}'"),
-        );
-        std::fs::write(cluster.data().join("pg_hba.conf"), HBA).unwrap();
-        cluster.configure(&[("ssl", "on"), ("ssl_ca_file", &format!("{folder}/ca.crt"))]);
-        server.present("server");
-        server
-    }
-
-    fn create(address: &'static str) -> Server {
-        let cluster = Cluster::start_with(&[("listen_addresses", address), NO_BACKGROUND_WORKER]);
-        cluster.psql(SUPERUSER, LOGINS);
-        cluster.psql(SUPERUSER, "CREATE DATABASE shop");
-        Server { folder: cluster.socket_dir().display().to_string(), cluster, address }
-    }
-
-    pub fn present(&self, certificate: &str) {
-        let file = |kind: &str| format!("{}/{certificate}.{kind}", self.folder);
-        self.cluster.configure(&[("ssl_cert_file", &file("crt")), ("ssl_key_file", &file("key"))]);
-        self.cluster.restart();
-    }
-}
 
 /// Returns the result of [`WHO_AM_I`], or `refused` and the reason.
 fn ask_psql(server: &Server, text: &str, variables: &Variables) -> String {
@@ -227,32 +177,4 @@ async fn a_silent_host_leaves_time_for_the_next() {
         .unwrap();
     assert!(ask_us(&text, &[]).await.starts_with("plain"));
     assert!(list.wait().unwrap().success());
-}
-
-#[tokio::test]
-async fn no_program_connects_in_plain_text_if_tls_is_demanded() {
-    let server = Server::start("127.66.33.5");
-    let url = format!("postgresql://reader@{}:{}/shop", server.address, server.cluster.port());
-    let pairs = format!("host={} port={} user=reader dbname=shop", server.address, server.cluster.port());
-    let is_refusal =
-        |error: &str| error.contains("server does not support TLS") || error.contains("no certificate authorities");
-    for (text, sslmode) in [
-        (format!("{url}?sslrootcert=system"), ""),
-        (format!("{url}?sslmode=disable&sslmode=require"), ""),
-        (format!("{url}&sslmode=require"), ""),
-        (format!("{pairs} sslmode = require"), ""),
-        (url.clone(), "verify-full"),
-    ] {
-        let mut list = Command::new(program());
-        let output =
-            list.args(["dlq", "list"]).env_clear().env("DATABASE_URL", &text).env("PGSSLMODE", sslmode).output();
-        let error = String::from_utf8(output.unwrap().stderr).unwrap();
-        assert!(is_refusal(&error), "{text}: {error}");
-        if sslmode.is_empty() {
-            let error = format!("{:?}", queen_jobs::connect(&text).await.unwrap_err());
-            assert!(is_refusal(&error), "{text}: {error}");
-        }
-    }
-    let error = queen_jobs::connect(&format!("{url}?target_session_attrs=standby")).await.unwrap_err();
-    assert!(format!("{error:?}").contains("the server is not a standby"), "{error:?}");
 }

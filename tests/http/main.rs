@@ -51,7 +51,6 @@ mod quoted_texts;
 mod raw;
 mod redaction;
 mod released_buffers;
-mod renewed_certificates;
 mod requests;
 mod schedules;
 mod server_keepalives;

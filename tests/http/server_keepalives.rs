@@ -1,10 +1,10 @@
 //! Our connections set the server's keepalives, but only for their own sessions, and only if nobody has chosen values.
 
-use crate::connection_strings::Server;
 use queen_connect::{Connector, Environment, Settings};
 use queen_tests::SUPERUSER;
 use queen_tests::client_host::unused_address;
 use queen_tests::pgbouncer::PgBouncer;
+use queen_tests::tcp_server::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -101,7 +101,7 @@ async fn a_worker_of_release_0_1_0_and_a_new_one_enqueue_one_job_each_minute() {
     if !queen_tests::is_long() {
         return;
     }
-    let program = Program::build(&Path::new(env!("CARGO_MANIFEST_DIR")).join("jobs/old_worker.rs"), "0.1.0");
+    let program = Program::build(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../jobs/old_worker.rs"), "0.1.0");
     let (db, cluster) = (database().await, queen_tests::shared_cluster());
     let name = db.session.one("SELECT current_database()").await;
     let url =

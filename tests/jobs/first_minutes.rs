@@ -19,7 +19,7 @@ fn block<'a>(page: &'a str, heading: &str, language: &str) -> &'a str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_example_works_as_it_is_written() {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let readme = fs::read_to_string(workspace.join("crates/queen-jobs/README.md")).unwrap();
     let commands = block(&readme, "## The first five minutes", "sh");
     let program = block(&readme, "## The first five minutes", "rust");

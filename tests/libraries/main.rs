@@ -16,7 +16,7 @@ use queen_tests::{SUPERUSER, shared_cluster};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-const TESTS: &str = env!("CARGO_MANIFEST_DIR");
+const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The folder and the main file of each program. The slowest come first.
 const LANGUAGES: [(&str, &str); 3] = [("rust", "main.rs"), ("python", "main.py"), ("typescript", "main.ts")];

@@ -4,7 +4,7 @@ use libtest_mimic::{Failed, Trial};
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::process::Command;
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 pub fn trials() -> Vec<Trial> {
     let files = std::fs::read_dir(format!("{ROOT}/clients/python/tests")).expect("the package's tests").flatten();

@@ -33,7 +33,7 @@ struct Deployment {
 
 impl Deployment {
     async fn new(language: Language, old_library: &str, settings: Settings) -> Self {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("workers/programs/deploy").join(language.main_file);
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../workers/programs/deploy").join(language.main_file);
         let programs = [old_library, CURRENT].map(|release| Program::shared(&source, release));
         let scene = Scene::new(language).await;
         if settings == Settings::Database {

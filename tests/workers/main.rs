@@ -96,10 +96,10 @@ const LANGUAGES: &[Language] = &[
 ];
 
 /// `make python-packages` installs it.
-const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/python/bin/python");
+const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/python/bin/python");
 
 /// `make typescript-packages` links it, and compiles the worker.
-const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/node/bin/node");
+const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/node/bin/node");
 
 /// With this argument, this program is the worker in Rust.
 const RUST_WORKER: &str = "--rust-worker";

@@ -34,7 +34,7 @@ impl Worker {
         let log = folder.join(format!("log{}", NEXT.fetch_add(1, Relaxed)));
         let append = |file: &Path| File::options().create(true).append(true).open(file).unwrap();
         command
-            .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+            .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"PG")))
             .env("WORKER_SETTINGS", settings.to_string())

@@ -238,7 +238,7 @@ pub async fn a_report_alone_tells_the_settings_of_a_subscriber(language: Languag
 
 pub async fn events_of_the_cloudevents_sdk_reach_a_handler(language: Language) {
     let scene = Scene::new(language).await;
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/workers/programs/cloud_events.py");
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../workers/programs/cloud_events.py");
     let written = Command::new(PYTHON).arg(program).output().unwrap();
     assert!(written.status.success(), "{}", String::from_utf8_lossy(&written.stderr));
     scene.session.run(&format!("SELECT queen.push_items({})", quote(str::from_utf8(&written.stdout).unwrap()))).await;

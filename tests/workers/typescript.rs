@@ -6,7 +6,7 @@ use queen_tests::shared_cluster;
 use std::path::Path;
 use std::process::Command;
 
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/typescript");
+const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/typescript");
 
 /// Returns a trial for each file with tests.
 pub fn trials() -> Vec<Trial> {

@@ -1,10 +1,10 @@
 //! Running programs follow the files of their certificates.
 
-use crate::connection_strings::Server;
-use crate::programs::Folder;
 use queen_connect::{Connector, Environment, Settings};
 use queen_jobs::{Job, JobError, Worker, enqueue};
 use queen_tests::sidecar::{Sidecar, json};
+use queen_tests::tcp_server::Server;
+use queen_tests::temporary::Folder;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::os::unix::fs::symlink;
