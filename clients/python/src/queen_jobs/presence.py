@@ -19,7 +19,7 @@ from .worker_settings import WorkerSettings
 
 logger = logging.getLogger("queen_jobs")
 
-LIBRARY = "python 0.5.0"
+LIBRARY = "python 0.6.0"
 
 PERIOD = 10.0
 """The time between two reports, in seconds."""
