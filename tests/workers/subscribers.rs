@@ -90,6 +90,7 @@ pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) 
 
 pub async fn a_deferred_backlog_stays_in_batches(language: Language) {
     let scene = Scene::new(language).await;
+    scene.use_defaults().await;
     scene.publish_batches(4, "defer").await;
     let _subscriber = scene.subscriber(json!({"batch": 5, "ordered": false}));
     wait_for("several deferrals", async || scene.calls("start").len() > 12).await;

@@ -22,10 +22,14 @@ pub enum Defaults {
     /// Those of queen 0.5.
     #[serde(rename = "0.5")]
     V0_5,
+    /// Those of queen 0.6.
+    #[serde(rename = "0.6")]
+    V0_6,
 }
 
 /// Each version with what it changes, oldest first.
-const VERSIONS: &[(Defaults, &[Setting])] = &[(Defaults::V0_4, table::V0_4), (Defaults::V0_5, table::V0_5)];
+const VERSIONS: &[(Defaults, &[Setting])] =
+    &[(Defaults::V0_4, table::V0_4), (Defaults::V0_5, table::V0_5), (Defaults::V0_6, table::V0_6)];
 
 /// The end of the name of a queue that gets copies of dead letters, unless somebody has chosen another.
 pub const COPIES_SUFFIX: &str = ".dead";
@@ -33,6 +37,9 @@ pub const COPIES_SUFFIX: &str = ".dead";
 impl Rule {
     /// Returns whether these defaults have the rule. `None` stands for the original ones, which have none.
     pub fn holds_with(self, defaults: Option<Defaults>) -> bool {
+        if table::IMPLIED_BY_V0_5.contains(&self) {
+            return defaults >= Some(Defaults::V0_5);
+        }
         defaults.is_some_and(|defaults| defaults.changes().any(|setting| setting.rule == Some(self)))
     }
 }
@@ -50,18 +57,21 @@ impl Scope {
 
 impl Defaults {
     /// The newest version.
-    pub const RECOMMENDED: Self = Self::V0_5;
+    pub const RECOMMENDED: Self = Self::V0_6;
 
     /// Reads a version. Returns `InvalidArgument` if there is no such version.
     pub fn parse(version: &str) -> Result<Self, Error> {
         match version.trim().trim_start_matches('v') {
             "0.4" | "0.4.0" => Ok(Self::V0_4),
             "0.5" | "0.5.0" => Ok(Self::V0_5),
+            "0.6" | "0.6.0" => Ok(Self::V0_6),
             _ => {
                 let shown = cut(version, MAX_SHOWN_CHARS);
                 Err(Error::new(
                     ErrorKind::InvalidArgument,
-                    format!("there are no defaults \"{shown}\"; use '0.5', '0.4', or NULL for the original ones"),
+                    format!(
+                        "there are no defaults \"{shown}\"; use '0.6', '0.5', '0.4', or NULL for the original ones"
+                    ),
                 ))
             }
         }
@@ -72,6 +82,7 @@ impl Defaults {
         match self {
             Self::V0_4 => "0.4",
             Self::V0_5 => "0.5",
+            Self::V0_6 => "0.6",
         }
     }
 

@@ -35,7 +35,18 @@ pub enum Rule {
     LowDiskIsFault,
     /// A group that an ordered subscriber creates has `blockOnDeadLetter`. The defaults of the database decide this.
     SubscribersBlockKeys,
+    /// A subscriber's batch stays whole however often it is deferred.
+    DeferredBatchesStayWhole,
+    /// Under `maxDeliveries`, the batch of a parallel partition is repeated whole after its first expired lease.
+    ExpiredBatchesStayWhole,
+    /// Messages that a seek has skipped do not make a dead letter overtaken.
+    SkippedMessagesDoNotOvertake,
 }
+
+/// The rules that 0.5.0 has applied to every database, although they harm older programs. The defaults of the database decide
+/// them. They have no setting, because `use_defaults('0.5')` must print what it has printed in that release.
+pub(super) const IMPLIED_BY_V0_5: [Rule; 3] =
+    [Rule::DeferredBatchesStayWhole, Rule::ExpiredBatchesStayWhole, Rule::SkippedMessagesDoNotOvertake];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
@@ -145,3 +156,5 @@ pub(super) const V0_5: &[Setting] = &[
     setting(Worker, "gatherEvents", "true", "false",
         "in a stream of events, a subscriber pops every 10 ms, which takes fewer statements and adds up to 10 ms of latency; a lone event does not wait"),
 ];
+
+pub(super) const V0_6: &[Setting] = &[];

@@ -54,6 +54,32 @@ fn the_defaults_0_4_are_as_released() {
 }
 
 #[test]
+fn the_defaults_0_5_are_as_released() {
+    let mut released = Defaults::V0_4.to_json();
+    released["version"] = json!("0.5");
+    for flag in [
+        "undoneCompletionFails",
+        "lostLeasesFailProbe",
+        "bigIntegersAsStrings",
+        "convertAllAnnotations",
+        "gatherEvents",
+    ] {
+        released["worker"][flag] = json!(true);
+    }
+    assert_eq!(Defaults::V0_5.to_json(), released);
+    assert_eq!(Defaults::V0_5.values(&[Copies]), Defaults::V0_4.values(&[Copies]));
+    assert_eq!(Defaults::V0_5.describe().count(), 30);
+    let rules = [
+        Rule::ChosenOptionsWin,
+        Rule::WorkersKeepSharedHistory,
+        Rule::UnusedHoldsLapse,
+        Rule::LowDiskIsFault,
+        Rule::SubscribersBlockKeys,
+    ];
+    assert_eq!(Vec::from_iter(table::V0_5.iter().filter_map(|setting| setting.rule)), rules);
+}
+
+#[test]
 fn each_behaviour_has_a_rule_and_each_other_setting_a_valid_value() {
     for &(defaults, settings) in VERSIONS {
         assert_eq!(Defaults::parse(defaults.version()).unwrap(), defaults);
