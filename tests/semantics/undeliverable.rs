@@ -202,6 +202,7 @@ async fn a_message_delivered_too_often_without_an_ack_is_filed() {
 async fn deliveries_are_counted_for_each_message_of_a_batch() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxDeliveries": 3}"#).await;
+    db.run(by_engine("SELECT", "SELECT queen.use_defaults('0.5')")).await;
     db.push("q", "a b c").await;
     pop_without_ack(&db, 1, "'q', 'g', batch => 2, subscription_mode => 'all'").await;
     // The two come once with the third, and then each comes alone.

@@ -139,13 +139,14 @@ impl History {
             let due = self.due_offsets(before, place, self.now);
             let mut keys = BTreeSet::new();
             // A batch ends before a repeated transaction id or an undeliverable message. Without a limit of deliveries,
-            // the messages of an expired parallel lease come one at a time.
-            let is_unlimited = before.options_at(place).limit("maxDeliveries").is_none();
+            // or before the defaults 0.5, the messages of an expired parallel lease come one at a time.
+            let splits_expired =
+                before.options_at(place).limit("maxDeliveries").is_none() || self.defaults < Some("0.5");
             let ends_batch = |message: &std::rc::Rc<Message>| {
                 let progress = position.progress(message.offset);
                 !keys.insert(message.key.clone())
                     || is_undeliverable(message, progress.attempts, before.options_at(place), self.now).is_possible()
-                    || (is_unlimited && before.is_parallel(place) && progress.lease.is_some())
+                    || (splits_expired && before.is_parallel(place) && progress.lease.is_some())
             };
             // It also ends before a replay that the group has got while it was ordered.
             let passes_replay = before.is_parallel(place)

@@ -12,7 +12,8 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery, Due};
-use crate::tables::segment;
+use crate::tables::{compatible_release, segment};
+use queen_core::defaults::Rule;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::limit::History;
 use std::cell::Cell;
@@ -110,10 +111,14 @@ impl Pop<'_, '_> {
         self.request.budget.isolates(history(due).allowed(self.consumer.options().max_deliveries))
     }
 
-    /// Returns whether a pop takes only one of these messages. Without a limit of deliveries, that holds from the first
-    /// expiry on, but other partitions may fill the batch.
+    /// Returns whether a pop takes only one of these messages. Without a limit of deliveries, or with older defaults,
+    /// that holds from the first expiry on, but other partitions may fill the batch.
     fn comes_singly(&self, due: &Delivery) -> bool {
-        self.must_come_alone(due) || (self.consumer.options().max_deliveries == 0 && due.lease.is_some())
+        let stays_whole = || {
+            self.consumer.options().max_deliveries > 0
+                && Rule::ExpiredBatchesStayWhole.holds_with(compatible_release::defaults())
+        };
+        self.must_come_alone(due) || (due.lease.is_some() && !stays_whole())
     }
 
     fn deliver_new(&mut self) -> Result<()> {
