@@ -26,7 +26,7 @@ fn insert(tables: &Tables, place: [i64; 4], at: i64, outcome: Outcome, actor: Op
 }
 
 /// Returns the first offset of the range that contains `offset`, and its ending.
-fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<(i64, Ending)> {
+pub fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<(i64, Ending)> {
     let table = tables.outcome().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
     let read = |row: Row<'_>| {
@@ -38,11 +38,6 @@ fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<(i64, End
 
 pub fn find(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Ending> {
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
-}
-
-/// Returns the first offset of the range that contains `offset`.
-pub fn start_of_range(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<i64> {
-    holding(tables, gid, pid, offset).map(|(first, _)| first)
 }
 
 /// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again. It does not

@@ -55,6 +55,18 @@ async fn filter_overtaken_keeps_dead_letters_at_the_end_of_their_partition() {
     assert_eq!(db.rows(&ids).await, "c");
 }
 
+#[queen_tests::on_ordered_engine]
+async fn with_older_defaults_the_messages_that_a_seek_has_skipped_overtake() {
+    let db = Db::new().await;
+    db.push_to("q", "p", "a b c").await;
+    settle(&db, "g", "dlq").await;
+    db.run("SELECT queen.seek('q', 'g', to_end => true)").await;
+    for (version, later) in [("NULL", Some(2)), ("'0.4'", Some(2)), ("'0.5'", None), ("'0.6'", None)] {
+        db.run(&format!("SELECT queen.use_defaults({version})")).await;
+        assert_eq!(overtaken(&db).await["sample"]["a"], json!(later), "{version}");
+    }
+}
+
 #[queen_tests::on_parallel_engine]
 async fn parallel_partitions_have_no_order() {
     let db = Db::new().await;

@@ -13,7 +13,10 @@ use crate::tables::cursor::Cursor;
 use crate::tables::dead_letter_place::{self, Place};
 use crate::tables::dead_letter_record::Record;
 use crate::tables::segment::{self, Stored};
-use crate::tables::{ignored_event, outcome, subscription};
+use crate::tables::{compatible_release, ignored_event, outcome, subscription};
+use queen_core::defaults::Rule;
+use queen_core::jobs::lifecycle::Ending;
+use queen_core::jobs::outcome::Outcome;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use serde_json::Value;
 
@@ -156,7 +159,9 @@ fn search(consumer: &Consumer<'_>, after: i64, upto: i64, mut budget: Budget) ->
         pgrx::check_for_interrupts!();
         budget.steps -= 1;
         let offset = found.unread_upto;
-        let unhandled_from = outcome::start_of_range(tables, gid, pid, offset);
+        let unhandled_from = outcome::holding(tables, gid, pid, offset)
+            .filter(|(_, ending)| !counts_as_handled(ending))
+            .map(|(first, _)| first);
         found.unread_upto = unhandled_from.unwrap_or(offset) - 1;
         if unhandled_from.is_some() || is_left_out(consumer, offset) {
             continue;
@@ -180,6 +185,13 @@ fn search(consumer: &Consumer<'_>, after: i64, upto: i64, mut budget: Budget) ->
     }
     found.places.sort_unstable();
     found
+}
+
+/// An operator may seek past messages after loading their result in another way. Only a seek names who has skipped them.
+fn counts_as_handled(ending: &Ending) -> bool {
+    ending.outcome == Outcome::Skipped
+        && ending.by.is_some()
+        && !Rule::SkippedMessagesDoNotOvertake.holds_with(compatible_release::defaults())
 }
 
 /// Returns whether the message is of a type that the group has ignored, or a replay for another group.
