@@ -21,8 +21,13 @@ fn item(key: usize, id: &str) -> Value {
 
 impl Scene {
     async fn new() -> Scene {
+        Scene::with_lock_timeout("0").await
+    }
+
+    async fn with_lock_timeout(limit: &str) -> Scene {
         let cluster = shared_cluster();
         let database = cluster.fresh_database().await;
+        cluster.psql(&database, &format!("ALTER DATABASE {database} SET lock_timeout = '{limit}'"));
         let http = Arc::new(Sidecar::start(cluster, &database));
         let items: Vec<Value> = (0..2 * LOCKED).map(|key| item(key, "first")).collect();
         http.post("/api/v1/push", &json!({ "items": items })).await.expect(201);
@@ -75,6 +80,21 @@ async fn only_pushes_to_locked_partitions_wait() {
         assert_eq!(response.expect(201)[0]["status"], "queued");
     }
     scene.assert_each_is_stored_once().await;
+}
+
+#[tokio::test]
+async fn the_lock_timeout_of_the_login_also_ends_a_wait_in_the_sidecar() {
+    let scene = Scene::with_lock_timeout("1s").await;
+    scene.lock_partitions().await;
+    let mut requests = JoinSet::new();
+    for key in 0..2 * LOCKED {
+        let http = scene.http.clone();
+        requests.spawn(async move { (key, http.post("/api/v1/push", &json!({"items": [item(key, "second")]})).await) });
+    }
+    for (key, response) in requests.join_all().await {
+        response.expect(if key < LOCKED { 500 } else { 201 });
+    }
+    assert!(scene.http.log().contains("the time limit is 1 seconds"), "{}", scene.http.log());
 }
 
 #[tokio::test]

@@ -16,6 +16,8 @@ const AWAITED_COMMITS: u32 = 8;
 /// They are few, because each makes a prepared statement.
 const FIRST_LOCK_TIMEOUTS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(5)];
 const RETRY_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
+const OWN_LOCK_TIMEOUT_MILLIS: Statement =
+    "SELECT (1000 * extract(epoch FROM current_setting('lock_timeout')::interval))::bigint::text";
 
 /// A call that locks partitions or cursors. Its statement has no `FROM`.
 #[derive(Clone, Copy)]
@@ -90,6 +92,7 @@ impl LockWaits {
 
     /// Repeats a call that was rolled back, at least once, and with growing pauses until it may wait in PostgreSQL.
     pub async fn retry(&self, call: LockingCall<'_>, began: Instant) -> Result<String, CallError> {
+        let limit = self.wait_limit(call.scope).await;
         let mut pause = Duration::ZERO;
         loop {
             let turn = async {
@@ -98,14 +101,23 @@ impl LockWaits {
             };
             let attempt = tokio::select! {
                 biased;
-                _permit = self.may_wait.acquire(), if began.elapsed() < STATEMENT_TIMEOUT => return self.run(call).await,
+                _permit = self.may_wait.acquire(), if began.elapsed() < limit => return self.run(call).await,
                 _turn = turn => self.run_with_lock_timeout(call, RETRY_LOCK_TIMEOUT).await,
             };
-            match (attempt, STATEMENT_TIMEOUT.checked_sub(began.elapsed())) {
+            match (attempt, limit.checked_sub(began.elapsed())) {
                 (Attempt::Ended(result), _) => return result,
                 (Attempt::Locked, Some(left)) => pause = left.min(began.elapsed() / 2),
-                (Attempt::Locked, None) => return Err(still_locked()),
+                (Attempt::Locked, None) => return Err(still_locked(limit)),
             }
+        }
+    }
+
+    /// The login's own `lock_timeout` also limits a wait in the sidecar. If the query fails, the call itself reports why.
+    async fn wait_limit(&self, scope: &Scope) -> Duration {
+        let answer = self.database.call(scope.clone(), OWN_LOCK_TIMEOUT_MILLIS, &[]).await;
+        match answer.ok().and_then(|millis| millis.parse().ok()) {
+            None | Some(0) => STATEMENT_TIMEOUT,
+            Some(millis) => STATEMENT_TIMEOUT.min(Duration::from_millis(millis)),
         }
     }
 
@@ -145,8 +157,8 @@ fn reports_rollback(result: &str) -> bool {
         && serde_json::from_str::<serde_json::Value>(result).is_ok_and(|result| result["reason"] == "db_error")
 }
 
-fn still_locked() -> CallError {
-    let seconds = STATEMENT_TIMEOUT.as_secs();
+fn still_locked(limit: Duration) -> CallError {
+    let seconds = limit.as_secs_f64();
     CallError::Refused {
         state: SqlState::LOCK_NOT_AVAILABLE.code().to_owned(),
         message: format!("another transaction holds a lock (the time limit is {seconds} seconds); nothing was changed"),
