@@ -150,6 +150,28 @@ BEGIN
 END
 $publication$;
 
+-- Warn of logins that look like those of backups. Nobody gets queen's tables unasked, because they have all payloads.
+DO $backup$
+DECLARE
+    login text;
+BEGIN
+    FOR login IN
+        WITH own AS MATERIALIZED (
+            SELECT c.oid FROM pg_catalog.pg_class c
+             WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384
+               AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d WHERE (d.classid, d.objid, d.deptype) = (c.tableoid, c.oid, 'e')))
+        SELECT r.rolname FROM pg_catalog.pg_roles r
+         WHERE r.rolcanlogin AND NOT pg_catalog.pg_has_role(r.oid, 'pg_read_all_data', 'USAGE') AND EXISTS (SELECT FROM own)
+           AND NOT EXISTS (SELECT FROM own t WHERE NOT pg_catalog.has_table_privilege(r.oid, t.oid, 'SELECT')
+                                                OR pg_catalog.has_table_privilege(r.oid, t.oid, 'INSERT'))
+    LOOP
+        RAISE WARNING 'login "%" can read all tables but those of queen, so its pg_dump of this database will fail', login
+              USING HINT = pg_catalog.format('If it makes your backups, run: GRANT USAGE ON SCHEMA queen TO %1$I; '
+                  'GRANT SELECT ON ALL TABLES IN SCHEMA queen TO %1$I; GRANT SELECT ON ALL SEQUENCES IN SCHEMA queen TO %1$I;', login);
+    END LOOP;
+END
+$backup$;
+
 COMMENT ON SCHEMA queen IS
 'queen, a message broker: queues with ordered partitions, consumer groups, leases and dead letters. SELECT queen.help() lists all functions.';
 REVOKE ALL ON SCHEMA queen FROM PUBLIC;

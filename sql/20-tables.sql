@@ -622,6 +622,23 @@ CREATE INDEX dlq_event_message_id_idx ON queen.dlq_event ((detail ->> 'messageId
 CREATE INDEX dlq_event_original_idx ON queen.dlq_event ((detail ->> 'originalMessageId'))
     WHERE detail ? 'messageId';
 
+-- The audit entries of migrations that ran before the first queue. A dump with the same numbers may still be loaded, so they
+-- wait here, where no key can collide. dlq_events shows them, and src/tables/setup_event.rs moves them into dlq_event.
+-- Bounded by: housekeeping empties it after the first queue
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.setup_event (
+    seq            bigint NOT NULL,
+    at             timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),
+    tenant         uuid NOT NULL,
+    actor          text NOT NULL,
+    action         text NOT NULL,
+    queue          text COLLATE "C",
+    consumer_group text COLLATE "C",
+    detail         jsonb NOT NULL,
+    login          text NOT NULL DEFAULT session_user
+) USING heap;
+ALTER TABLE queen.setup_event REPLICA IDENTITY FULL;
+
 -- A plan to replay dead letters. Sessions that run the plan lock its row.
 -- Bounded by: queen.audit_log_days
 -- Dumped: yes
@@ -1148,19 +1165,20 @@ CREATE TABLE queen.compatible_release (
 CREATE INDEX compatible_release_idx ON queen.compatible_release (release);
 ALTER TABLE queen.compatible_release REPLICA IDENTITY FULL;
 
--- What services may do. The type regrole follows a rename, and a dump has the role's name.
+-- What services may do. A restore or a subscription may add a grant that a migration has made already, so equal rows count as one.
 -- Bounded by: ends with queen.revoke, or with its role
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.queue_grant (
     tenant         uuid NOT NULL,
-    role           regrole NOT NULL,
+    role           queen.grantee NOT NULL,
     privilege      text COLLATE "C" NOT NULL,
     queue          text COLLATE "C" NOT NULL,  -- a name, or a prefix and a star
     consumer_group text COLLATE "C" NOT NULL,  -- likewise, and only the star for push
     granted_by     text NOT NULL,
-    granted_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),
-    CONSTRAINT queue_grant_pkey PRIMARY KEY (tenant, role, privilege, queue, consumer_group)
+    granted_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp()
 ) USING heap;
+CREATE INDEX queue_grant_idx ON queen.queue_grant (tenant, queue);
+ALTER TABLE queen.queue_grant REPLICA IDENTITY FULL;
 
 -- The role queen_service, so that its members stay limited if it is renamed. A subscription may add the same row again.
 -- Bounded by: a fixed size

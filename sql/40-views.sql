@@ -838,7 +838,8 @@ COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the 
 GRANT SELECT ON queen.flows TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.grants WITH (security_barrier) AS
-SELECT r.rolname::text AS role,
+SELECT DISTINCT ON (r.rolname, g.privilege, g.queue, g.consumer_group)
+       r.rolname::text AS role,
        g.privilege,
        g.queue,
        CASE WHEN g.privilege <> 'push' THEN g.consumer_group END AS consumer_group,
@@ -846,7 +847,8 @@ SELECT r.rolname::text AS role,
        g.granted_at
   FROM queen.queue_grant g
   JOIN pg_catalog.pg_roles r ON r.oid = g.role
- WHERE g.tenant = (SELECT queen.current_tenant());
+ WHERE g.tenant = (SELECT queen.current_tenant())
+ ORDER BY r.rolname, g.privilege, g.queue, g.consumer_group, g.granted_at;
 COMMENT ON VIEW queen.grants IS 'What queen.grant has allowed the services of the current tenant. Roles that reach all queues are not listed.';
 COMMENT ON COLUMN queen.grants.role IS 'The role that has the grant. Its members inherit it.';
 COMMENT ON COLUMN queen.grants.privilege IS 'push, consume or declare.';

@@ -182,6 +182,13 @@ FOR item IN SELECT c.*, replace(m.kind, 'VIEW', 'TABLE') AS kind
                    CASE item.grantee WHEN 0 THEN 'PUBLIC' ELSE item.grantee::regrole::text END,
                    CASE WHEN item.is_grantable THEN 'WITH GRANT OPTION' END);
 END LOOP;
+INSERT INTO queen.version_history (version, updated_from) VALUES ('@VERSION@', from_release);
+-- pg_dump stops at the first table that it cannot read, so a new table would cost the whole database its backup.
+FOR item IN SELECT * FROM queen.missing_backup_rights() LOOP
+    EXECUTE item.statement;
+    RAISE WARNING 'role "%" can read the older tables of queen, and now also the newer ones, which pg_dump needs', item.reader
+          USING DETAIL = item.statement;
+END LOOP;
 DELETE FROM pg_init_privs i USING @MEMBERS@ m WHERE (i.classoid, i.objoid) = (m.class, m.oid);
 INSERT INTO pg_init_privs SELECT * FROM unnest(initial_rights);
 DELETE FROM pg_shdepend s USING @MEMBERS@ m
@@ -189,7 +196,6 @@ DELETE FROM pg_shdepend s USING @MEMBERS@ m
    AND s.dbid = (SELECT oid FROM pg_database WHERE datname = current_database());
 INSERT INTO pg_shdepend SELECT * FROM unnest(initial_holders);
 
-INSERT INTO queen.version_history (version, updated_from) VALUES ('@VERSION@', from_release);
 PERFORM set_config('role', caller, true);
 END
 $update$;

@@ -10,7 +10,7 @@ use crate::pg::rows::invalidation;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings::{self, DEFAULT_TENANT};
-use crate::tables::{compatible_release, dlq_event, queue};
+use crate::tables::{compatible_release, queue, setup_event};
 use pgrx::pg_sys::Datum;
 use queen_core::compatibility::Compatibility;
 use queen_core::defaults::Defaults;
@@ -56,9 +56,9 @@ pub fn use_defaults(call: &Call, args: UseDefaultsArguments<'_>) -> Result<Datum
         if compatible_release::defaults() != new {
             transaction::fail_to_serialize("another transaction has chosen the defaults");
         }
-        // A dump may still be loaded into an unused database, and its audit log needs the first number.
-        if dlq_event::is_database_in_use() {
-            dlq_event::note("defaults_chosen", None, None, &json!({"from": old, "to": new}));
+        // In a blank database, the choice is a part of the installation.
+        if !setup_event::is_database_blank() {
+            setup_event::note("defaults_chosen", None, &json!({"from": old, "to": new}));
         }
     }
     let first = match new {

@@ -4,7 +4,7 @@ use crate::api::arguments;
 use crate::broker::rights::manage::{self, Change};
 use crate::broker::rights::{self, Right, caller};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{NoArguments, arguments, null_argument};
+use crate::pg::calls::function_arguments::{NoArguments, TypeInput, arguments, null_argument};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::roles::Role;
 use crate::pg::rows::invalidation;
@@ -87,4 +87,30 @@ pub fn limit_to(_: &Call, args: LimitArguments<'_>) -> Result<Datum> {
 pub fn grants_changed(_: &Call, _: NoArguments) -> Result<Datum> {
     invalidation::grants_changed();
     Ok(Datum::null())
+}
+
+arguments! {
+    pub struct GranteeArguments<'a> {
+        name: TypeInput<'a>,
+    }
+}
+
+/// The input function of `queen.grantee`. It reads what the type prints: a name, in quotes if it needs them.
+pub fn grantee_in(_: &Call, args: GranteeArguments<'_>) -> Result<Datum> {
+    let TypeInput(text) = args.name;
+    let name = match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        // Logical replication sends the number of a dropped role, which another role can have in this cluster.
+        None if text.parse::<u32>().is_ok() => return Ok(Role::MISSING.oid().into()),
+        None => text.to_owned(),
+    };
+    let role = Role::named(&name).unwrap_or_else(|| {
+        pgrx::warning!(
+            "role \"{}\" does not exist, so its permission for a queue is not restored; if you need it, create the role, \
+             and call queen.grant",
+            names::cut(&name, 64)
+        );
+        Role::MISSING
+    });
+    Ok(role.oid().into())
 }

@@ -14,12 +14,6 @@ pub fn note_own(tenant: u128, action: &str, queue: &str, detail: &Value) {
     insert(Some(tenant), action, None, Some(queue), detail);
 }
 
-/// Returns whether any tenant has a queue, or an entry in the audit log.
-pub fn is_database_in_use() -> bool {
-    let statement = "SELECT 1 WHERE EXISTS (SELECT FROM queen.queue) OR EXISTS (SELECT FROM queen.dlq_event)";
-    !spi::select("looking for a queue or an audited action", statement, &[], |_| Ok(())).is_empty()
-}
-
 /// Returns whether the audit log names a message as the replay of a dead letter.
 pub fn has_replay(tenant: u128, message_id: u128) -> bool {
     // `OFFSET 0` keeps the planner from reading the tenant's whole log through the index of tenants.

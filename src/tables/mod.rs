@@ -69,6 +69,7 @@ pub mod restored_table;
 mod scan_starts;
 pub mod schedule_run;
 pub mod segment;
+pub mod setup_event;
 pub mod signs_of_life;
 pub mod start_offset;
 pub mod stored_lease;

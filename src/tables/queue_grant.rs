@@ -38,16 +38,19 @@ pub fn has_any(tables: &Tables) -> bool {
 
 /// Returns the number of new rows. The table's trigger tells all backends.
 pub fn insert(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> i64 {
+    // The lock waits for an open revoke of the same grant.
     let statement = "INSERT INTO queen.queue_grant (tenant, role, privilege, queue, consumer_group, granted_by) \
-                     VALUES ($1, $2, $3, $4, $5, queen.actor()) ON CONFLICT DO NOTHING";
+                     SELECT $1, $2, $3, $4, $5, queen.actor() WHERE NOT EXISTS (SELECT FROM queen.queue_grant \
+                      WHERE (tenant, role, privilege, queue, consumer_group) = ($1, $2, $3, $4, $5) FOR KEY SHARE)";
     let args = [uuid(tenant).into(), role.oid().into(), right.as_str().into(), queue.into(), group.into()];
     spi::execute("granting a right", statement, &args)
 }
 
-/// Deletes the rows with exactly these patterns, or with any group, and returns their number.
+/// Deletes the grants with exactly these patterns, or with any group, and returns their number.
 pub fn delete(tenant: u128, role: Role, right: Right, queue: &str, group: Option<&str>) -> i64 {
-    let statement = "DELETE FROM queen.queue_grant WHERE tenant = $1 AND role = $2 AND privilege = $3 AND queue = $4 \
-                        AND consumer_group = coalesce($5, consumer_group)";
+    let statement = "WITH deleted AS (DELETE FROM queen.queue_grant WHERE (tenant, role, privilege, queue) = ($1, $2, $3, $4) \
+                                         AND consumer_group = coalesce($5, consumer_group) RETURNING consumer_group) \
+                     SELECT DISTINCT consumer_group FROM deleted";
     let args = [uuid(tenant).into(), role.oid().into(), right.as_str().into(), queue.into(), group.into()];
     spi::execute("revoking a right", statement, &args)
 }

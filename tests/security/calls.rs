@@ -7,13 +7,14 @@ use queen_tests::{Client, headers};
 const UNKNOWN_ID: &str = "0190aaaa-0000-7000-8000-00000000000f";
 
 /// Each function, whether it is a trigger function, and a call with NULLs. The subqueries keep the planner from
-/// replacing a strict function with NULL, before anybody has checked the right to call it.
+/// replacing a strict function with NULL, before anybody has checked the right to call it. PostgreSQL itself calls those of the
+/// type `grantee`, and `surface.txt` shows that nobody else may.
 const FUNCTIONS: &str = "
     SELECT proname, prorettype = 'trigger'::regtype,
            format('%s queen.%I(%s)', CASE prokind WHEN 'p' THEN 'CALL' ELSE 'SELECT' END, proname,
                   (SELECT string_agg(format(CASE prokind WHEN 'p' THEN 'NULL::%s' ELSE '(SELECT NULL::%s)' END, t::regtype), ', ' ORDER BY n)
                      FROM unnest(proargtypes) WITH ORDINALITY a(t, n)))
-      FROM pg_proc WHERE pronamespace = 'queen'::regnamespace ORDER BY proname";
+      FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname !~ '^grantee_' ORDER BY proname";
 
 pub struct Call {
     pub function: String,

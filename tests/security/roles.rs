@@ -122,8 +122,9 @@ async fn the_sidecar_can_call_the_functions_that_its_routes_need() {
 async fn the_tested_calls_include_every_function_of_the_extension() {
     let (_, admin) = database().await;
     let mut tested: BTreeSet<String> = headers::all().into_iter().map(|header| header.function).collect();
-    // This trigger function stands beside its table, and has no header.
-    tested.insert("dlq_tally_change".to_owned());
+    // These stand beside their table or type, and have no header.
+    tested
+        .extend(["dlq_tally_change", "grantee_in", "grantee_out", "grantee_receive", "grantee_send"].map(String::from));
     let all: BTreeSet<String> =
         rows(&admin, "SELECT DISTINCT proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace")
             .await

@@ -8,6 +8,7 @@ from database import Database
 REASONS = {
     "version_history.updated_from": "only an update sets it; the dumps of older releases get such a row",
     "processed_message.consumer_groups": "only 0.2.0 to 0.4.0 have written it; their dumps have such rows",
+    "setup_event": "housekeeping empties it in a database with queues; backups.rs dumps such rows",
     "flow.is_stalled": "a hint, which each count of the flow writes again",
 }
 

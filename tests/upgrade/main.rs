@@ -1,6 +1,7 @@
 //! What users have stored with a release, and the programs that they have written for it, work with today's build.
 //! `tests/releases/` has the frozen files of each release, so no old build is needed.
 
+mod backups;
 #[path = "../docs/examples.rs"]
 mod examples;
 mod http;

@@ -13,7 +13,8 @@ fn every_function_of_the_library_names_both_versions_and_the_command() {
         BEGIN
             FOR f IN SELECT oid::regprocedure AS signature, format('%s queen.%I(%s)', CASE prokind WHEN 'p' THEN 'CALL' ELSE 'SELECT' END,
                             proname, (SELECT string_agg('NULL::' || t::regtype, ', ') FROM unnest(proargtypes::oid[]) t)) AS call
-                       FROM pg_proc WHERE probin LIKE '%queen' AND proname NOT IN ('note_restore', 'compatibility_changed') LOOP
+                       FROM pg_proc WHERE probin LIKE '%queen'
+                        AND proname NOT IN ('note_restore', 'compatibility_changed', 'grants_changed', 'grantee_in') LOOP
                 IF f.call LIKE 'SELECT%' THEN EXECUTE format('ALTER FUNCTION %s CALLED ON NULL INPUT', f.signature); END IF;
                 BEGIN
                     EXECUTE f.call;

@@ -8,7 +8,8 @@ const PUSH: &str = "SELECT queen.push('q', '1')";
 #[test]
 fn the_update_creates_the_role_of_services_and_takes_nothing_from_a_namesake() {
     let cluster = Cluster::start_plain();
-    let last = *releases().last().expect("a release");
+    // Later releases have the role already.
+    let last = "0.4.0";
     for release in releases().into_iter().filter(|release| queen_tests::is_long() || *release == last) {
         let database = database_of(&cluster, release);
         cluster.psql(&database, UPDATE);

@@ -10,7 +10,7 @@
 --   consumer_group  The name or prefix, exactly as it was granted. NULL means the grants for any group.
 -- Errors: 22023 (unknown right, or a group for push alone); QN001 (invalid name); 42704 (no such role).
 -- Example: SELECT queen.revoke('push', 'mail.*', 'queen_service');
--- Tables: queen.queue_grant, queen.dlq_event (written).
+-- Tables: queen.queue_grant, queen.dlq_event, queen.setup_event (written).
 -- Locks: The deleted grants, until the transaction ends. Services do not wait for this lock.
 -- Read-only: no
 -- Router: refused; it calls the shards with a role that reaches all queues

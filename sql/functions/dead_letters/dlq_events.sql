@@ -26,7 +26,7 @@
 -- Result: One row for each entry.
 -- Errors: 22023 (max_rows is negative); 0A000 (through a router: after_seq or before_seq without queue, plan_id or dlq_id).
 -- Example: SELECT at, actor, action, detail FROM queen.dlq_events('orders', newest_first => true, records => false);
--- Tables: queen.dlq_event (read).
+-- Tables: queen.dlq_event, queen.setup_event (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.of_events({queue}, coalesce({plan_id}, {dlq_id}), {after_seq} > 0 OR {before_seq} IS NOT NULL)
@@ -53,13 +53,16 @@ DECLARE
                                ORDER BY s.seq)
                 FROM queen.dlq_event s WHERE s.plan_id = e.plan_id AND s.dlq_id IS NULL)) END' END;
     matching constant text := 'coalesce(e.actor = $8, $8 IS NULL) AND coalesce(e.action = $9, $9 IS NULL)';
+    entries constant text := CASE WHEN NOT EXISTS (SELECT FROM queen.setup_event) THEN 'queen.dlq_event' ELSE
+        '(SELECT seq, at, tenant, actor, action, dlq_id, plan_id, queue, consumer_group, detail, login FROM queen.dlq_event UNION ALL
+          SELECT seq, at, tenant, actor, action, NULL::uuid, NULL::uuid, queue, consumer_group, detail, login FROM queen.setup_event)' END;
 BEGIN
     IF max_rows < 0 THEN
         RAISE EXCEPTION 'max_rows must not be negative' USING ERRCODE = '22023';
     END IF;
     RETURN QUERY EXECUTE
         'SELECT e.seq, e.at, e.actor, e.action, e.dlq_id, e.plan_id, e.queue, e.consumer_group, ' || detail || ', e.login
-           FROM queen.dlq_event e
+           FROM ' || entries || ' e
           WHERE e.tenant = $1 AND e.seq > $2'
         || CASE WHEN queue IS NULL THEN '' ELSE ' AND e.queue = $3' END
         || CASE WHEN plan_id IS NULL THEN '' ELSE ' AND e.plan_id = $4' END

@@ -12,6 +12,7 @@
 -- - no_autovacuum: autovacuum or track_counts is off.
 -- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
 --   and only if the function or the trigger's arguments name the queue.
+-- - backup_fails: a role can read the tables of an earlier release, but not the newer ones, as after the restore of an older dump.
 -- - no_login: only superusers can push and pop.
 -- - no_lock_timeout: a login that may push has no lock_timeout.
 -- - no_keepalives: the database has no tcp_keepalives_idle.
@@ -59,7 +60,7 @@ BEGIN
         SELECT 'original_defaults', db,
                'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
                'settled messages after 7 days, and copies of dead letters after 30.',
-               'SELECT queen.use_defaults(''0.5'');', false
+               'SELECT queen.use_defaults(''0.6'');', false
          WHERE queen.defaults() IS NULL;
 
         -- The configuration of the server.
@@ -166,6 +167,11 @@ BEGIN
                                WHERE position(z.zero || convert_to(q.name, getdatabaseencoding()) || z.zero IN z.zero || a.bytes) > 0)) u
          WHERE cardinality(u.readers) = 1 AND u.has_namesakes
          ORDER BY 2;
+
+        RETURN QUERY
+        SELECT 'backup_fails', b.reader,
+               'This role can read only the tables of an earlier release of queen, so its pg_dump of this database fails.', b.statement, false
+          FROM queen.missing_backup_rights() b;
 
         -- Logins, and what their next sessions get. The values of this session say nothing about that.
         RETURN QUERY

@@ -28,7 +28,7 @@ use crate::tables::maintenance_bookmarks::{Bookmarks, LeftoverSearch, Pass};
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
-    group_replay, missed_count, queue, queue_grant, rate_window, refused_job, restored_table, stored_time,
+    group_replay, missed_count, queue, queue_grant, rate_window, refused_job, restored_table, setup_event, stored_time,
     subscriber_claim, worker_claim, worker_report,
 };
 use std::collections::HashSet;
@@ -325,6 +325,7 @@ const TIDY: [fn() -> i64; 5] = [
         event_type::remove_orphans();
         refused_job::remove_old();
         plan::tidy();
+        setup_event::move_to_audit_log();
         tidy_without_queues()
     },
 ];

@@ -4,7 +4,7 @@ use super::caller::{self, Source};
 use crate::error::Result;
 use crate::pg::calls::roles::Role;
 use crate::settings;
-use crate::tables::{dlq_event, queue_grant};
+use crate::tables::{queue_grant, setup_event};
 use queen_core::rights::{ALL, Need, Right};
 use serde_json::json;
 
@@ -70,7 +70,7 @@ impl Change<'_> {
         let (rights, rows): (Vec<&str>, Vec<i64>) = written.filter(|(_, rows)| *rows > 0).unzip();
         if !rights.is_empty() {
             let detail = json!({"role": self.role.name(), "rights": rights, "consumerGroup": self.group});
-            dlq_event::note(action, None, Some(self.queue), &detail);
+            setup_event::note(action, Some(self.queue), &detail);
         }
         rows.iter().sum()
     }

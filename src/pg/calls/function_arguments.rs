@@ -192,6 +192,17 @@ impl<'a> ArgumentType<'a> for &'a str {
     }
 }
 
+/// The argument of a type's input function.
+pub struct TypeInput<'a>(pub &'a str);
+
+impl<'a> ArgumentType<'a> for TypeInput<'a> {
+    const SQL_NAME: &'static str = "cstring";
+    unsafe fn from_datum(datum: Datum) -> Result<Self> {
+        // SAFETY: the caller guarantees that `datum` is a C string.
+        utf8(unsafe { std::ffi::CStr::from_ptr(datum.cast_mut_ptr()) }.to_bytes()).map(TypeInput)
+    }
+}
+
 /// The text of a `json` value, byte for byte.
 #[derive(Clone, Copy)]
 pub struct Json<'a>(pub &'a str);

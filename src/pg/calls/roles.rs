@@ -30,6 +30,8 @@ pub struct Role(pub u32);
 
 impl Role {
     const PUBLIC: Role = Role(0);
+    /// Acts as a dropped role. PostgreSQL assigns the oids below 10,000 by hand, and this one is that of `template1`.
+    pub const MISSING: Role = Role(1);
 
     /// Returns `current_user`.
     pub fn current() -> Role {

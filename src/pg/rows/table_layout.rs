@@ -2,7 +2,7 @@
 #![allow(unsafe_code)]
 
 use pgrx::pg_sys::{self, Datum, Oid};
-use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8};
+use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8, OIDOID as OID};
 use pgrx::pg_sys::{REGROLEOID as ROLE, TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
 use std::cell::OnceCell;
 use std::ffi::CStr;
@@ -97,7 +97,7 @@ layouts! {
         [INT8, INT8, TIME, INT8, INT8, UUID, INT4, INT4, INT4, TIME],
         [c"delivery_partition_idx", c"delivery_lease_idx"];
     compatible_release: [TEXT], [c"compatible_release_idx"];
-    queue_grant: [UUID, ROLE, TEXT, TEXT, TEXT], [c"queue_grant_pkey"];
+    queue_grant: [UUID, OID, TEXT, TEXT, TEXT], [c"queue_grant_idx"];
     service_role: [ROLE], [c"service_role_idx"];
     group_activity: [INT8, TIME], [c"group_activity_gid_at_idx"];
     first_wait: [UUID, TEXT, TEXT, TIME], [c"first_wait_group_idx"];

@@ -66,14 +66,15 @@ fn fill_in(script: &str, tables: &[Table], releases: &[Release]) -> Result<Strin
             bail!("declare {name} in {TABLES}, on a line that begins with `CREATE TABLE queen.`");
         };
         if table.dumped != Dumped::No {
-            dumped.push(format!("'{}'", table.name));
-            dumped.extend(identity_columns(&create).map(|column| format!("'{}_{column}_seq'", table.name)));
+            dumped.push(table.name.clone());
+            dumped.extend(identity_columns(&create).map(|column| format!("{}_{column}_seq", table.name)));
         }
     }
     let awaited = tables.iter().filter(|table| table.dumped == Dumped::Awaited);
     let awaited: Vec<&str> = awaited.map(|table| table.name.as_str()).collect();
     Ok(script
-        .replace("@DUMPED@", &dumped.join(",\n    "))
+        .replace("@DUMPED@", &format!("'{}'", dumped.join("',\n    '")))
+        .replace("@DUMPED_BY_RELEASE@", &rows_by_first_dump(dumped.iter().map(String::as_str).collect(), releases))
         .replace("@RESTORE_TRIGGERS@", &awaited.iter().copied().map(restore_trigger).collect::<Vec<_>>().join("\n"))
         .replace("@AWAITED_TABLES@", &rows_by_first_dump(awaited, releases)))
 }
@@ -156,6 +157,7 @@ mod tests {
         assert_eq!(filled("@RESTORE_TRIGGERS@")?, one_line(&["old", "new"].map(restore_trigger).join(" ")));
         let awaited = "('{0,0,1}'::int[], '{old}'::text[]), ('{NOW}'::int[], '{new}'::text[])";
         assert_eq!(filled("@AWAITED_TABLES@")?, awaited.replace("NOW", &VERSION.replace('.', ",")));
+        assert_eq!(filled("@DUMPED_BY_RELEASE@")?, filled("@AWAITED_TABLES@")?.replace("new", "busy, new, new_id_seq"));
         assert!(filled("CREATE TABLE queen.elsewhere ();").is_err());
         Ok(())
     }

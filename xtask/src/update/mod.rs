@@ -11,7 +11,8 @@ use std::path::Path;
 
 /// Blocks of the install script that an update leaves out. Those for roles would grant again what an administrator has
 /// revoked. All other `DO` blocks must be repeatable.
-const INSTALL_ONLY: [&str; 5] = ["DO $guard$", "DO $roles$", "DO $actor$", "DO $publication$", "DO $installed$"];
+const INSTALL_ONLY: [&str; 6] =
+    ["DO $guard$", "DO $roles$", "DO $actor$", "DO $publication$", "DO $backup$", "DO $installed$"];
 
 /// Returns the script that leads from each of the releases of `queen` to `current`. `folder` is `sql/update/`.
 pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Result<String> {

@@ -8,11 +8,13 @@ const TABLE_OR_TYPE: &[&str] = &["CREATE TABLE", "CREATE TYPE"];
 const INDEX: &[&str] = &["CREATE INDEX", "CREATE UNIQUE INDEX"];
 pub const VIEW: &[&str] = &["CREATE VIEW"];
 const TRIGGER: &[&str] = &["CREATE TRIGGER"];
+const CAST: &[&str] = &["CREATE CAST"];
 const ROW_CHANGE: &[&str] = &["INSERT INTO", "DELETE FROM"];
 
 /// Returns whether a statement of the install script belongs to a step. The others run again in every update.
 pub fn covers(statement: &Statement) -> bool {
-    [TABLE_OR_TYPE, ROW_CHANGE].iter().any(|kind| statement.name_after(kind).is_some()) || is_index_or_tuning(statement)
+    [TABLE_OR_TYPE, CAST, ROW_CHANGE].iter().any(|kind| statement.name_after(kind).is_some())
+        || is_index_or_tuning(statement)
 }
 
 /// These statements run only if they have changed, so an administrator's own storage parameters stay.
@@ -45,7 +47,15 @@ pub fn between(old: &[Statement], new: &[Statement], by_hand: &str) -> String {
             }
         }
     }
-    before.extend(new.iter().filter(|s| s.name_after(TABLE_OR_TYPE).is_some_and(is_new)).map(|s| s.text.clone()));
+    let is_created = |s: &&Statement| s.name_after(TABLE_OR_TYPE).is_some_and(is_new);
+    // A base type names its functions, as in `INPUT = queen.grantee_in`.
+    let options = new.iter().filter(is_created).flat_map(Statement::list);
+    let type_functions: Vec<&str> = options.filter_map(|option| Some(option.split_once(" = ")?.1)).collect();
+    let serves_type = |s: &Statement| {
+        s.name_after(ROUTINE).is_some_and(|name| type_functions.contains(&name))
+            || (s.name_after(CAST).is_some() && !is_in(old, s))
+    };
+    before.extend(new.iter().filter(|s| is_created(s) || serves_type(s)).map(|s| s.text.clone()));
     // The install script also inserts and deletes rows to allocate pages. That must not touch tables with users' rows.
     let after = new
         .iter()
@@ -80,6 +90,14 @@ mod tests {
         let (old, new) =
             ("CREATE INDEX i ON a (x); CREATE INDEX j ON a (x);", "CREATE INDEX i ON a (y); CREATE INDEX j ON a (x);");
         assert_eq!(step(old, new), "DROP INDEX queen.i;\nBY HAND;\nCREATE INDEX i ON a (y);\n");
+    }
+
+    #[test]
+    fn a_base_type_comes_once_with_its_functions_and_casts() {
+        let base_type =
+            "CREATE TYPE t;\nCREATE FUNCTION i(cstring);\nCREATE TYPE t (INPUT = i);\nCREATE CAST (t AS oid);\n";
+        assert_eq!(step("", &format!("{base_type}CREATE FUNCTION other();")), format!("{base_type}BY HAND;\n"));
+        assert_eq!(step(base_type, base_type), "BY HAND;\n");
     }
 
     #[test]
