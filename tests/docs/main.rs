@@ -64,7 +64,7 @@ fn run(name: &str, document: &Path) -> Result<(), Failed> {
     let cluster = shared_cluster();
     let database = cluster.fresh_database_blocking();
     if examples::assume_defaults(name, &blocks) {
-        cluster.psql(&database, "SELECT queen.use_defaults('0.5')");
+        cluster.psql(&database, "SELECT queen.use_defaults('0.6')");
     }
     examples::failures(cluster, &database, name, &blocks)?.into_iter().next().map_or(Ok(()), |first| Err(first.into()))
 }

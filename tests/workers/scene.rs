@@ -110,7 +110,7 @@ impl<'a> Scene<'a> {
 
     /// Chooses the recommended defaults. A router leaves that to its shards.
     pub async fn use_defaults(&self) {
-        const CALL: &str = "SELECT queen.use_defaults('0.5')";
+        const CALL: &str = "SELECT queen.use_defaults('0.6')";
         if self.shards.is_empty() {
             self.session.run(CALL).await;
         }

@@ -85,7 +85,7 @@ before(() => {
 
 test("the example signs a customer up once, and its worker welcomes her and survives a restart", async () => {
   run("npm", "run", "migrate");
-  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), ["0.5"]);
+  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), ["0.6"]);
   run("npm", "run", "sign-up", "ada@example.com");
   assert.throws(() => run("npm", "run", "sign-up", "ada@example.com"), /duplicate key/);
   await withProgram("worker", async ({ prints, signal }) => {

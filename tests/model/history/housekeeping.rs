@@ -147,7 +147,7 @@ impl History {
             is_old = is_old.and(Answer::Maybe);
         }
         // The recommended defaults also wait for groups that have never read the partition, or are yet to find the queue.
-        let idle_time = options.duration("groupIdleSeconds").filter(|_| self.defaults == Some("0.5"));
+        let idle_time = options.duration("groupIdleSeconds").filter(|_| self.defaults >= Some("0.5"));
         let may_have_lapsed = |place: &Place| {
             let group = state.group_at(place);
             let is_unused =

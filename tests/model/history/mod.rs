@@ -133,7 +133,7 @@ impl History {
             coverage: Coverage::default(),
             wrong_view: None,
             seed,
-            defaults: random.once_in(3).then(|| random.pick(&["0.4", "0.5"])),
+            defaults: random.once_in(3).then(|| random.pick(&["0.4", "0.5", "0.6"])),
             random: Random::new(seed),
             phrase: "".split_whitespace(),
             sessions: Vec::new(),

@@ -95,7 +95,7 @@ impl Play {
             "leaseTime": 60, "completedRetentionSeconds": i32::from(has_retention), "retentionSeconds": 0,
             "encryptionEnabled": self.random.once_in(3), "deadLetterPayload": self.random.pick(&["keep", "encrypt"]),
         });
-        self.call("use_defaults('0.5')");
+        self.call("use_defaults('0.6')");
         self.call(&format!("configure('q', '{options}')"));
         for name in [LEDGER, AUDIT] {
             self.subscribe(name, None);

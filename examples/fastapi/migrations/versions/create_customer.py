@@ -8,7 +8,7 @@ down_revision = None
 def upgrade() -> None:
     # Needs a superuser, unless the database has the extension already.
     op.execute("CREATE EXTENSION IF NOT EXISTS queen")
-    op.execute("SELECT queen.use_defaults('0.5')")
+    op.execute("SELECT queen.use_defaults('0.6')")
     op.create_table(
         "customer",
         sa.Column("id", sa.Uuid, primary_key=True),
