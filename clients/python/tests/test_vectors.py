@@ -14,6 +14,8 @@ from conftest import running, wait_until_settled
 from queen_jobs import Deferred, Fatal, JobError, Retry, Worker, current_job, job
 from queen_jobs.context import read_job
 from queen_jobs.database import Message
+from queen_jobs.outages import Outages
+from queen_jobs.policy import DONE, MALFORMED, Settlement
 
 VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
 SECOND = 0.01
@@ -128,3 +130,15 @@ async def test_jobs_follow_the_policy(vector: dict[str, Any], database: psycopg.
         # A thread that hangs cannot be interrupted.
         if "hang" not in vector["outcomes"]:
             tasks.create_task(check_policy(vector, False, database, f"{queue}-sync"))
+
+
+@pytest.mark.parametrize("vector", load("outages.json"))
+def test_only_an_outage_keeps_failed_batches_whole(vector: dict[str, Any]) -> None:
+    now = 0
+    outages = Outages(lambda: now)
+    for call in vector["calls"]:
+        now += call.get("after", 0)
+        alone = {"done": DONE, "dead": MALFORMED, "retry": Settlement("failed")}[call["outcome"]]
+        for _ in range(call.get("times", 1)):
+            settlement = outages.judge(print, alone, call.get("attempt", 1), is_batch=call["of"] == "batch")
+            assert settlement.after == call.get("pause"), call

@@ -13,7 +13,7 @@ import type { Held } from "./leases.js";
 import { ALL_TYPES, type Envelope, isBatch, withoutJob } from "./message.js";
 import type { Mismatches } from "./mismatch.js";
 import { OnceRun } from "./once-run.js";
-import type { Outages } from "./outages.js";
+import type { Call, Outages } from "./outages.js";
 import {
   afterError,
   afterUndoneCompletion,
@@ -112,11 +112,7 @@ export class Run {
         return this.#withoutCall(await this.mismatches.ofUnfitPayload(error.message, message), error);
       }
       const alone = afterError(error, envelope.attempt, retryOf(job, this.settings.defaults));
-      if (alone.dead) this.outages.end(job);
-      let settlement = alone;
-      if (alone.status === "failed" && isBatch(message)) {
-        settlement = alone.dead ? splitBatch(summary(error)) : this.outages.afterFailedBatch(job, summary(error));
-      }
+      const settlement = alone.status === "failed" ? this.#afterFailure(job, alone, error) : alone;
       this.#inScope(() => {
         if (alone.status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
         this.#log(settlement, isExpected(error) ? undefined : alone.traceback);
@@ -132,8 +128,20 @@ export class Run {
     else this.#end(GIVEN_BACK, ending.reason);
   }
 
+  #noteCall({ handler }: AnyJob, outcome: Call["outcome"]): number | undefined {
+    return this.outages.note(handler, { outcome, attempt: this.#context.attempt, isBatch: isBatch(this.held.message) });
+  }
+
+  /** `alone` is what a single event gets. */
+  #afterFailure(job: AnyJob, alone: Settlement, thrown: unknown): Settlement {
+    const delay = this.#noteCall(job, alone.dead ? "dead" : "retry");
+    if (!isBatch(this.held.message)) return alone;
+    const error = summary(thrown);
+    return delay === undefined ? splitBatch(error) : { status: "release", error, delay, repeatsBatch: true };
+  }
+
   #succeed(job: AnyJob, value: unknown): Settlement {
-    this.outages.end(job);
+    this.#noteCall(job, "done");
     const { control } = this.held;
     const returned = control.keepsResult && (control.returned ?? returnedOf(value));
     if (returned && "jobResultError" in returned) {

@@ -7,6 +7,7 @@ import { describe, test } from "node:test";
 import { type Context, Deferred, Fatal, JobError, job, type Priority } from "queen-jobs";
 import { z } from "zod";
 import { readJob } from "../dist/message.js";
+import { type Call, Outages } from "../dist/outages.js";
 import { sha256 } from "../dist/sha256.js";
 import { column, newQueue, pool, settled, vectors, withWorker } from "./support.js";
 
@@ -162,3 +163,19 @@ async function checkPolicy(vector: PolicyVector): Promise<void> {
 describe("policy", { concurrency: 3 }, () => {
   for (const vector of vectors<PolicyVector>("policy")) test(vector.title, () => checkPolicy(vector));
 });
+
+interface OutageVector {
+  calls: { of: string; outcome: Call["outcome"]; after?: number; times?: number; attempt?: number; pause?: number }[];
+}
+
+for (const { title, calls } of vectors<OutageVector>("outages")) {
+  test(`failed batches: ${title}`, () => {
+    let now = 0;
+    const outages = new Outages(() => now);
+    for (const { of, outcome, after = 0, times = 1, attempt = 1, pause } of calls) {
+      now += after;
+      const call = { outcome, attempt, isBatch: of === "batch" };
+      for (let n = 0; n < times; n++) assert.equal(outages.note("handler", call), pause);
+    }
+  });
+}

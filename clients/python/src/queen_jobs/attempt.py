@@ -115,7 +115,7 @@ class Attempts:
         if job and settlement is COMPLETED_BY_FUNCTION:
             held.if_undone = self._if_undone(context, job, began)
         if job:
-            settlement = self._outages.judge(job.function, settlement, is_batch=context.is_batch)
+            settlement = self._outages.judge(job.function, settlement, context.attempt, is_batch=context.is_batch)
         elif context.is_batch:
             settlement = settlement.for_batch()
         try:
@@ -217,7 +217,9 @@ class Attempts:
             return
         context.should_stop = context.has_timed_out = True
         failure = job.settle_failure(context, error)
-        held.verdict = timed_out = self._outages.judge(job.function, failure, is_batch=context.is_batch)
+        held.verdict = timed_out = self._outages.judge(
+            job.function, failure, context.attempt, is_batch=context.is_batch
+        )
         run = next((one for one in self._open_transactions.values() if one.context is context), None)
 
         async def announce() -> None:

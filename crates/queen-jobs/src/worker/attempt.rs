@@ -110,7 +110,7 @@ impl Shared {
             context.delivery().record_return();
             context.send_last_progress().await;
             let settlement = match self.outages.as_ref().zip(job_type) {
-                Some((outages, job_type)) => outages.judge(job_type.handler_id, settlement, is_batch),
+                Some((outages, job_type)) => outages.judge(job_type.handler_id, settlement, job.attempt, is_batch),
                 None => settlement,
             };
             let settlement = if is_batch { settlement.for_batch() } else { settlement }.of_job(&job.job_type);
