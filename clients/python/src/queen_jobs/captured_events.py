@@ -2,17 +2,16 @@
 
 import inspect
 import json
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import unquote
 from uuid import UUID, uuid4
 
 from .context import Context, current
 from .encode import encode_event
 from .event_lease import ALL_TYPES, BatchEvent
+from .event_types import type_in_http_header, type_of
 from .subscriber import Subscriber
 
 
@@ -31,10 +30,10 @@ class CapturedEvent:
 def calling_handler(subscriber: Subscriber, given: object) -> Iterator[tuple[bool, object]]:
     """Yield whether the event has a handler, and what it has returned, while `current_job` describes the event."""
     event = given if isinstance(given, CapturedEvent) else CapturedEvent(given, subscriber.queue)
-    payload = json.loads(encode_event(event.payload))
-    name = _type_of(payload, event.headers, subscriber.type_at)
+    payload = json.loads(encode_event(event.payload, event.headers))
+    name = type_of(payload, event.headers, subscriber.type_at)
     if not subscriber.type_at and name not in subscriber.handlers:
-        name = _type_in_http_header(event.headers) or name
+        name = type_in_http_header(event.headers) or name
     handler = subscriber.handlers.get(name or ALL_TYPES) or subscriber.handlers.get(ALL_TYPES)
     if event.queue != subscriber.queue or name in subscriber.ignored or (name and not handler):
         yield False, None
@@ -60,28 +59,3 @@ async def adeliver(subscriber: Subscriber, event: object) -> bool:
         if inspect.isawaitable(result):
             await result
     return is_handled
-
-
-def _type_of(payload: Any, headers: dict[str, Any], path: list[str]) -> str | None:
-    """Look where the broker does."""
-    usual = [(headers, ["ce-type"]), (headers, ["ce_type"]), (payload, ["type"]), (payload, ["job_type"])]
-    for start, names in [(payload, path)] if path else usual:
-        value = start
-        for name in names:
-            value = value.get(name) if isinstance(value, dict) else None
-        if isinstance(value, str) and value:
-            return value
-    return None
-
-
-def _type_in_http_header(headers: dict[str, Any]) -> str | None:
-    """Read `ce-type` by the HTTP binding of CloudEvents: in any case, maybe quoted, and percent-encoded."""
-    value = next((value for name, value in headers.items() if name.lower() == "ce-type"), None)
-    if not isinstance(value, str):
-        return None
-    if quoted := re.fullmatch(r'"(.*)"', value):
-        value = re.sub(r"\\(.)", r"\1", quoted[1])
-    try:
-        return unquote(value, errors="strict")
-    except UnicodeDecodeError:
-        return value

@@ -20,10 +20,11 @@ from types import NoneType, SimpleNamespace, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
-from .encode import encode
+from .encode import class_type_of, encode
 from .log import warn_once
 from .number_texts import NumberTexts
 from .pydantic_decimals import with_decimal_texts
+from .pydantic_validators import is_table
 from .records import fields_of, has_readable_annotations, is_typed_dict, with_type_arguments
 
 logger = logging.getLogger("queen_jobs")
@@ -298,16 +299,19 @@ def _belongs_to_pydantic(annotation: Any) -> bool:
 def _validate(value: Any, annotation: Any, path: str) -> Any:
     from pydantic import TypeAdapter, ValidationError
 
-    if number_texts := _number_texts.get():
-        value = with_decimal_texts(value, [annotation], number_texts)
+    is_validated = not is_table(annotation) or _may_convert("fields", annotation)
+    exact = with_decimal_texts(value, annotation, _number_texts.get(), is_validated=is_validated)
     try:
-        # A table of SQLModel skips validation everywhere else.
-        if getattr(annotation, "model_config", {}).get("table") and _may_convert("fields", annotation):
-            return annotation.model_validate(value)
+        if is_table(annotation) and is_validated:
+            return annotation.model_validate(exact)
         # From JSON, because a strict model accepts a text for a UUID or a time only there.
-        return TypeAdapter(annotation).validate_json(json.dumps(value), by_alias=True, by_name=True)
+        return TypeAdapter(annotation).validate_json(json.dumps(exact), by_alias=True, by_name=True)
     except ValidationError as error:
         first = error.errors()[0]
+    # `publish` writes the class attribute `type`, which is no field.
+    is_type_refused = first["loc"] == ("type",) and first["type"] in ("extra_forbidden", "unexpected_keyword_argument")
+    if is_type_refused and (own_type := class_type_of(annotation)) is not None and value.get("type") == own_type:
+        return _validate({name: member for name, member in value.items() if name != "type"}, annotation, path)
     # The message can quote the value, and later parts of the location can be keys of the payload.
     location = [str(part) for part in first["loc"]]
     is_missing = first["type"] == "missing" and len(location) == 1

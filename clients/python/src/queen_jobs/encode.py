@@ -17,6 +17,7 @@ from psycopg.abc import Dumper
 from psycopg.adapt import PyFormat
 from psycopg.types.json import Jsonb
 
+from .event_types import type_in_http_header, type_of
 from .log import warn_once
 
 _STRING = r'"[^"\\]*(?:\\.[^"\\]*)*"'
@@ -45,18 +46,56 @@ def encode(value: object, dumper: Dumper | None = None) -> str:
     return text
 
 
-def encode_event(event: object) -> str:
+def encode_event(event: object, headers: Mapping[str, Any] | None = None) -> str:
     """Like `encode`, but other programs read an event, so it has all its fields, under the names that it chooses."""
     plain = _plain(event, is_event=True)
-    class_type = getattr(type(event), "type", None)
-    if isinstance(plain, dict) and isinstance(class_type, str | Enum):
-        plain.setdefault("type", class_type)
+    if isinstance(plain, dict) and "type" not in plain and (class_type := class_type_of(type(event))) is not None:
+        plain = _with_class_type(plain, class_type, type(event), dict(headers or {}))
     return encode(plain)
 
 
-def _warn_of_aliases(value: Any) -> None:
-    """Warn of the pydantic models in a value whose aliases other services may expect."""
-    if fields := getattr(type(value), "model_fields", None):
+def class_type_of(kind: object) -> object:
+    """Return the class attribute `type` as JSON has it, or `None`."""
+    class_type = getattr(kind, "type", None)
+    if isinstance(class_type, str | Enum):
+        # The value of an enum can be anything.
+        with suppress(TypeError, ValueError):
+            return _plain(class_type)
+    return None
+
+
+def _with_class_type(plain: dict[str, Any], class_type: object, kind: type, headers: dict[str, Any]) -> dict[str, Any]:
+    """Add the member `type`, unless the event has a type without it, and the member would do harm."""
+    headers = {name: value.value if isinstance(value, Enum) else value for name, value in headers.items()}
+    typed = {**plain, "type": class_type}
+    other_type = type_of(plain, headers, [])
+    if other_type and other_type != type_of(typed, headers, []):
+        warn_once(
+            "an event of the class %s has its `job_type` as its type; to publish the class attribute `type`, make "
+            "that a field",
+            kind.__qualname__,
+        )
+        return plain
+    config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", None)
+    forbids_extras = isinstance(config, dict) and config.get("extra") == "forbid"
+    return plain if forbids_extras and (other_type or type_in_http_header(headers)) else typed
+
+
+def _warn_of_aliases(value: Any, dumped: Any) -> None:
+    """Warn of the pydantic models in a value whose aliases other services may expect.
+
+    It follows only what was dumped, because the rest can have cycles, as the relationships of SQLModel do.
+    """
+    if isinstance(dumped, dict | list | tuple) and getattr(type(value), "__pydantic_root_model__", False):
+        _warn_of_aliases(value.root, dumped)
+    elif isinstance(dumped, list | tuple) and isinstance(value, list | tuple):
+        for pair in zip(value, dumped, strict=False):
+            _warn_of_aliases(*pair)
+    elif isinstance(dumped, dict) and isinstance(value, dict):
+        for name, member in dumped.items():
+            _warn_of_aliases(value.get(name), member)
+    elif isinstance(dumped, dict) and hasattr(type(value), "__pydantic_serializer__"):
+        fields = getattr(type(value), "model_fields", {})
         has_aliases = any(field.serialization_alias not in (None, name) for name, field in fields.items())
         if has_aliases and "serialize_by_alias" not in value.model_config:
             warn_once(
@@ -64,10 +103,8 @@ def _warn_of_aliases(value: Any) -> None:
                 "`serialize_by_alias` in its model_config",
                 type(value).__qualname__,
             )
-        value = vars(value)
-    if isinstance(value, dict | list | tuple):
-        for member in value.values() if isinstance(value, dict) else value:
-            _warn_of_aliases(member)
+        for name, field in fields.items():
+            _warn_of_aliases(vars(value).get(name), dumped.get(name, dumped.get(field.serialization_alias)))
 
 
 def _keep_float(match: re.Match[str]) -> str:
@@ -104,9 +141,10 @@ def _plain(value: Any, *, is_event: bool = False) -> Any:
         fields = (field.name for field in dataclasses.fields(value) if field.init or is_event)
         return {name: _plain(getattr(value, name), is_event=is_event) for name in fields}
     if hasattr(type(value), "model_dump"):
-        json.dumps(value.model_dump(), default=_refuse_secret, skipkeys=True)
+        dumped = value.model_dump()
+        json.dumps(dumped, default=_refuse_secret, skipkeys=True)
         if is_event:
-            _warn_of_aliases(value)
+            _warn_of_aliases(value, dumped)
         return value.model_dump(mode="json", by_alias=None if is_event else False, round_trip=not is_event)
     _refuse_secret(value)
     if hasattr(type(value), "__get_pydantic_core_schema__"):

@@ -42,7 +42,7 @@ def publish(
         raise TypeError(f"unknown option `{min(unknown)}`; there are headers, key, transaction_id")
     if isinstance(event, str | bytes):
         raise TypeError("an event is a dict, a dataclass or a model; if you have its JSON, pass json.loads(text)")
-    driver, payload = driver_of(connection, "queen_jobs.publish"), encode_event(event)
+    driver, payload = driver_of(connection, "queen_jobs.publish"), encode_event(event, options.get("headers"))
     if not payload.startswith("{"):
         raise TypeError("an event is a dict, a dataclass or a model; publish several one by one")
     return tell_outcome(driver, lambda announced: _send(driver, queue, payload, options, announced))

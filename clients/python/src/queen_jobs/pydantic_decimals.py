@@ -1,41 +1,93 @@
-"""Hands pydantic a string for each `Decimal`, because it reads a JSON number through a float."""
+"""Hands pydantic a string for each `Decimal`, because it reads a JSON number through a float.
+
+Code of the program that sees the value before pydantic does may treat a string differently, for example as "1.234,50".
+So it gets the float, unless that has another decimal value.
+"""
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from decimal import Decimal
+from functools import lru_cache
 from types import NoneType, UnionType
-from typing import Annotated, Any, Union, get_args, get_origin
+from typing import Annotated, Any, ForwardRef, Literal, NotRequired, Required, Union, get_args, get_origin
 
 from .number_texts import NumberTexts
-from .records import fields_of, with_type_arguments
+from .pydantic_validators import class_sees_input, field_sees_input, is_table, rule_sees_input
+from .records import annotations_with_rules, fields_of, with_type_arguments
+
+_SEEN = object()
+"""Stands among the types of a value that code of the program sees first."""
 
 
-def with_decimal_texts(value: Any, annotations: list[Any], texts: NumberTexts) -> Any:
-    """Return a value that has one of these types, with its text for each float that can only be a `Decimal`."""
+def with_decimal_texts(value: Any, annotation: Any, texts: NumberTexts, *, is_validated: bool) -> Any:
+    """Return a value of this type, with its text for each float that can only be a `Decimal`."""
+    if not _may_have_decimal(annotation) or not texts:
+        return value
+    return _with_texts(value, [annotation] if is_validated else [annotation, _SEEN], texts)
+
+
+def _with_texts(value: Any, annotations: list[Any], texts: NumberTexts) -> Any:
+    if not isinstance(value, float | dict | list) or not any(map(_may_have_decimal, annotations)):
+        return value
     choices = [choice for annotation in annotations for choice in _choices(annotation)]
     if isinstance(value, float):
-        is_decimal = Decimal in choices and all(choice in (Decimal, NoneType) for choice in choices)
-        return texts.take(value) if is_decimal else value
+        if Decimal not in choices or any(choice not in (Decimal, NoneType, _SEEN) for choice in choices):
+            return value
+        text = texts.take(value)
+        return value if _SEEN in choices and Decimal(text) == Decimal(repr(value)) else text
 
     def convert(place: str | int, member: Any) -> Any:
-        return with_decimal_texts(member, [kind for choice in choices for kind in _member_types(choice, place)], texts)
+        kinds = [kind for choice in choices for kind in _member_types(choice, place)]
+        # Nothing validates a table inside another model.
+        has_table = any(is_table(choice) for kind in kinds for choice in _choices(kind))
+        return _with_texts(member, [*kinds, _SEEN] if has_table else kinds, texts)
 
-    if choices and isinstance(value, dict):
+    if isinstance(value, dict):
         return {name: convert(name, member) for name, member in value.items()}
-    if choices and isinstance(value, list):
-        return [convert(index, element) for index, element in enumerate(value)]
-    return value
+    return [convert(index, element) for index, element in enumerate(value)]
+
+
+def _may_have_decimal(annotation: Any) -> bool:
+    # The cache refuses an annotation without a hash, and the search also meets classes that no value needs.
+    with suppress(Exception):
+        return _search_decimal(annotation)
+    return True
+
+
+@lru_cache(maxsize=1024)
+def _search_decimal(annotation: Any) -> bool:
+    found = [annotation]
+    for one in found:
+        kind = get_origin(one) or one
+        # pydantic may resolve a name later.
+        if one is Decimal or isinstance(one, str | ForwardRef):
+            return True
+        parts = [] if kind is Literal else [*get_args(one)[: 1 if kind is Annotated else None], _meant_by(one)]
+        if fields := getattr(kind, "__pydantic_fields__", None):
+            parts += [field.annotation for field in fields.values()]
+        elif isinstance(kind, type):
+            parts += [*(declared for declared, _ in fields_of(kind).values()), *getattr(kind, "__orig_bases__", ())]
+        found += [part for part in parts if part not in found]
+    return False
+
+
+def _meant_by(alias: Any) -> Any:
+    return getattr(alias, "__supertype__", None) or getattr(alias, "__value__", None)
 
 
 def _choices(annotation: Any) -> Iterator[Any]:
-    origin = get_origin(annotation)
-    if origin is Annotated:
-        yield from _choices(get_args(annotation)[0])
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if class_sees_input(origin or annotation) or (origin is Annotated and any(map(rule_sees_input, arguments[1:]))):
+        yield _SEEN
+    if origin in (Annotated, Required, NotRequired) or getattr(origin, "_name", None) == "ReadOnly":
+        yield from _choices(arguments[0])
     elif origin in (Union, UnionType):
-        for choice in get_args(annotation):
+        for choice in arguments:
             yield from _choices(choice)
     elif getattr(annotation, "__pydantic_root_model__", False):
-        yield from _choices(annotation.model_fields["root"].annotation)
-    elif meant := getattr(annotation, "__supertype__", None) or getattr(annotation, "__value__", None):
+        for choice in _member_types(annotation, "root"):
+            yield from _choices(choice)
+    elif meant := _meant_by(annotation):
         yield from _choices(meant)
     else:
         yield annotation
@@ -47,19 +99,26 @@ def _member_types(annotation: Any, place: str | int) -> list[Any]:
     if kind is NoneType:
         return []
     if not isinstance(kind, type):
-        return [Any]
+        return [_SEEN if kind is _SEEN else Any]
     if fields := getattr(kind, "__pydantic_fields__", None):
-        return [
-            field.annotation
+        types = {
+            name: field.annotation
             for name, field in fields.items()
             if place in (name, field.validation_alias, *getattr(field.validation_alias, "choices", ()))
-        ]
-    if fields := fields_of(kind):
-        return [
-            with_type_arguments(declared, annotation, name)
-            for index, (name, (declared, _)) in enumerate(fields.items())
+        }
+        is_extra = not types and getattr(kind, "model_config", {}).get("extra") == "allow"
+        return [_SEEN] if is_extra else _field_types(kind, types)
+    if fields_of(kind):
+        types = {
+            name: with_type_arguments(declared, annotation, name)
+            for index, (name, declared) in enumerate(annotations_with_rules(kind).items())
             if place in (index, name)
-        ]
+        }
+        return _field_types(kind, types)
     if kind is tuple and isinstance(place, int) and Ellipsis not in arguments:
         return list(arguments[place : place + 1]) or [Any]
     return [arguments[-1 if issubclass(kind, Mapping) else 0] if arguments else Any]
+
+
+def _field_types(kind: type, by_name: dict[str, Any]) -> list[Any]:
+    return [*by_name.values(), *(_SEEN for name in by_name if field_sees_input(kind, name))]

@@ -44,6 +44,13 @@ def fields_of(kind: Any) -> dict[str, tuple[Any, bool]]:
 
 
 @cache
+def annotations_with_rules(kind: Any) -> dict[str, Any]:
+    """Return the annotation of each field, with its `Annotated` if all can be read."""
+    whole = get_type_hints(kind, include_extras=True) if has_readable_annotations(kind) else {}
+    return {name: whole.get(name, declared) for name, (declared, _) in fields_of(kind).items()}
+
+
+@cache
 def _own_annotations(kind: Any) -> dict[str, Any]:
     if sys.version_info >= (3, 14):
         from annotationlib import Format
