@@ -42,6 +42,13 @@ export function text(name: string, value: unknown): string {
 /** The key of a job or an event. An integer is the same key as its digits. */
 export type Key = string | number | bigint;
 
+/**
+ * `Key` in a call, where `K` has its default. In a type from `Parameters`, `K` is unknown. Programs both read a string
+ * from such a key and give it an integer.
+ */
+// biome-ignore lint/suspicious/noExplicitAny: no other type allows both.
+export type KeyParameter<K> = unknown extends K ? any : Key;
+
 /** Options whose `key` may also be an integer. */
 export type WithKey<Options, Given = Key> = Omit<Options, "key"> & { key?: Given | undefined };
 

@@ -18,7 +18,7 @@ import {
   withHooks,
 } from "./enqueue.js";
 import type { FlowOptions } from "./flow.js";
-import type { Duration, Key, WithKey } from "./input.js";
+import type { Duration, Key, KeyParameter, WithKey } from "./input.js";
 import { count, isPlainFunction, keyText, knownOptions, oneOf, optional, seconds, text, wholeSeconds } from "./input.js";
 import { encode } from "./json.js";
 import { type JobResult, resultOf, untilEnded } from "./result.js";
@@ -143,7 +143,11 @@ export class Job<Input, Output = Input, Result = unknown> {
   }
 
   /** Enqueues a job, and returns its id. In a transaction, the job exists only if that commits. */
-  async enqueue(database: Database, payload: Input, options: WithKey<EnqueueOptions> = {}): Promise<string> {
+  async enqueue<K = Key>(
+    database: Database,
+    payload: Input,
+    options: WithKey<EnqueueOptions, KeyParameter<K>> = {},
+  ): Promise<string> {
     return (await submit(this, database, [payload], options, push))[0] as string;
   }
 
@@ -204,7 +208,11 @@ export class Job<Input, Output = Input, Result = unknown> {
    * Opens a flow with this job as its last one, and returns the id of both. The job is enqueued once, when `sealFlow` has
    * been called and all members have ended.
    */
-  async openFlow(database: Database, payload: Input, options: WithKey<FlowOptions> = {}): Promise<string> {
+  async openFlow<K = Key>(
+    database: Database,
+    payload: Input,
+    options: WithKey<FlowOptions, KeyParameter<K>> = {},
+  ): Promise<string> {
     knownOptions("openFlow", options, [
       "name",
       "group",
@@ -231,7 +239,11 @@ export class Job<Input, Output = Input, Result = unknown> {
   }
 
   /** Returns a schedule for a worker's `cron`. `expression` is like `"30 2 * * * Europe/Berlin"` or `"@daily"` (UTC). */
-  cron(expression: string, payload: Input, options: WithKey<CronOptions> = {}): Schedule {
+  cron<K = Key>(
+    expression: string,
+    payload: Input,
+    options: WithKey<CronOptions, KeyParameter<K>> = {},
+  ): Schedule {
     knownOptions("cron", options, ["name", "key", "priority", "headers", "skipIfUnfinished"]);
     const { name = this.name, skipIfUnfinished = false, ...rest } = options;
     const { partition, headers: own } = pushArguments(this, rest);

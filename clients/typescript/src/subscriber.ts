@@ -57,6 +57,12 @@ type WithoutSchema = HandlerOptions<unknown> & { schema?: undefined };
 
 export type EventHandler<Event, Given = EventContext> = (event: Event, context: Given) => unknown;
 
+/**
+ * TypeScript compares a method's parameter both ways, unless it is a plain function type. So the second part, which
+ * demands nothing, lets an override take handlers of an `EventContext`.
+ */
+type HandlerParameter<Event, Given> = EventHandler<Event, Given> & object;
+
 /** Handles the events of a queue for one consumer group, and passes those of other types. */
 export class Subscriber {
   /** @internal */
@@ -92,16 +98,16 @@ export class Subscriber {
   /** Adds the handler of one or several types. */
   on(
     type: string | readonly string[] | WithoutSchema,
-    handler: EventHandler<Record<string, unknown>, RunningEvent>,
+    handler: HandlerParameter<Record<string, unknown>, RunningEvent>,
   ): this;
   /** Adds a handler whose events have the type of its schema, or of its parameter. */
   on<Event = Record<string, unknown>>(
     type: string | readonly string[] | HandlerOptions<Event>,
-    handler: EventHandler<Event, RunningEvent>,
+    handler: HandlerParameter<Event, RunningEvent>,
   ): this;
   on<Event = Record<string, unknown>>(
     type: string | readonly string[] | HandlerOptions<Event>,
-    handler: EventHandler<Event, RunningEvent>,
+    handler: HandlerParameter<Event, RunningEvent>,
   ): this {
     const options = (typeof type === "string" || Array.isArray(type) ? { type } : type) as HandlerOptions<Event>;
     knownOptions("a handler", options, ["type", "schema", "retry", "timeout"]);
@@ -111,16 +117,16 @@ export class Subscriber {
   /** Adds a handler that gets at most `size` events at once. If it fails, they come again in arrays of one. */
   onBatch(
     options: WithoutSchema & { size: number },
-    handler: EventHandler<Record<string, unknown>[], RunningBatch>,
+    handler: HandlerParameter<Record<string, unknown>[], RunningBatch>,
   ): this;
   /** Adds a handler of batches whose events have the type of its schema, or of its parameter. */
   onBatch<Event = Record<string, unknown>>(
     options: HandlerOptions<Event> & { size: number },
-    handler: EventHandler<Event[], RunningBatch>,
+    handler: HandlerParameter<Event[], RunningBatch>,
   ): this;
   onBatch<Event = Record<string, unknown>>(
     options: HandlerOptions<Event> & { size: number },
-    handler: EventHandler<Event[], RunningBatch>,
+    handler: HandlerParameter<Event[], RunningBatch>,
   ): this {
     knownOptions("a batch", options, ["type", "size", "schema", "retry", "timeout"], '{ type: "*", size: 100 }');
     const { size, schema, ...rest } = options;

@@ -5,7 +5,7 @@ import { Attempt, Control } from "./context.js";
 import type { Database } from "./database.js";
 import { type EnqueueOptions, recorders, type Store } from "./enqueue.js";
 import type { FlowCounts } from "./flow-state.js";
-import { count, isObject, type Key, knownOptions } from "./input.js";
+import { count, isObject, type Key, type KeyParameter, knownOptions } from "./input.js";
 import { type AnyJob, encodePayload, type Job } from "./job.js";
 import { ALL_TYPES, type Envelope } from "./message.js";
 import { runWithoutBroker } from "./once.js";
@@ -134,10 +134,10 @@ export async function runJob<Input, Output, Result = unknown>(
 }
 
 /** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is passed. */
-export async function deliver(
+export async function deliver<K = Key>(
   subscriber: Subscriber,
   event: object,
-  options: CallOptions & { key?: Key } = {},
+  options: CallOptions & { key?: KeyParameter<K> } = {},
 ): Promise<boolean> {
   knownOptions("deliver", options, ["key", "headers", "transaction"]);
   const { jobs, declared } = subscriber;
