@@ -92,10 +92,12 @@ pub async fn a_deferred_backlog_stays_in_batches(language: Language) {
     let scene = Scene::new(language).await;
     scene.use_defaults().await;
     scene.publish_batches(4, "defer").await;
-    let _subscriber = scene.subscriber(json!({"batch": 5, "ordered": false}));
-    wait_for("several deferrals", async || scene.calls("start").len() > 12).await;
+    let subscriber = scene.subscriber(json!({"batch": 5, "ordered": false}));
+    let warnings = || subscriber.log().matches("keeps being deferred").count();
+    wait_for("many deferrals", async || scene.calls("start").len() > 4 * 23 && warnings() > 0).await;
     scene.open_gate();
     scene.settled().await;
+    assert_eq!(warnings(), 1);
     assert_eq!(scene.whole_batches("done"), 4, "{:?}", scene.calls("done"));
 }
 

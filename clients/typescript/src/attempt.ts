@@ -10,6 +10,7 @@ import { type AfterAttempt, callAround, hooks } from "./hooks.js";
 import { isObject } from "./input.js";
 import type { AnyJob } from "./job.js";
 import type { Held } from "./leases.js";
+import type { Warnings } from "./log.js";
 import { ALL_TYPES, type Envelope, isBatch, withoutJob } from "./message.js";
 import type { Mismatches } from "./mismatch.js";
 import { OnceRun } from "./once-run.js";
@@ -39,6 +40,9 @@ import { now, within } from "./waiting.js";
 /** The seconds that a function has to end after its `signal` has aborted. */
 export const CLEANUP_TIME = 2;
 
+/** A broker that halves deferred batches has made single events of the largest one by then. */
+const DEFERRALS_BEFORE_WARNING = 20;
+
 class Timeout extends JobError {
   override name = "TimeoutError";
 }
@@ -62,6 +66,7 @@ export class Run {
     private readonly settings: Settings,
     private readonly mismatches: Mismatches,
     private readonly outages: Outages,
+    private readonly warnings: Warnings,
     firstTimes: FirstTimes,
     connection: Connection,
   ) {
@@ -116,6 +121,7 @@ export class Run {
       this.#inScope(() => {
         if (alone.status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
         this.#log(settlement, isExpected(error) ? undefined : alone.traceback);
+        if (alone.status === "retry") this.#warnOfDeferredBatch();
       });
       return this.#end(settlement, error);
     }
@@ -138,6 +144,15 @@ export class Run {
     if (!isBatch(this.held.message)) return alone;
     const error = summary(thrown);
     return delay === undefined ? splitBatch(error) : { status: "release", error, delay, repeatsBatch: true };
+  }
+
+  #warnOfDeferredBatch(): void {
+    const { message } = this.held;
+    if (!isBatch(message) || message.deferrals < DEFERRALS_BEFORE_WARNING) return;
+    this.warnings.once(
+      `a batch of the group \`${this.settings.group}\` in \`${message.queue}\` keeps being deferred, and all its events ` +
+        "wait. If one event is the cause, throw another error while the batch has several events: that splits it",
+    );
   }
 
   #succeed(job: AnyJob, value: unknown): Settlement {

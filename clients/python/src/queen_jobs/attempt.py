@@ -48,6 +48,9 @@ ABANDON_TIME = 5.0
 
 THREAD_CHECK_INTERVAL = 0.05
 
+DEFERRALS_BEFORE_WARNING = 20
+"""A broker that halves deferred batches has made single events of the largest one by then."""
+
 
 class Host(Protocol):
     """The places in which the attempts run."""
@@ -255,6 +258,13 @@ class Attempts:
         context, worker = held.context, self._worker
         _tell_hooks(context, settlement, error, began)
         _log(context, settlement, error)
+        if context.is_batch and context.deferrals >= DEFERRALS_BEFORE_WARNING and _outcome(settlement) == "deferred":
+            warn_once(
+                "a batch of the group `%s` in `%s` keeps being deferred, and all its events wait. If one event is the "
+                "cause, raise another error while the batch has several events: that splits it",
+                context.group,
+                context.queue,
+            )
         calls: list[tuple[Callable[[], object], dict[str, Any]]] = []
         if job and job.on_failure_outside and (context.has_timed_out or (settlement.dead and error is None)):
             outside = partial(job.on_failure_outside, context, error or Fatal(settlement.error or ""))

@@ -10,7 +10,7 @@ use crate::handler::{within, without_panic};
 use crate::headers::COUNTS_HEADER;
 use crate::hooks;
 use crate::job::Retry;
-use crate::log::Escaped;
+use crate::log::{Escaped, Warned};
 use crate::once_state::{Ending, Lender, OnceState};
 use crate::panic::Panic;
 use crate::policy::{Death, IfUndone, Outcome, Settlement, settle};
@@ -27,6 +27,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, error, info, info_span, warn};
+
+/// A broker that halves deferred batches has made single events of the largest one by then.
+const DEFERRALS_BEFORE_WARNING: u32 = 20;
 
 /// Logs a text of the user's code, which can have a password. A recorded span would export it, so it then stands outside.
 macro_rules! log_text {
@@ -115,6 +118,9 @@ impl Shared {
             };
             let settlement = if is_batch { settlement.for_batch() } else { settlement }.of_job(&job.job_type);
             self.log(&job, &settlement);
+            if is_batch && matches!(settlement, Settlement::Deferred { .. }) {
+                self.warn_of_deferred_batch(&job);
+            }
             if let Some(Returned::Problem(problem)) = context.delivery().result() {
                 log_text!(warn, job, "job has no result: {problem}");
             }
@@ -273,6 +279,17 @@ impl Shared {
                     _ => log_text!(error, job, "job is a dead letter: {reason}"),
                 }
             }
+        }
+    }
+
+    fn warn_of_deferred_batch(&self, Envelope { queue, deferrals, .. }: &Envelope) {
+        static WARNED: Warned = Warned::new();
+        let group = &self.worker.group;
+        if *deferrals >= DEFERRALS_BEFORE_WARNING && WARNED.insert(&format!("{group}\n{queue}")) {
+            warn!(
+                "a batch of the group `{group}` in `{queue}` keeps being deferred, and all its events wait. If one event \
+                 is the cause, return another error while the batch has several events: that splits it"
+            );
         }
     }
 
