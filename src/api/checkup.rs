@@ -3,6 +3,7 @@
 use crate::error::Result;
 use crate::pg::calls::function_arguments::NoArguments;
 use crate::pg::calls::function_call::Call;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -15,7 +16,7 @@ pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
     let stored = queue::of_tenant(&tables, settings::tenant()?)?;
     let mut queues = Vec::new();
     for queue in &stored {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let groups = subscription::of_queue(&tables, queue.qid);
         let committed = groups.iter().filter(|group| subscription::by_gid(&tables, group.gid).is_some());
         let groups = committed.map(|group| group.own_options()).collect();

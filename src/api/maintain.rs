@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::procedure;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
@@ -43,7 +43,7 @@ pub fn run_maintenance(call: &Call, args: RunMaintenanceArguments<'_>) -> Result
     procedure::with_commits(|commits| {
         loop {
             next = commits.background_work(round::step);
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             if !next.is_zero() || clock::steady() >= end {
                 break;
             }

@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::procedure;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::timestamp::iso;
@@ -104,7 +104,7 @@ pub fn run_timers(call: &Call, args: RunTimersArguments<'_>) -> Result<Datum> {
             if !next.is_zero() || clock::steady() >= end {
                 return next;
             }
-            pgrx::check_for_interrupts!();
+            interrupts::check();
         }
     });
     // Round up the time until the next message is due, so that the caller does not call `queen.run_timers` too early.

@@ -4,6 +4,7 @@ use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::error::Result;
 use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::tables::dead_letter_state::{self, Status};
@@ -21,7 +22,7 @@ pub fn unblock_keys(call: &Call, args: UnblockArguments<'_>) -> Result<Datum> {
     let closing = if args.cause == "satisfied" { Closing::Satisfied } else { Closing::Skipped };
     let mut awaited = 0;
     for id in args.ids.into_iter().flatten() {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         if let Some(letter) = dead_letter_state::find(&tables, id).filter(|letter| letter.status == Status::Discarded) {
             awaited += i64::from(unblock::after_closing(&tables, &letter.address, closing));
         }

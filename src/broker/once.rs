@@ -7,6 +7,7 @@ use crate::broker::process_once;
 use crate::broker::settle::{ack_batch, lease};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::processed_mark::Mark;
 use queen_core::request::AckItem;
@@ -23,7 +24,7 @@ pub struct Marks<'a> {
 impl Marks<'_> {
     fn iter(&self) -> impl Iterator<Item = Mark<'_>> {
         self.message_ids.iter().map(|&message_id| {
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             Mark { tenant: self.tenant, consumer: self.consumer, message_id, group: Some(self.group) }
         })
     }

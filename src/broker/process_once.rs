@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::commit::transaction;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::processed_mark::{self, Mark};
@@ -31,7 +32,7 @@ pub fn require_right(tables: &Tables, tenant: u128, consumer: &str, group: Optio
         }
         // Only ids of the oldest releases and those that queen has not made lack a tag, and their search reads every partition.
         for &id in ids.iter().filter(|&&id| PartitionTag::of(id).is_some()) {
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             if find_message::in_queue(tables, queue.qid, id)?.is_some() {
                 rights::require_consume(&name, owner)?;
             }

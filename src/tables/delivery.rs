@@ -2,7 +2,7 @@
 //! settled. The table `delivery` has rows only for parallel partitions, on which several consumers of a group work at
 //! once.
 
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
@@ -366,7 +366,7 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
 /// Locks the rows that [`remove_all`] deletes, in its order.
 pub fn lock_all(tables: &Tables, gid: i64, pid: i64) {
     while !of_partition(tables, gid, pid).iter().all(|one| lock(tables, one, IfLocked::Wait) == Lock::Held) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 

@@ -1,5 +1,6 @@
 //! Deletes from `outcome`, `job_value` and `ignored_event`, whose rows belong to an offset of a group, and end with its message.
 
+use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
@@ -18,7 +19,7 @@ pub(super) fn delete_matching(table: &Table, keys: &[Key<'_>]) {
     let mut scan = table.scan(0, keys, Visibility::CommittedNow);
     while let Some(tid) = scan.forward().map(|row| row.tid) {
         table.delete_unless_locked(tid);
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 
@@ -43,7 +44,7 @@ fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[i64]) {
             {
                 table.delete(tid);
             }
-            pgrx::check_for_interrupts!();
+            interrupts::check();
         }
     }
     let progress = [keys, &[eq(4, Value::Bool(false))]].concat();

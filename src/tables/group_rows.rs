@@ -1,6 +1,7 @@
 //! Walks and deletes the rows that belong to a group, in the tables whose first column and first index begin with `gid`.
 //! Nothing here waits for a lock.
 
+use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
@@ -127,7 +128,7 @@ impl GroupRows {
             && let Some(tid) = scan.forward().map(|row| row.tid)
         {
             deleted += i64::from(table.delete_unless_locked(tid));
-            pgrx::check_for_interrupts!();
+            interrupts::check();
         }
         deleted
     }

@@ -1,5 +1,6 @@
 //! Finds leases, also those that open transactions are writing or ending.
 
+use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{InProgress, Key, Visibility, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
@@ -31,7 +32,7 @@ fn find(table: &Table, keys: &[Key<'_>], end_column: usize) -> Vec<StoredLease> 
         if let Some((id, ends_at)) = lease {
             found.push(StoredLease { id, ends_at, writer: scan.in_progress().map(InProgress::top_transaction) });
         }
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
     found
 }

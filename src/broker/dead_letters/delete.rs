@@ -2,6 +2,7 @@
 
 use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::error::Result;
+use crate::pg::process::interrupts;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letter::{self, Deletable, Deleted, Page};
@@ -25,7 +26,7 @@ fn free_keys(deleted: &Deleted) -> i64 {
     let tables = Tables::default();
     let mut keys = HashSet::new();
     for letter in &deleted.maybe_blocking {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         if unblock::after_closing(&tables, letter, Closing::Skipped) {
             keys.insert((letter.partition_id, &letter.group));
         }

@@ -12,6 +12,7 @@ use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::broker::storage::{original, segment_cache};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::compatible_release;
@@ -211,7 +212,7 @@ pub fn file(
 /// Returns `false` if it had one already. Nobody can close that before the block is committed.
 fn store_blocking(tables: &Tables, record: &mut Record) -> Result<bool> {
     while !dead_letter::file(tables, record) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let Some(earlier) = dead_letter_state::lock_earlier(tables, record) else { continue };
         let id = earlier.address.id;
         match earlier.status {

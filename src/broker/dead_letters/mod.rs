@@ -2,6 +2,7 @@
 
 mod batch;
 pub mod delete;
+mod difference;
 pub mod file;
 pub mod moves;
 pub mod order;

@@ -7,6 +7,7 @@ use crate::broker::dead_letters::replay::Destination;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
 use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
+use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::cursor::Cursor;
@@ -64,7 +65,7 @@ pub fn overtaken(tenant: u128, ids: &[u128]) -> Result<Vec<(u128, i64)>> {
     let budget = Budget { steps: usize::MAX, replays: usize::MAX, originals: MAX_COUNTED.div_ceil(keys.len().max(1)) };
     let mut overtaken = Vec::new();
     for letters in keys {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let Some((rows, cursor)) = ordered_reader(&tables, tenant, &letters[0])? else { continue };
         let consumer = rows.consumer(&tables);
         let letters = letters.iter().filter(|letter| cursor.blocked_by != Some(letter.dlq_id));
@@ -156,7 +157,7 @@ fn search(consumer: &Consumer<'_>, after: i64, upto: i64, mut budget: Budget) ->
     let mut found = Found { places: Vec::new(), unread_upto: upto };
     let mut loaded: Option<Stored> = None;
     while found.unread_upto > after && budget.steps > 0 && budget.replays > 0 && budget.originals > 0 {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         budget.steps -= 1;
         let offset = found.unread_upto;
         let unhandled_from = outcome::holding(tables, gid, pid, offset)

@@ -19,13 +19,9 @@ use queen_core::replay::replay_plan::{Plan, State, Step};
 use queen_core::secrets::redact::payload_hash;
 use queen_core::{id, limits};
 use serde_json::{Value, json};
-use similar::TextDiff;
-use std::time::Duration;
 
 /// Longer payloads are not compared.
 const MAX_COMPARED_BYTES: usize = 1 << 20;
-/// After this time, the comparison settles for a correct difference that is longer than necessary.
-const COMPARISON_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Refuses a corrected payload that a push would refuse, or that has `[REDACTED]`, which operators may have copied from
 /// the list of dead letters.
@@ -166,11 +162,8 @@ impl Comparison {
     /// Returns the unified diff of the indented payloads.
     pub fn difference(&self) -> Option<String> {
         let (original, repaired) = (self.original.as_deref()?, self.repaired.as_deref()?);
-        (original.len().max(repaired.len()) <= MAX_COMPARED_BYTES).then(|| {
-            let (original, repaired) = (indent(original), indent(repaired));
-            let diff = TextDiff::configure().timeout(COMPARISON_TIMEOUT).diff_lines(&original, &repaired);
-            diff.unified_diff().to_string()
-        })
+        (original.len().max(repaired.len()) <= MAX_COMPARED_BYTES)
+            .then(|| super::difference::unified(&indent(original), &indent(repaired)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::broker::groups::subscribe;
 use crate::broker::rights;
+use crate::pg::process::interrupts;
 
 use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
@@ -150,7 +151,7 @@ impl Cancellation<'_> {
             lookout = Lookout::new(tables, queue);
         }
         for &id in ids {
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             lookout.visit(id, group, |_, place, readers, _| {
                 self.tally.leave(Reason::NoGroup, readers.is_empty().into());
                 for reader in readers.iter().filter(|reader| !matches!(reader.state_of(place.offset), State::Settled)) {

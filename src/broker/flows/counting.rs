@@ -8,8 +8,8 @@ use super::parking::{self, Parking};
 use crate::broker::inspect::stalls;
 use crate::broker::outcomes::lookout::Lookouts;
 use crate::error::Result;
-use crate::pg::process::clock;
 use crate::pg::process::subtransaction::attempt;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::Tid;
 use crate::tables::flow_turn::{self, Choice, Counting};
@@ -160,7 +160,7 @@ pub fn is_last_job_near(tables: &Tables, tenant: u128, queue: &str) -> bool {
         let keeps_members = LazyCell::new(|| flow::find(tenant, flow_id).is_some_and(|flow| flow.keeps_members));
         let mut from = 0;
         loop {
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             let Some((_, job)) = watched_job::of_watcher(tables, flow_id, from..=u128::MAX, 1).pop() else {
                 return true;
             };

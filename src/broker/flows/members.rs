@@ -4,8 +4,8 @@ use crate::broker::inspect::job_outcome;
 use crate::broker::outcomes::job_id::Job;
 use crate::broker::produce::flows;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::process::clock;
 use crate::pg::process::memory_context::TemporaryContext;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::Tid;
 use crate::tables::flow::{self, Found};
@@ -64,7 +64,7 @@ pub fn each(flow: &Found, is_redacted: bool, mut visit: impl FnMut(&Listed, &Rep
             job_outcome::of_member(&tables, &job, replays, counted(&tables, member), is_redacted)
         });
         visit(member, &report?);
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
     Ok(())
 }

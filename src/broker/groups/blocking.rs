@@ -4,6 +4,7 @@ use crate::broker::position::blocked;
 use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::Queue;
 use crate::tables::subscription::Subscription;
@@ -42,7 +43,7 @@ fn warn_of_new_gap(group: &Subscription, before: Option<&str>, after: Option<&st
 fn free_keys(tables: &Tables, group: &Subscription) {
     let mut freed = 0;
     for pid in delivery_hint::blocked_partitions(tables, group.gid) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         if let Some(mut cursor) = blocked::lock_if_blocked(tables, group.gid, pid) {
             cursor.blocked_by = None;
             cursor::replace(tables, &cursor);

@@ -8,7 +8,7 @@ use crate::broker::storage::delivery_hints::due_at;
 use crate::error::Result;
 use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::tables::delivery_hint::REVIEW;
@@ -122,7 +122,7 @@ fn search_backlog(
             _ => {}
         }
         check.pid = partition.pid;
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         if clock::has_passed(until) {
             return Ok(Found::OutOfTime);
         }

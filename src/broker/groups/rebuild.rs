@@ -1,6 +1,7 @@
 //! Gives a new group the repairs and discards of another, so that both get the same sequence of events.
 
 use crate::broker::position::blocked;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::substitute::{self, Substitute, Substitutes};
@@ -54,12 +55,12 @@ pub(super) fn check_existing(own: &GroupOptions, source_name: &str) -> Option<St
 /// A dropped group of the same name may have left decisions, and replays that were only for it.
 fn forget_namesake(tables: &Tables, group: &Subscription, decisions: &[(i64, Substitute)]) {
     for (pid, old) in substitute::of_group(tables, group.qid, &group.name) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         Substitutes { tables, group, pid }.delete(old);
     }
     let inherited: HashSet<_> = decisions.iter().filter_map(|(pid, one)| Some((*pid, one.replay_at?))).collect();
     for (pid, offset) in group_replay::of_group(tables, group).into_iter().filter(|one| !inherited.contains(one)) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         insert_taken(Substitutes { tables, group, pid }, Substitute::disowned(offset));
     }
 }
@@ -68,7 +69,7 @@ fn forget_namesake(tables: &Tables, group: &Subscription, decisions: &[(i64, Sub
 fn copy(tables: &Tables, group: &Subscription, decisions: &[(i64, Substitute)]) {
     let places: HashSet<_> = decisions.iter().map(|(pid, one)| (*pid, one.place)).collect();
     for &(pid, one) in decisions.iter().filter(|(_, one)| one.reserved_for().is_none()) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let key = Substitutes { tables, group, pid };
         match one.replay_at {
             Some(offset) if !one.is_taken && places.contains(&(pid, offset)) => key.insert(one),

@@ -10,7 +10,7 @@ use crate::broker::position::parallel::first_in_use;
 use crate::broker::position::progress::Readers;
 use crate::broker::storage::delivery_hints;
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::maintenance_bookmarks::{Bookmarks, Limits};
@@ -159,7 +159,7 @@ impl Expiry<'_> {
     }
 
     fn visit(&mut self, candidate: &Candidate<'_>) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let Self { tables, queue, .. } = *self;
         match *candidate {
             Candidate::Partition(pid) => {

@@ -5,7 +5,7 @@
 
 use super::old_records::Deleted;
 use crate::broker::position;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::group_rows::{GroupRows, Place};
 use crate::tables::maintenance_bookmarks::LeftoverSearch;
@@ -80,7 +80,7 @@ fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, u
             deleted.rows += remove_outdated(tables, rows, gid, place.pid);
             search.passed += 1;
         }
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         deleted.has_more = clock::has_passed(until);
     }
     places.extend(last.map(|place| (rows, place)));

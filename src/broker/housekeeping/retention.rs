@@ -6,7 +6,7 @@ use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::outcomes::watch;
 use crate::broker::position::progress::Readers;
 use crate::broker::storage::late_ids;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::maintenance_progress::Held;
 use crate::tables::partition::{self, Partition};
@@ -69,7 +69,7 @@ pub fn delete_all(tables: &Tables, queue: &Queue, partition: &Partition) -> i64 
             _ if removed.messages == before => watch::before_erasure(queue),
             _ => {}
         }
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 

@@ -7,7 +7,7 @@ use crate::broker::position::Consumer;
 use crate::broker::position::progress::{GroupProgress, RestingCursors, SlowestGroup, StoredRange};
 use crate::broker::storage::survey::Survey;
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::partition::Partition;
 use crate::tables::partition_summary::Totals;
@@ -210,7 +210,7 @@ impl<'g> Counts<'g> {
                 let progress = slowest.progress(&stored);
                 self.whole.add(tables, &mut stored, &progress);
             }
-            pgrx::check_for_interrupts!();
+            interrupts::check();
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use crate::broker::inspect::idle::{self, ANY_TIME, Candidates};
 use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange};
 use crate::broker::storage::survey::Survey;
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::Queue;
 use crate::tables::subscription::{self, Subscription};
@@ -64,7 +64,7 @@ impl GroupLag {
         let mut open: Vec<_> =
             LAG_BANDS.map(|band| (band, idle::with_oldest_in(survey, times_of(band, now)))).collect();
         while open.len() > 1 {
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             open.retain_mut(|(band, summaries)| {
                 let has_more = summaries.next().is_some();
                 lag.distribution[*band] += i64::from(has_more);
@@ -101,7 +101,7 @@ pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Re
     survey.also_visit(listed);
     let mut lags = of_idle(&survey, groups, now);
     for partition in survey.active() {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let stored = &mut StoredRange::read(tables, partition.pid);
         for lag in &mut lags {
             let progress = match &lag.group {

@@ -3,7 +3,7 @@
 use crate::broker::inspect::idle;
 use crate::broker::position::progress::{GroupProgress, StoredRange};
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::delivery_hint::{self, BLOCKED};
 use crate::tables::partition::{self, Partition};
@@ -43,7 +43,7 @@ fn is_in_any(
     partitions: impl Iterator<Item = Partition>,
 ) -> Result<bool> {
     for partition in partitions {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let stored = StoredRange::read(tables, partition.pid);
         let progress = GroupProgress::read(tables, queue, group, &partition, &stored, clock::now())?;
         if progress.is_some_and(|progress| progress.pending + progress.processing > 0 && !progress.due.is_blocked) {

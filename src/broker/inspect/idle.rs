@@ -1,6 +1,7 @@
 //! Chooses the partitions that a count or a list must read. Their summaries answer for all others.
 
 use crate::broker::storage::survey::Survey;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::partition;
 use crate::tables::partition_summary::Summary;
@@ -107,7 +108,7 @@ impl Candidates<'_> {
     }
 
     fn has_prefix(&self, pid: i64) -> bool {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         self.prefix.is_empty()
             || partition::by_pid(self.tables, pid).is_some_and(|partition| partition.name.starts_with(self.prefix))
     }

@@ -10,7 +10,7 @@ use crate::broker::rights;
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message;
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::job_value::{self, JobValue, Kind};
 use crate::tables::kept_outcome::{self, KeptOutcome};
@@ -74,7 +74,7 @@ impl<'a> Database<'a> {
     }
 
     fn visit(&self, message: &Subject) -> Job {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         self.visited.borrow_mut().insert((message.queue.clone(), message.group.clone()));
         Job::new(self.tenant, &message.queue, message.message_id, message.group.as_deref())
     }

@@ -5,7 +5,7 @@ use crate::broker::position;
 use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange};
 use crate::broker::storage::survey::Survey;
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
@@ -155,7 +155,7 @@ impl<'t> PartitionList<'t> {
         let mut first: BinaryHeap<(i64, i64)> = BinaryHeap::new();
         let survey = self.survey(sort, prefix, max_rows);
         for partition in survey.active() {
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             if !partition.name.starts_with(prefix) {
                 continue;
             }

@@ -3,7 +3,7 @@
 use crate::broker::position::progress::Progress;
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::broker::storage::delivery_hints;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::partition::{self, Partition};
@@ -133,7 +133,7 @@ impl Page<'_> {
             let groups = subscription::one_per_name(tables, queue.qid).into_iter();
             for group in groups.filter(|group| self.group.is_none_or(|name| name == group.name)).map(Rc::new) {
                 for partition in self.partitions(tables, &group).into_iter().map(Rc::new) {
-                    pgrx::check_for_interrupts!();
+                    interrupts::check();
                     let consumer = Consumer { tables, queue, partition: &partition, group: &group };
                     found.extend(self.spans_of(&consumer).into_iter().map(|span| {
                         let is_ordered = span.delivery.tid.is_none() && !consumer.may_share();

@@ -6,7 +6,7 @@ use crate::broker::outcomes::lookout::Lookouts;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
@@ -97,7 +97,7 @@ pub fn record_paces() {
                 group_pace::record(group.gid, depth.settled);
             }
         }
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 

@@ -7,7 +7,7 @@ use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::error::Result;
 use crate::pg::calls::spi;
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::rows::table_shape;
@@ -132,7 +132,7 @@ fn check_segments(
 }
 
 fn check_segment(segment: &Stored, opener: &Opener, report: &mut dyn FnMut(Option<i64>, String)) {
-    pgrx::check_for_interrupts!();
+    interrupts::check();
     let base = Some(segment.base);
     let opened = segment.open().and_then(|opened| {
         opened.segment().verify().map_err(|e| segment.damaged(&e.to_string(), e.kind()))?;

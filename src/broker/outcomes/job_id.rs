@@ -4,6 +4,7 @@
 use super::lookout::Lookout;
 use crate::broker::rights;
 use crate::error::Result;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::message_fate::{self, Event};
 use crate::tables::subscription::{self, QUEUE_MODE};
@@ -119,6 +120,6 @@ pub fn resolve<T>(
             Some(successor) => job = successor,
             None => return Ok(answer),
         }
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }

@@ -4,6 +4,7 @@ use super::judge::{Judge, Place};
 use super::lookout::{Lookout, places};
 use crate::broker::position::Consumer;
 use crate::error::Result;
+use crate::pg::process::interrupts;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::rows::table::Tables;
 use crate::tables::flow_member::{self, Kind};
@@ -77,7 +78,7 @@ pub fn before_rewind(reader: &Consumer<'_>, mut after: i64) {
         after = memory
             .run(|| keep_results_of_segment(&Consumer { tables: &Tables::default(), ..*reader }, first))
             .unwrap_or(first);
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 
@@ -116,6 +117,6 @@ fn each_ended(queue: &Queue, group: &str, visit: impl Fn(&Consumer<'_>, u128, i6
             }
             next
         });
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }

@@ -1,6 +1,7 @@
 //! Remembers the recent runs of each schedule, and tells how they have ended.
 
 use super::lookout::Lookout;
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::cron::Key;
 use crate::tables::message_fate::{self, Event};
@@ -55,7 +56,7 @@ pub fn stage(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Op
     {
         (queue, message_id) = (to_queue, as_message);
         stage = stored(&queue, message_id).unwrap_or(Outcome::Settled.into());
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
     Some(stage)
 }

@@ -3,6 +3,7 @@
 use super::kept;
 use super::lookout::{Lookout, places};
 use crate::broker::position;
+use crate::pg::process::interrupts;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
@@ -112,6 +113,6 @@ fn keep(queue: &Queue, is_wanted: fn(&Watched) -> bool, if_unfinished: Option<Ou
             }
             next
         });
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }

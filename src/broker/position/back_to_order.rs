@@ -4,6 +4,7 @@ use super::Consumer;
 use super::ordered::HeldCursor;
 use super::parallel::HeldReceived;
 use crate::pg::commit::advisory_lock::{Guard, Resource, lock};
+use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
@@ -21,7 +22,7 @@ pub(super) fn convert_for_pop(consumer: &Consumer<'_>, held: &HeldReceived<'_>) 
 /// The caller has called [`super::parallel::exclude_first_pops`].
 pub fn convert_all(tables: &Tables, queue: &Queue, group: &Subscription, pids: Vec<i64>) -> bool {
     pids.into_iter().filter(|&pid| parallel_cursor::newest(tables, group.gid, pid).is_some()).all(|pid| {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let Some(partition) = &partition::by_pid(tables, pid) else { return !partition::is_known(tables, pid) };
         let consumer = &Consumer { tables, queue, partition, group };
         consumer.may_share()

@@ -5,6 +5,7 @@ use crate::broker::produce::append::{self, Preparation};
 use crate::broker::produce::message::{Push, UniqueUntil};
 use crate::broker::produce::push_log::{self, MEMORY_BYTES, PushLog};
 use crate::error::Result;
+use crate::pg::process::interrupts;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::sorter::Sorter;
@@ -56,7 +57,7 @@ fn add_runs(with_log: WithLog<'_>, &Range { start, end }: &Range<u64>, runs: &mu
     let (mut buffer, mut destination, mut next_destination, mut run) =
         (Vec::new(), Vec::new(), Vec::new(), start..start);
     while run.end < end {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         with_log(&mut |log| {
             let (push, next) = log.outline(run.end, &mut buffer);
             holds_pops_back |= push.unique_until == Some(UniqueUntil::Started);

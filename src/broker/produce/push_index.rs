@@ -2,6 +2,7 @@
 
 use crate::broker::produce::message::Push;
 use crate::broker::produce::push_log::PushLog;
+use crate::pg::process::interrupts;
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -36,7 +37,7 @@ impl PushIndex {
         let (mut position, mut buffer) = (self.runs.last().map_or(0, |run| run.positions.end), Vec::new());
         let known = self.runs.len();
         while position < log.end() {
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             let (push, next) = log.outline(position, &mut buffer);
             let (id, destination) = (push.id.unwrap_or_default(), destination_of(&push));
             match self.runs[known..].last_mut() {

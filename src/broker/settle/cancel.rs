@@ -13,7 +13,7 @@ use crate::broker::rights::{self, Right};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::settings;
@@ -158,7 +158,7 @@ fn settle(consumer: &Consumer<'_>, offset: i64) -> Result<CancelResult> {
                 false => "Set the queue's option parallel to \"all\", if its messages need no order.",
             }));
         }
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 

@@ -9,7 +9,7 @@ use crate::broker::position::progress::State;
 use crate::broker::position::{self, Consumer, ConsumerRows};
 use crate::broker::storage::{delivery_hints, original};
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::delivery::Delivery;
 use crate::tables::substitute::Substitute;
@@ -49,7 +49,7 @@ fn file_range(
     let followers = cursor.as_ref().map_or(Followers::GoOn, |_| consumer.followers_of_dead_letter());
     let mut blocking = Vec::new();
     for offset in range.first..=range.last {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         if let Some(found) = span.message(offset)?
             && let State::Unsettled(delivery) = consumer.delivery_state_of(offset)
             && unfiled.remove(&original::of(consumer.queue.tenant, &found.frame.as_frame(), found.stored_at).message_id)

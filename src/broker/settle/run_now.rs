@@ -8,7 +8,7 @@ use crate::broker::position::{Consumer, Position};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
@@ -126,7 +126,7 @@ fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {
         if has_ended {
             return Outcome::Due;
         }
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 

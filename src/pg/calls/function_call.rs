@@ -5,8 +5,8 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::Arguments;
 use crate::pg::commit::{transaction, turn};
 use crate::pg::process::error::raise;
-use crate::pg::process::extension_version;
 use crate::pg::process::memory_context::TemporaryContext;
+use crate::pg::process::{extension_version, interrupts};
 use crate::pg::values::datum::{RowBuffer, Value};
 use pgrx::pg_sys::{self, Datum};
 
@@ -190,7 +190,7 @@ pub struct Rows {
 impl Rows {
     /// Adds a row to the SQL function's result, and frees the memory that was needed to build the row.
     pub fn put(&mut self, values: &[Value<'_>]) {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         // SAFETY: the tuple store and its descriptor live until the SQL function returns, and the store copies the
         // values.
         self.row_memory.run(|| unsafe {

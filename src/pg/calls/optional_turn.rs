@@ -6,7 +6,7 @@
 
 use crate::pg::calls::spi;
 use crate::pg::commit::advisory_lock::{Guard, QUEEN_LOCK_CLASS, Resource};
-use crate::pg::process::latch;
+use crate::pg::process::{interrupts, latch};
 use crate::pg::shared::bell::Wait;
 use crate::pg::values::row::IfLocked;
 use pgrx::PgSqlErrorCode;
@@ -70,7 +70,7 @@ impl OptionalTurn<'_> {
             }
             let pause_ms = if place < FRONT_PLACES { FRONT_PAUSE_MS } else { OTHERS_PAUSE_MS };
             latch::wait_as_for_lock(pause_ms);
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             slept_ms += pause_ms;
         }
     }

@@ -18,6 +18,7 @@ struct AsOwner {
 }
 
 impl AsOwner {
+    #[inline(never)]
     fn enter() -> AsOwner {
         // SAFETY: the previous user and `search_path` are restored by `AsOwner::drop`, or by PostgreSQL after an error.
         unsafe {
@@ -41,6 +42,7 @@ impl AsOwner {
 }
 
 /// Changes a setting until the current [`AsOwner`] is dropped.
+#[inline(never)]
 fn set_for_call(name: &CStr, value: &CStr) {
     let (context, source) = (pg_sys::GucContext::PGC_USERSET, pg_sys::GucSource::PGC_S_SESSION);
     let action = pg_sys::GucAction::GUC_ACTION_SAVE;
@@ -49,6 +51,7 @@ fn set_for_call(name: &CStr, value: &CStr) {
 }
 
 impl Drop for AsOwner {
+    #[inline(never)]
     fn drop(&mut self) {
         // After an error, PostgreSQL's rollback restores the session's previous user and `search_path`.
         if !std::thread::panicking() {
@@ -227,7 +230,14 @@ pub fn read_time(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<i64>> {
 /// Converts each row of a query result with the closure `read`, and then frees the row's memory, which PostgreSQL would
 /// otherwise keep until the transaction ends. A converted row must not point into PostgreSQL's memory.
 fn read_rows<T>(rows: SpiTupleTable<'_>, mut read: impl FnMut(&SpiHeapTupleData<'_>) -> Result<T>) -> Result<Vec<T>> {
+    let mut converted = Vec::new();
+    for_each_row(rows, &mut |row| read(row).map(|value| converted.push(value)))?;
+    Ok(converted)
+}
+
+#[inline(never)]
+fn for_each_row(mut rows: SpiTupleTable<'_>, visit: &mut dyn FnMut(&SpiHeapTupleData<'_>) -> Result<()>) -> Result<()> {
     // Use two nested memory contexts, because pgrx copies values into the parent of the current memory context.
     let above = TemporaryContext::new();
-    rows.map(|row| above.run(|| TemporaryContext::new().run(|| read(&row)))).collect()
+    rows.try_for_each(|row| above.run(|| TemporaryContext::new().run(|| visit(&row))))
 }

@@ -1,6 +1,7 @@
 //! Starts and runs PostgreSQL background workers.
 #![allow(unsafe_code)]
 
+use crate::pg::process::interrupts;
 use crate::pg::process::latch::wait_latch;
 use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BackgroundWorkerStatus, DynamicBackgroundWorker};
 use pgrx::pg_sys::{self, Datum, Oid};
@@ -142,7 +143,7 @@ pub fn has_prepared_transactions() -> bool {
 /// Sleeps until the time is up or the process is woken. Obeys a cancel and a termination.
 pub fn sleep(wait: Duration) {
     wait_latch(i64::try_from(wait.as_millis()).unwrap_or(i64::MAX).max(1));
-    pgrx::check_for_interrupts!();
+    interrupts::check();
 }
 
 /// Returns every database that accepts connections, except templates. Can be called in a process without a database

@@ -7,6 +7,7 @@ use pgrx::pg_sys;
 pub struct TemporaryContext(pg_sys::MemoryContext);
 
 impl TemporaryContext {
+    #[inline(never)]
     pub fn new() -> TemporaryContext {
         // SAFETY: `drop` deletes the new memory context. If an error prevents the call of `drop`, PostgreSQL deletes
         // the new memory context together with its parent.
@@ -31,13 +32,20 @@ impl TemporaryContext {
             pg_sys::CurrentMemoryContext = self.0;
             let result = work();
             pg_sys::CurrentMemoryContext = caller;
-            pg_sys::MemoryContextReset(self.0);
+            self.reset();
             result
         }
+    }
+
+    #[inline(never)]
+    fn reset(&self) {
+        // SAFETY: the memory context exists until this value is dropped.
+        unsafe { pg_sys::MemoryContextReset(self.0) };
     }
 }
 
 impl Drop for TemporaryContext {
+    #[inline(never)]
     fn drop(&mut self) {
         if !std::thread::panicking() {
             // SAFETY: `TemporaryContext::new` has created the memory context, and only `drop()` deletes it.

@@ -7,6 +7,7 @@ pub mod database;
 pub mod error;
 pub mod extension_version;
 pub mod guc;
+pub mod interrupts;
 pub(super) mod latch;
 pub mod lock_timeout;
 pub mod memory_context;

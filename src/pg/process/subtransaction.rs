@@ -30,6 +30,16 @@ impl Failure<crate::error::Error> {
 /// Runs a closure in a subtransaction, which is rolled back if the closure fails. If the user cancels the query, rolls
 /// back the subtransaction, and raises the cancellation error again, so that the whole query ends.
 pub fn attempt<T, E>(work: impl FnOnce() -> Result<T, E>) -> Result<T, Failure<E>> {
+    let mut returned = None;
+    match (attempt_boxed(Box::new(|| returned.insert(work()).as_ref().map(drop).map_err(drop))), returned) {
+        (Err(Failure::Raised { sqlstate, message, cause }), _) => Err(Failure::Raised { sqlstate, message, cause }),
+        (_, Some(returned)) => returned.map_err(Failure::Returned),
+        (_, None) => unreachable!("the work has neither returned nor raised an error"),
+    }
+}
+
+#[inline(never)]
+fn attempt_boxed(work: Box<dyn FnOnce() -> Result<(), ()> + '_>) -> Result<(), Failure<()>> {
     // SAFETY: every code path ends the subtransaction and restores the caller's memory context and resource owner, as
     // PL/pgSQL does around an exception block.
     unsafe {

@@ -3,7 +3,7 @@
 
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::scan_state::ScanState;
 use crate::pg::rows::table::Table;
 use crate::pg::values::datum::Value;
@@ -253,7 +253,7 @@ impl<'t> Scan<'t> {
             loop {
                 // Check for interrupts, as PostgreSQL's executor does for each row, so that users can cancel long
                 // scans.
-                pgrx::check_for_interrupts!();
+                interrupts::check();
                 if !pg_sys::index_getnext_slot(state.desc, direction, state.slot) {
                     return None;
                 }

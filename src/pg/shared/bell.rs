@@ -6,7 +6,7 @@
 //! joins PostgreSQL's queue, which is fair, shows in `pg_locks`, and finds deadlocks.
 
 use crate::pg::process::latch::{self, backends, my_slot, set_latch, wait_latch};
-use crate::pg::process::{clock, lock_timeout};
+use crate::pg::process::{clock, interrupts, lock_timeout};
 use crate::pg::shared::area::{self, Shared};
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
@@ -207,7 +207,7 @@ impl Wait {
 
     /// Runs `lock`, which waits in PostgreSQL's queue.
     pub fn queue<T>(&self, lock: impl FnOnce() -> T) -> T {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         match self.left_ms() {
             Some(left) => lock_timeout::with_lock_timeout(Duration::from_millis(left.max(1) as u64), lock),
             None => lock(),

@@ -18,8 +18,8 @@
 //! half-written and overwritten entries. Commits write nothing to the log of changed queues until the first session has
 //! started to read it.
 
-use crate::pg::process::database;
 use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
+use crate::pg::process::{database, interrupts};
 use crate::pg::shared::area::Shared;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
@@ -181,7 +181,7 @@ impl LogOffset {
                 }
                 wait_ms -= 1;
                 wait_latch(1);
-                pgrx::check_for_interrupts!();
+                interrupts::check();
                 continue;
             }
             if of == database {
@@ -207,7 +207,7 @@ impl LogOffset {
     pub fn sleep(&self, timeout_ms: i64) {
         let (Some(s), Some((_, number)), Some(_)) = (LOG.get(0), self.0, flag()) else {
             wait_latch(timeout_ms.clamp(1, POLL_MS));
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             return;
         };
         // Register as a sleeping reader before checking for new entries, so that no wake-up is lost.
@@ -218,7 +218,7 @@ impl LogOffset {
         // Unregister this reader before checking for interrupts, because an interrupt may end the process without
         // running destructors.
         drop(sleeping);
-        pgrx::check_for_interrupts!();
+        interrupts::check();
     }
 }
 

@@ -5,8 +5,8 @@
 //! shared memory, a waiting consumer checks for messages every 50 ms.
 #![allow(unsafe_code)]
 
-use crate::pg::process::database;
 use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
+use crate::pg::process::{database, interrupts};
 use crate::pg::shared::area::{self, Shared};
 use pgrx::pg_sys;
 use std::sync::Once;
@@ -246,7 +246,7 @@ impl Waiter {
                 }
             }
             wait_latch(left);
-            pgrx::check_for_interrupts!();
+            interrupts::check();
         }
     }
 
@@ -281,7 +281,7 @@ impl Waiter {
         let (end, mut pause_ms) = (end.min(crate::pg::process::clock::steady() + MAX_SLEEP_MS * 1000), HEAD_START_MS);
         while crate::pg::process::clock::steady() + pause_ms * 1000 <= end && self.is_spare() {
             wait_latch(pause_ms);
-            pgrx::check_for_interrupts!();
+            interrupts::check();
             if ENTRIES.all()[my_slot()].consumers.load(SeqCst) & FLAGS != 0 {
                 self.sleep(STREAM_GAP_MS);
                 return;
@@ -330,7 +330,7 @@ impl Waiter {
                 return;
             }
             wait_latch(left);
-            pgrx::check_for_interrupts!();
+            interrupts::check();
         }
     }
 

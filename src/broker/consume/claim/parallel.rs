@@ -8,7 +8,7 @@ use crate::broker::settle::last_lease::{self, LeasedFrom};
 use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
 use crate::error::{Error, ErrorKind, Result};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery, Due};
@@ -44,7 +44,7 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
     let mut delivered = if is_new_first { pop.deliver_new() } else { Ok(()) };
     let mut reads_on = delivered.is_ok() && pop.deliver_due(due);
     while reads_on {
-        pgrx::check_for_interrupts!();
+        interrupts::check();
         let due = pop.find_due();
         reads_on = pop.deliver_due(due);
     }

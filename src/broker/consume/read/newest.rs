@@ -4,6 +4,7 @@ use super::{Budget, Deliverable, Messages, Offsets, Reader};
 use crate::broker::storage::original;
 use crate::broker::storage::segment_cache::{self, ClaimedSegment};
 use crate::error::Result;
+use crate::pg::process::interrupts;
 use crate::tables::overlap::{self, Gap};
 use crate::tables::segment::{self, Head};
 use crate::tables::stored_time;
@@ -51,7 +52,7 @@ impl Reader<'_> {
             }
             last = stored.end().min(last - 1);
             segment = segment_cache::single(&stored, last)?;
-            pgrx::check_for_interrupts!();
+            interrupts::check();
         }
         // The skipped segments are not read.
         budget.has_met_overlap = true;

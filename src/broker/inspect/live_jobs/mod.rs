@@ -8,7 +8,7 @@ use super::received::{self, Span};
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::broker::storage::encryption::Opener;
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
@@ -104,7 +104,7 @@ impl<'a> Search<'a> {
             groups.dedup_by_key(|group| group.gid);
             let from = if queue.qid == qid { pid } else { 0 };
             for partition in self.partitions(queue, &groups, includes_unread, from) {
-                pgrx::check_for_interrupts!();
+                interrupts::check();
                 let of_group = |group| {
                     let consumer = Consumer { tables, queue, partition: &partition, group };
                     let progress = consumer.progress(clock::now());
@@ -158,7 +158,7 @@ impl<'a> Search<'a> {
             let holder = segment::at_or_before(self.tables, pid, next).filter(|head| head.end >= next);
             jumps = false;
             segment::walk_all(self.tables, pid, holder.map_or(next, |head| head.base), |head, load| {
-                pgrx::check_for_interrupts!();
+                interrupts::check();
                 let inside = &spans[..spans.partition_point(|span| span.delivery.first <= head.end)];
                 let is_in_time = self.filter.times.contains(&head.created_at);
                 let is_read = is_in_time && !inside.is_empty() && (self.is_list || self.filter.reads_content());

@@ -6,7 +6,7 @@ use crate::broker::position::parallel::HeldReceived;
 use crate::broker::settle::cancel::MAX_EARLIER_ROWS;
 use crate::broker::settle::parallel;
 use crate::broker::storage::delivery_hints;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, interrupts};
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::outcome;
@@ -81,7 +81,7 @@ pub(super) fn end_pauses(consumer: &Consumer<'_>, offsets: &[i64]) -> usize {
 /// Stores a delivery without the offsets, and returns those that it had. Leaves one that is locked. The caller writes one
 /// hint for all rests that are due.
 fn take_out<'o>(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &'o [i64]) -> &'o [i64] {
-    pgrx::check_for_interrupts!();
+    interrupts::check();
     let (tables, inside) = (consumer.tables, between(offsets, delivery.first, delivery.last));
     if (inside.is_empty() && delivery.tid.is_some()) || delivery::lock(tables, delivery, IfLocked::Skip) != Lock::Held {
         return &[];
