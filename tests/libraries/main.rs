@@ -102,7 +102,7 @@ impl Build {
 
     fn work_with_newest_defaults(&self) -> Result<(), Failed> {
         let database = shared_cluster().fresh_database_blocking();
-        shared_cluster().psql(&database, "SELECT queen.use_defaults('0.5')");
+        shared_cluster().psql(&database, "SELECT queen.use_defaults('0.6')");
         self.run("enqueue", &database)?;
         self.run("work", &database)
     }

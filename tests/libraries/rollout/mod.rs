@@ -1,4 +1,4 @@
-//! A rollout and its rollback, with subscribers of 0.4.0 beside today's. The new code adds a type, raises the rate, and
+//! A rollout and its rollback, with subscribers of a release beside today's. The new code adds a type, raises the rate, and
 //! gives up the order.
 
 use crate::{TESTS, url};
@@ -11,12 +11,16 @@ use std::process::{Child, Command};
 use std::time::Instant;
 
 pub fn trials() -> impl Iterator<Item = Trial> {
-    let cases = [
-        ("from_0.4.0_to_our_library", "0.4.0", CURRENT, "TERM"),
-        ("from_our_library_to_0.4.0", CURRENT, "0.4.0", "TERM"),
-        ("with_a_killed_canary", "0.4.0", CURRENT, "KILL"),
-    ];
-    cases.into_iter().map(|(name, old, new, signal)| {
+    // `subscriber.py` is written for the library of 0.4.0.
+    let releases = crate::releases().into_iter().filter(|release| !["0.2.0", "0.3.0"].contains(release));
+    let cases = releases.flat_map(|release| {
+        [
+            (format!("from_{release}_to_our_library"), release, CURRENT, "TERM"),
+            (format!("from_our_library_to_{release}"), CURRENT, release, "TERM"),
+            (format!("with_a_killed_canary_beside_{release}"), release, CURRENT, "KILL"),
+        ]
+    });
+    cases.map(|(name, old, new, signal)| {
         Trial::test(format!("rollout::{name}_the_group_follows_and_no_event_is_ignored"), move || {
             let source = Path::new(TESTS).join("libraries/rollout/subscriber.py");
             let [old, new] = [old, new].map(|release| Program::build(&source, release));
