@@ -122,8 +122,8 @@ lint-layers:
 	$(CARGO) xtask layers
 # Each command has the profile with which the tests build its crates, so that macros and bindings are compiled only once.
 lint-clippy: prerequisites
-	$(CARGO) clippy -p queen $(PG_FEATURES) --profile quick --locked -- -D warnings
 	$(CARGO) clippy --workspace --exclude queen --all-targets --locked --keep-going -- -D warnings
+	$(CARGO) clippy -p queen $(PG_FEATURES) --profile quick --locked -- -D warnings
 
 fmt: ## format the code in Rust and Python, and write the install script and the reference
 	$(CARGO) fmt --all
@@ -195,6 +195,11 @@ install: prerequisites ## build the extension, and install it into PostgreSQL; w
 	$(CARGO) xtask install "$(PG_CONFIG)" release
 	@echo "To build the sidecar, queen's HTTP server, run: cargo build --release -p queen-sidecar"
 
+# Builds the extension for the tests, and does not install it.
+.PHONY: build-quick
+build-quick:
+	$(CARGO) build --lib -p queen $(PG_FEATURES) --profile quick
+
 package: prerequisites ## pack the extension and the sidecar as .tar.gz and .deb in target/package/
 	$(CARGO) xtask package "$(PG_CONFIG)"
 
@@ -206,7 +211,7 @@ prerequisites:
 
 test-prerequisites:
 	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool nginx dpkg-dev
-	@$(MAKE) --silent console-packages python-packages typescript-packages import-packages
+	@$(MAKE) --silent --jobs=2 python-packages console-packages typescript-packages import-packages
 
 long-prerequisites: test-prerequisites assert-prerequisites
 	@scripts/prerequisites.sh patroni

@@ -9,19 +9,12 @@ hint_after_failure="If only generated or expected files are out of date, 'make e
 
 # shellcheck disable=SC2317 # `step` calls it
 run_list_tests() {
-    local filters filter names
+    local filters
     mapfile -t filters < <(listed_tests tests/check.txt "$1")
-    names=$(run_layer "$pg_config" "$1" --list) || return
-    for filter in "${filters[@]}"; do
-        if [[ $names != *"$filter"* ]]; then
-            echo "FAILED: the layer $1 has no test \"$filter\": correct its line in tests/check.txt"
-            return 1
-        fi
-    done
     run_layer "$pg_config" "$1" "${filters[@]}"
 }
 
-mapfile -t list_layers < <(awk '/^[a-z]/ && !seen[$1]++ { print $1 }' tests/check.txt)
+mapfile -t list_layers < <(listed_layers tests/check.txt)
 
 step "lint: formatting, scripts, dependencies, console" make --silent --keep-going lint-quick
 step "lint: generated files, layers" make --silent --keep-going lint-schema lint-layers
@@ -31,6 +24,9 @@ required_step "build and install the extension ($profile)" "$cargo" xtask instal
 required_step "build the sidecar and the tests to check" build_layers sql security "${list_layers[@]}"
 step "lint: clippy" make --silent lint-clippy PG_CONFIG="$pg_config"
 step "unit tests" run_unit_tests
+step "unit tests of queen-jobs" run_unit_tests_of_jobs
+step "names in check.txt" check_listed_tests tests/check.txt
 for layer in sql security; do step "layer $layer" run_layer "$pg_config" "$layer"; done
 for layer in "${list_layers[@]}"; do step "lists of the layer $layer" run_list_tests "$layer"; done
+fill_cache
 finish_steps

@@ -2,6 +2,7 @@
 # Runs named steps, goes on after a failed one, and lists their times at the end. Source it, call `step` for each step,
 # and end with `finish_steps`. The steps of scripts that a script starts appear in its list.
 # QUEEN_STEP_LIMIT   the time after which a step is ended, such as 90s or 2h (default: 30m, and 4h with QUEEN_LONG=1)
+# QUEEN_BUDGETS      a file such as .ci/budgets.txt, whose times the list shows beside the real ones
 
 failed_steps=0
 owns_step_list=no
@@ -71,14 +72,31 @@ required_step() {
 # Runs a command that has steps of its own.
 nested_steps() { "$@" || failed_steps=$((failed_steps + 1)); }
 
+print_steps() {
+    if [ -z "${QUEEN_BUDGETS:-}" ]; then
+        printf '\nmin:ss  result  step\n'
+        cat "$QUEEN_STEP_LIST"
+        return
+    fi
+    printf '\nmin:ss  budget  result  step\n'
+    awk '
+        function seconds(time, parts) { split(time, parts, ":"); return 60 * parts[1] + parts[2] }
+        function take_word(word) { word = $1; sub(/^ *[^ ]+ +/, ""); return word }
+        FILENAME == ARGV[1] { if (/^ *[0-9]/) { time = take_word(); budgets[$0] = time }; next }
+        {
+            time = take_word(); result = take_word(); budget = ($0 in budgets) ? budgets[$0] : "none"
+            is_over = budget != "none" && seconds(time) > seconds(budget)
+            printf "%6s  %6s  %-6s  %s%s\n", time, budget, result, $0, is_over ? "  (over budget)" : ""
+        }' "$QUEEN_BUDGETS" "$QUEEN_STEP_LIST"
+}
+
 # Exits, with status 1 if a step has failed. Then it also prints the variable `hint_after_failure`.
 finish_steps() {
     local result=ok
     if [ $failed_steps != 0 ]; then result=FAILED; fi
     if [ $owns_step_list = yes ]; then
-        printf '\nmin:ss  result  step\n'
-        cat "$QUEEN_STEP_LIST"
-        printf '%s  %-6s  in all\n' "$(minutes_and_seconds $SECONDS)" $result
+        printf '%s  %-6s  in all\n' "$(minutes_and_seconds $SECONDS)" $result >>"$QUEEN_STEP_LIST"
+        print_steps
         rm "$QUEEN_STEP_LIST"
     fi
     if [ $failed_steps != 0 ] && [ -n "${hint_after_failure:-}" ]; then echo "$hint_after_failure"; fi

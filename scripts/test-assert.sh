@@ -3,7 +3,7 @@
 # PostgreSQL's functions expect, and that it releases them.
 #   test-assert.sh [LAYER...]
 #   test-assert.sh --build-only
-# PostgreSQL is built once from Debian's source package, into target/postgresql-MAJOR-assert/.
+# PostgreSQL is built once from Debian's source package, into the folder that `.ci/cache.sh folder` prints.
 # test-layers.sh lists the variables.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,8 +12,6 @@ source scripts/missing.sh
 source scripts/test-layers.sh
 
 major=$("$pg_config" --version | sed 's/[^0-9]*\([0-9]*\).*/\1/')
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-built=$target/postgresql-$major-assert
 layers=("$@")
 if [ ${#layers[@]} = 0 ]; then layers=("${assertion_layers[@]}"); fi
 
@@ -33,8 +31,11 @@ build() {
     done
 }
 
+folder=$(.ci/cache.sh folder)
+built=$folder/postgresql-$major-assert-$(declare -f build | sha256sum | cut -c 1-8)
+
 # Wait for a build that another process has begun.
-mkdir -p "$target"
+mkdir -p "$folder"
 exec 8>"$built.lock"
 flock 8
 if [ ! -e "$built" ]; then

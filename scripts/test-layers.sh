@@ -51,8 +51,45 @@ debian_package=a_debian_package_has_its_licences
 # run_unit_tests [FILTER...]
 run_unit_tests() { "$cargo" test --no-fail-fast "${main_packages[@]}" --lib --bins -- --skip $debian_package "$@"; }
 
+# Cargo can select these only by their package, which would change the features. So this starts their program itself.
+run_unit_tests_of_jobs() {
+    local program
+    program=$("$cargo" test "${packages[@]}" --lib --no-run --message-format=json-render-diagnostics |
+        sed -nE 's|.*"executable":"([^"]*/queen_jobs-[0-9a-f]+)".*|\1|p') && (cd crates/queen-jobs && "$program")
+}
+
+# Leaves the compiled dependencies for CI, if they add to what it has.
+fill_cache() { .ci/cache.sh save || echo "the cache was not saved"; }
+
 # listed_tests FILE LAYER: prints the parts of names that a file such as tests/long.txt has for this layer.
-listed_tests() { sed -nE "s/^$2 +//p" "$1"; }
+listed_tests() { sed -nE "s/^$2 +//p" "$1" | sed -E 's/(.*)\{(.*),(.*)\}(.*)/\1\2\4\n\1\3\4/'; }
+
+# listed_layers FILE
+listed_layers() { awk '/^[a-z]/ && !seen[$1]++ { print $1 }' "$1"; }
+
+# names_of_tests LAYER
+names_of_tests() {
+    if [ "$1" = libraries ]; then
+        grep -oE 'def test_\w+' clients/python/tests/test_*.py | sed -E 's|.*/(.*)\.py:def |python_package::\1::|'
+    fi
+    "$cargo" test --quiet "${packages[@]}" --test "$1" -- --list
+}
+
+# check_listed_tests FILE...: fails if a line matches no test.
+check_listed_tests() {
+    local file layer names part status=0
+    for file in "$@"; do
+        for layer in $(listed_layers "$file"); do
+            names=$(names_of_tests "$layer") || return
+            while read -r part; do
+                if [[ $names == *"$part"* ]]; then continue; fi
+                echo "FAILED: the layer $layer has no test \"$part\": correct its line in $file"
+                status=1
+            done < <(listed_tests "$file" "$layer")
+        done
+    done
+    return $status
+}
 
 # run_layer SERVER_PG_CONFIG LAYER [ARGUMENT_OF_THE_TEST_PROGRAM...]
 # QUEEN_TEST_FILTER selects tests by a part of their name.
@@ -60,6 +97,8 @@ run_layer() {
     local name options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1")
     case $2 in
     performance) options+=(--test-threads=1) environment+=(QUEEN_CLUSTER_GB=16) ;;
+    # One more thread fills the time in which a test waits for its server.
+    semantics) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) + 1))}") ;;
     # Most of these tests wait for a process or a timeout.
     durability | failover | http | libraries) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
     esac

@@ -23,8 +23,8 @@ for major in "${majors[@]}"; do
         exit 2
     fi
 done
-# The extension is built with the headers in $builds-MAJOR.
-builds=$(realpath -m "${CARGO_TARGET_DIR:-target}")/postgresql
+# The extension is built with the headers in $builds-MAJOR. With another path in each checkout, cargo would compile pgrx again.
+builds=$(.ci/cache.sh folder)/postgresql
 
 if [ $compile_only = yes ]; then
     for major in "${majors[@]}"; do

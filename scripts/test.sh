@@ -21,11 +21,15 @@ if ! is_among "$assertions" no instead also; then
 fi
 
 main_routes=(push:: pop:: ack:: dead_letters::)
-# Each of these uses one core at most, and measures no time, so they run beside the others.
-side_layers=(console performance)
+# These mostly wait, or use one core, so they run beside the others.
+side_layers=(console performance shards failover jobs)
+# These start many processes that have deadlines, so nothing runs beside them.
+lone_layers=(workers libraries)
+if [ "${QUEEN_LONG:-}" = 1 ]; then side_layers=(console performance); fi
 other_layers=()
 for layer in "${all_layers[@]}"; do
-    if ! is_among "$layer" "${short_layers[@]}" "${side_layers[@]}" http; then other_layers+=("$layer"); fi
+    if is_among "$layer" "${short_layers[@]}" "${side_layers[@]}" "${lone_layers[@]}" http; then continue; fi
+    other_layers+=("$layer")
 done
 
 run_layers() {
@@ -63,11 +67,12 @@ run_rest() {
     side_job=$!
     set +m
     trap 'kill -- -$side_job 2>/dev/null; exit 130' INT TERM
+    step "names in long.txt and check.txt" check_listed_tests tests/{long,check}.txt
     step "unit tests of the console" npm --prefix sidecar/console test
     step "monitoring, packages and scripts" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio \
         tests/{monitoring,packages,scripts}
     step "Debian's package" "$cargo" test "${packages[@]}" --bins $debian_package
-    step "unit tests of queen-jobs" "$cargo" test "${packages[@]}" --lib
+    step "unit tests of queen-jobs" run_unit_tests_of_jobs
     step "tests of the crates" "$cargo" test --no-fail-fast "${packages[@]}" "${crate_tests[@]}"
     step "examples in Rust's documentation" "$cargo" test --no-fail-fast "${packages[@]}" --doc
     run_layers "${other_layers[@]}"
@@ -86,6 +91,7 @@ run_rest() {
     nested_steps wait $side_job
     trap - INT TERM
     cat target/test-side.log
+    run_layers "${lone_layers[@]}"
 }
 
 run() {
@@ -93,6 +99,7 @@ run() {
     required_step "build and install the extension ($profile)" "$cargo" xtask install "$pg_config" "$profile"
     if [ "$part" != rest ]; then run_short; fi
     if [ "$part" != short ]; then run_rest; fi
+    fill_cache
     finish_steps
 }
 
@@ -113,7 +120,7 @@ awk '
     END { printf "\n%d tests passed, %d failed, %d ignored.\n", passed, failed, ignored; exit again }
 ' <<<"$(<"$log")" | tee -a "$log" || status=1
 if [ "$part" = short ]; then
-    echo "Left out: the layers ${other_layers[*]} ${side_layers[*]};"
-    echo "the other routes, unusual defaults, the crates' own test programs, monitoring and packages. 'make test-all' runs them, too."
+    echo "Left out: the layers ${other_layers[*]} ${side_layers[*]} ${lone_layers[*]};"
+    echo "the other routes, unusual defaults, queen-jobs, the crates' test programs, monitoring and packages. 'make test-all' runs them, too."
 fi
 exit $status

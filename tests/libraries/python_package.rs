@@ -1,6 +1,6 @@
 //! Runs the tests of the Python package `queen-jobs`. Each file in `clients/python/tests` is a test with its own database.
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::{Arguments, Failed, Trial};
 use queen_tests::{SUPERUSER, shared_cluster};
 use std::process::Command;
 
@@ -18,8 +18,12 @@ pub fn trials() -> Vec<Trial> {
 fn run(name: &str) -> Result<(), Failed> {
     let cluster = shared_cluster();
     let (host, port, database) = (cluster.socket_dir().display(), cluster.port(), cluster.fresh_database_blocking());
+    // `--skip python_package::FILE::FUNCTION` leaves out a part of a file.
+    let (skipped, prefix) = (Arguments::from_args().skip, format!("python_package::{name}::"));
+    let skipped = skipped.iter().filter_map(|part| part.strip_prefix(&prefix));
     let output = Command::new(format!("{ROOT}/target/python/bin/pytest"))
         .args(["-p", "no:cacheprovider", &format!("tests/{name}.py")])
+        .args(skipped.map(|function| format!("--deselect=tests/{name}.py::{function}")))
         .current_dir(format!("{ROOT}/clients/python"))
         .env("DATABASE_URL", format!("host={host} port={port} user={SUPERUSER} dbname={database}"))
         .output()

@@ -1,4 +1,4 @@
-"""The steps of the test commands end at their time limit."""
+"""The steps of the test commands end at their time limit, and show their budgets."""
 
 import os
 import subprocess
@@ -30,3 +30,18 @@ def test_a_step_within_its_limit_keeps_its_result():
     assert failed.returncode == 1
     assert "time limit" not in failed.stdout
     assert "second" not in failed.stdout
+
+
+def test_a_budget_is_printed_and_an_overrun_fails_nothing(tmp_path):
+    (tmp_path / "budgets").write_text("# A comment.\n 9:08  layer a (b)\n 0:00  layer a\n 0:00  in all\n")
+    steps = "step 'layer a' sleep 1.1; step 'layer a (b)' true; step new true"
+    result = run_steps(f"QUEEN_BUDGETS={tmp_path}/budgets; {steps}")
+    assert result.returncode == 0
+    assert [" ".join(line.split()[1:]) for line in result.stdout.splitlines()[-5:]] == [
+        "budget result step",
+        "0:00 ok layer a (over budget)",
+        "9:08 ok layer a (b)",
+        "none ok new",
+        "0:00 ok in all (over budget)",
+    ]
+    assert "budget" not in run_steps("step only true").stdout
