@@ -33,6 +33,8 @@ const address = path => new URL(`console/${path}`, server).href
 const PICTURES = SCREENSHOTS ?? fileURLToPath(new URL("../../target/console", import.meta.url))
 const WIDE = { width: 1380, height: 900 }
 const PHONE = { width: 360, height: 740 }
+/** Each page is checked in both themes and sizes, and in a long run or for pictures in each combination. */
+const LOOKS = [["light", WIDE], ["dark", PHONE], ...(process.env.QUEEN_LONG === "1" || SCREENSHOTS ? [["light", PHONE], ["dark", WIDE]] : [])]
 /** The longest wait for anything on a page, in milliseconds. A wait takes about a second, but far longer on a busy machine. */
 const TIMEOUT = 180_000
 
@@ -133,7 +135,7 @@ async function person(browser, token, viewport = WIDE, timezoneId = undefined) {
         see: text => page.getByText(text).filter({ visible: true }).first().waitFor(),
         async check(name) {
             const start = Date.now()
-            for (const colorScheme of ["light", "dark"]) for (const size of [WIDE, PHONE]) {
+            for (const [colorScheme, size] of LOOKS) {
                 await page.emulateMedia({ colorScheme })
                 await page.setViewportSize(size)
                 // The page learns of the theme and the size in the next frame, and its charts follow in the one after that.

@@ -24,7 +24,7 @@ use runner::{Report, Steps, side_by_side, start_cluster};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
-/// The seeds below this number always run.
+/// The seeds below this number reach all options and functions. A short run takes one seed for each theme.
 const FIXED_SEEDS: u64 = 28;
 
 /// Further seeds whose histories have found a fault. They find it only as long as steps are drawn in the same way.
@@ -69,6 +69,12 @@ fn histories_keep_the_guarantees() {
     if let Some(seeds) = selected_seeds() {
         return side_by_side(seeds.into_iter(), run).assert_no_violation();
     }
+    if !queen_tests::is_long() {
+        let is_repeated =
+            |seed| REGRESSIONS.iter().any(|&other| themes::of_seed(other).name == themes::of_seed(seed).name);
+        let seeds = (0..themes::THEMES.len() as u64).filter(|&seed| !is_repeated(seed));
+        return side_by_side(seeds.chain(REGRESSIONS.iter().copied()).chain(fresh_seeds()), run).assert_no_violation();
+    }
     let report = side_by_side((0..FIXED_SEEDS).chain(REGRESSIONS.iter().copied()), run);
     report.assert_no_violation();
     assert_eq!(report.coverage.gaps(&start_cluster()), Vec::<String>::new());
@@ -80,7 +86,8 @@ fn histories_keep_the_guarantees_through_a_crash_a_restore_and_a_failover() {
     let run = |seed| run(seed, "outages", History::run_with_outages).assert_no_violation();
     match selected_seeds() {
         Some(seeds) => seeds.into_iter().for_each(run),
-        None => OUTAGE_SEEDS.into_iter().chain(fresh_seeds()).for_each(run),
+        None if queen_tests::is_long() => OUTAGE_SEEDS.into_iter().chain(fresh_seeds()).for_each(run),
+        None => [OUTAGE_SEEDS[1]].into_iter().chain(fresh_seeds()).for_each(run),
     }
 }
 
@@ -95,7 +102,7 @@ fn a_seed_repeats_its_history() {
 #[test]
 fn groups_do_not_affect_each_other() {
     let cluster = start_cluster();
-    let fixed_seeds = if queen_tests::is_long() { 16 } else { 6 };
+    let fixed_seeds = if queen_tests::is_long() { 16 } else { 2 };
     for seed in selected_seeds().unwrap_or((0..fixed_seeds).collect()).into_iter().chain(fresh_seeds()) {
         if let Some(difference) = first_difference(&cluster, seed, Protection::Full) {
             panic!("QUEEN_MODEL_SEED={seed} repeats this history:\n{difference}");

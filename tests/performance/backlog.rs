@@ -1,6 +1,6 @@
 //! Pops and acks cost the same with a long backlog or history as with a short one.
 
-use crate::support::{Consumer, Message, Producer, Report, TransactionIds::Generated, cluster};
+use crate::support::{Consumer, Message, Producer, Report, TransactionIds::Generated, cluster, size};
 use std::cell::Cell;
 
 /// A partition that always has at least `backlog` pending messages.
@@ -69,7 +69,7 @@ async fn compare(report: &mut Report, topic: &str, few: &Partition, many: &Parti
 #[queen_tests::on_both_engines]
 async fn pop_and_ack_cost_the_same_with_a_backlog_of_1_000_and_1_000_000_messages() {
     let few = Partition::open(1_000, 0).await;
-    let many = Partition::open(1_000_000, 0).await;
+    let many = Partition::open(size(100_000, 1_000_000), 0).await;
     let mut report = Report::default();
     compare(&mut report, "backlog", &few, &many).await;
     report.assert_within_limits();
@@ -78,7 +78,7 @@ async fn pop_and_ack_cost_the_same_with_a_backlog_of_1_000_and_1_000_000_message
 #[queen_tests::on_both_engines]
 async fn pop_and_ack_cost_the_same_after_1_000_and_1_000_000_consumed_messages() {
     let few = Partition::open(1_000, 1_000).await;
-    let many = Partition::open(1_000, 1_000_000).await;
+    let many = Partition::open(1_000, size(100_000, 1_000_000)).await;
     let mut report = Report::default();
     compare(&mut report, "history", &few, &many).await;
     report.assert_within_limits();

@@ -1,12 +1,11 @@
 //! Pushes and acks cost the same however many transaction ids are stored for deduplication.
 
-use crate::support::{Consumer, Producer, Report, TransactionIds, cluster, item};
+use crate::support::{Consumer, Producer, Report, TransactionIds, cluster, item, size};
 use std::cell::Cell;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_postgres::Statement;
 
 const FEW: usize = 1_000;
-const MANY: usize = 500_000;
 const LIMIT: f64 = 1.5;
 /// Nearly all of the cost of a batch comes from the index on transaction ids, which has one more level in the large
 /// case.
@@ -106,7 +105,7 @@ fn uuid_v7(n: usize, seconds_ago: u64) -> String {
 #[tokio::test]
 async fn pushes_and_acks_cost_the_same_with_1_000_and_500_000_explicit_ids() {
     let few = Partition::open(FEW, TransactionIds::Explicit).await;
-    let many = Partition::open(MANY, TransactionIds::Explicit).await;
+    let many = Partition::open(size(50_000, 500_000), TransactionIds::Explicit).await;
     let mut report = Report::default();
     let order = |n| Some(format!("order-{n}"));
     report
@@ -146,7 +145,7 @@ async fn pushes_and_acks_cost_the_same_with_1_000_and_500_000_explicit_ids() {
 #[tokio::test]
 async fn pushes_and_acks_cost_the_same_with_1_000_and_500_000_generated_ids() {
     let few = Partition::open(FEW, TransactionIds::Generated).await;
-    let many = Partition::open(MANY, TransactionIds::Generated).await;
+    let many = Partition::open(size(50_000, 500_000), TransactionIds::Generated).await;
     let mut report = Report::default();
     report
         .compare("dedup/generated ids, push", LIMIT, &few, &many, async |p: &Partition| {

@@ -1,10 +1,9 @@
 //! Pops and queries cost the same with 1,000 and 10,000 partitions.
 
-use crate::support::{Backend, Consumer, Producer, ROUNDS, Report, cluster, item};
+use crate::support::{Backend, Consumer, Producer, ROUNDS, Report, cluster, item, size};
 use std::cell::Cell;
 
 const FEW: usize = 1_000;
-const MANY: usize = 10_000;
 /// The number of partitions that get messages while all others stay empty.
 const NON_EMPTY: usize = 10;
 const LIMIT: f64 = 1.5;
@@ -60,7 +59,7 @@ impl Queue {
 }
 
 async fn open_few_and_many() -> (Queue, Queue) {
-    (Queue::open(FEW).await, Queue::open(MANY).await)
+    (Queue::open(FEW).await, Queue::open(size(3_000, 10_000)).await)
 }
 
 #[tokio::test]
@@ -82,7 +81,7 @@ async fn pop_costs_the_same_with_1_000_and_10_000_partitions_of_which_10_have_me
     few.consumer.drain().await;
     many.consumer.drain().await;
     report
-        .compare("partitions/9,990 are empty", LIMIT, &few, &many, async |queue: &Queue| {
+        .compare("partitions/all but 10 are empty", LIMIT, &few, &many, async |queue: &Queue| {
             queue.push(NON_EMPTY).await;
             queue.push(NON_EMPTY).await;
             let cost = queue.consume_cost(&queue.consumer, 20).await;

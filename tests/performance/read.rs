@@ -1,6 +1,6 @@
 //! Lookups of messages cost the same however many are stored. The cost of views is proportional to their rows.
 
-use crate::support::{Backend, Producer, Report, TransactionIds, cluster, item};
+use crate::support::{Backend, Producer, Report, TransactionIds, cluster, item, size};
 use tokio_postgres::Statement;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
@@ -83,7 +83,7 @@ impl Partition {
 
 async fn compare(name: &str, ids: TransactionIds) {
     let few = Partition::open(20_000, ids).await;
-    let many = Partition::open(500_000, ids).await;
+    let many = Partition::open(size(100_000, 500_000), ids).await;
     let mut report = Report::default();
     report
         .compare(&format!("read/{name}, message()"), 2.0, &few, &many, async |p: &Partition| {
@@ -157,7 +157,7 @@ impl ManyPartitions {
 #[tokio::test]
 async fn views_cost_the_same_per_partition_with_1_000_and_10_000_partitions() {
     let few = ManyPartitions::open(1_000).await;
-    let many = ManyPartitions::open(10_000).await;
+    let many = ManyPartitions::open(size(3_000, 10_000)).await;
     let mut report = Report::default();
     for sql in [
         "SELECT * FROM queen.partitions",
@@ -200,7 +200,7 @@ impl DeadLetters {
 #[tokio::test]
 async fn reading_100_messages_costs_the_same_with_1_000_and_100_000_dead_letters() {
     let few = DeadLetters::open(1_000).await;
-    let many = DeadLetters::open(100_000).await;
+    let many = DeadLetters::open(size(10_000, 100_000)).await;
     let mut report = Report::default();
     for sql in [
         "SELECT count(*) FROM queen.read($1, 0, 100)",

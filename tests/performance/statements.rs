@@ -1,6 +1,6 @@
 //! Statements that the sidecar runs again and again for consoles and Prometheus.
 
-use crate::support::{Backend, Report, cluster};
+use crate::support::{Backend, Report, cluster, size};
 use queen_tests::sidecar_sql;
 
 /// Statements that read all partitions.
@@ -67,7 +67,7 @@ async fn statements_cost_the_same_per_partition_with_500_and_3_000_partitions_an
 #[tokio::test]
 async fn pages_of_100_partitions_cost_the_same_with_1_000_and_10_000_partitions() {
     let few = Queue::open(1_000).await;
-    let many = Queue::open(10_000).await;
+    let many = Queue::open(size(4_000, 10_000)).await;
     for side in [&few, &many] {
         side.backend.run("ANALYZE").await;
     }

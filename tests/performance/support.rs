@@ -16,6 +16,12 @@ pub const ROUNDS: usize = 11;
 /// all of these again. With few calls, most measurements contain no such read, even on a slow machine.
 pub const CALLS_WITH_OLD_SNAPSHOT: usize = 3;
 
+/// Returns the size of a large case. A test's name has that of the long run. The short one must still take a cost that
+/// grows in proportion above the test's limit.
+pub fn size(short: usize, long: usize) -> usize {
+    if queen_tests::is_long() { long } else { short }
+}
+
 /// Waits until all delivery hints are older than 100 ms, and makes one call. After that, calls skip these hints.
 /// Younger ones are read by every call, and their number depends on the speed of the machine.
 pub async fn skip_recent_hints(call: impl AsyncFn()) {

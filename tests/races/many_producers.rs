@@ -123,7 +123,7 @@ async fn push_concurrently(isolation: &'static str, count: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_transactions_to_the_same_queues_do_not_deadlock() {
-    push_concurrently("read committed", 10_000).await;
+    push_concurrently("read committed", if queen_tests::is_long() { 10_000 } else { 2000 }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

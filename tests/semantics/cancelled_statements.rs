@@ -21,8 +21,9 @@ async fn every_function_that_reads_stored_messages_can_be_cancelled() {
     let db = Db::with_real_clock().await;
     // Each of 100 segments takes some milliseconds to decode.
     db.run("SELECT count(queen.push('dead', to_jsonb(repeat('x', 500000)))) FROM generate_series(1, 100)").await;
+    let bytes = if queen_tests::is_long() { 4_000_000 } else { 1_000_000 };
     for _ in 0..100 {
-        db.run("SELECT queen.push('q', to_jsonb(repeat('x', 4000000)))").await;
+        db.run(&format!("SELECT queen.push('q', to_jsonb(repeat('x', {bytes})))")).await;
     }
     db.run(
         "DO $$ BEGIN
