@@ -30,3 +30,4 @@ CREATE TYPE queen.grantee (INPUT = queen.grantee_in, OUTPUT = queen.grantee_out,
                            SEND = queen.grantee_send, LIKE = pg_catalog.oid);
 CREATE CAST (queen.grantee AS pg_catalog.oid) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (pg_catalog.oid AS queen.grantee) WITHOUT FUNCTION AS ASSIGNMENT;
+CREATE CAST (queen.grantee AS pg_catalog.regrole) WITHOUT FUNCTION;

@@ -679,6 +679,7 @@ CREATE TYPE queen.grantee (INPUT = queen.grantee_in, OUTPUT = queen.grantee_out,
                            SEND = queen.grantee_send, LIKE = pg_catalog.oid);
 CREATE CAST (queen.grantee AS pg_catalog.oid) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (pg_catalog.oid AS queen.grantee) WITHOUT FUNCTION AS ASSIGNMENT;
+CREATE CAST (queen.grantee AS pg_catalog.regrole) WITHOUT FUNCTION;
 
 -- 20-tables.sql
 
@@ -7648,6 +7649,7 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 --
 -- Kinds for the services and the queues of the current tenant:
 --
+-- - missing_role: a restore has left out permissions for the queue, because their roles did not exist.
 -- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues.
 -- - no_retention: nothing deletes its messages.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
@@ -7859,6 +7861,15 @@ BEGIN
              WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))
         SELECT f.kind, f.subject, f.harm, f.statement, false FROM finding f ORDER BY f.place, f.subject;
     END IF;
+
+    -- The type grantee reads a missing role as the oid 1.
+    RETURN QUERY
+    SELECT 'missing_role', g.queue COLLATE "default",
+           format('A restore has left out permissions for this queue (%s), because their roles did not exist. If you need them, create '
+                  'the roles, and call queen.grant as queen.dlq_events(action => ''rights_granted'') shows. The statement only dismisses this row.',
+                  string_agg(DISTINCT g.privilege, ', ')) COLLATE "default",
+           format('DELETE FROM queen.queue_grant WHERE (tenant, role::oid, queue) = (%L, 1, %L);', me, g.queue) COLLATE "default", false
+      FROM queen.queue_grant g WHERE g.tenant = me AND g.role::oid = 1 GROUP BY g.queue ORDER BY g.queue;
 
     RETURN QUERY
     SELECT 'wide_service', w.service,

@@ -7,6 +7,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{NoArguments, TypeInput, arguments, null_argument};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::roles::Role;
+use crate::pg::process::client;
 use crate::pg::rows::invalidation;
 use crate::pg::values::datum::Value;
 use pgrx::PgSqlErrorCode;
@@ -32,12 +33,14 @@ impl<'a> ChangeArguments<'a> {
             let problem = "the right push applies to all consumer groups of a queue; leave out consumer_group";
             return Err(error(ErrorKind::InvalidArgument, problem));
         }
-        let Some(role) = Role::named(self.role) else {
-            let problem = format!("role \"{}\" does not exist", names::cut(self.role, 64));
-            pgrx::ereport!(ERROR, PgSqlErrorCode::ERRCODE_UNDEFINED_OBJECT, problem);
-        };
+        let role = Role::named(self.role).unwrap_or_else(|| refuse_missing_role(self.role));
         Ok(Change { rights, queue: self.queue, role, group: self.consumer_group })
     }
+}
+
+fn refuse_missing_role(name: &str) -> ! {
+    let problem = format!("role \"{}\" does not exist", names::cut(name, 64));
+    pgrx::ereport!(ERROR, PgSqlErrorCode::ERRCODE_UNDEFINED_OBJECT, problem);
 }
 
 pub fn grant(call: &Call, args: ChangeArguments<'_>) -> Result<Datum> {
@@ -105,9 +108,12 @@ pub fn grantee_in(_: &Call, args: GranteeArguments<'_>) -> Result<Datum> {
         None => text.to_owned(),
     };
     let role = Role::named(&name).unwrap_or_else(|| {
+        // A subscription tries again until the role has been created.
+        if client::is_logical_replication() {
+            refuse_missing_role(&name);
+        }
         pgrx::warning!(
-            "role \"{}\" does not exist, so its permission for a queue is not restored; if you need it, create the role, \
-             and call queen.grant",
+            "role \"{}\" does not exist, so its permission for a queue is not restored; see queen.checkup()",
             names::cut(&name, 64)
         );
         Role::MISSING

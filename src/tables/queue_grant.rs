@@ -36,12 +36,32 @@ pub fn has_any(tables: &Tables) -> bool {
     tables.queue_grant().borrow().scan(0, &[], Visibility::CommittedNow).forward().is_some()
 }
 
+/// Like a unique index, this waits for a transaction that is adding or deleting the grant, and locks nothing.
+fn exists(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> bool {
+    let tables = Tables::default();
+    let table = tables.queue_grant().borrow();
+    loop {
+        let mut scan =
+            table.scan(0, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))], Visibility::IncludingUncommitted);
+        loop {
+            let Some(row) = scan.forward() else { return false };
+            if (row.int4(1) as u32, row.text(2), row.text(4)) == (role.0, right.as_str(), group) {
+                break;
+            }
+        }
+        let Some(other) = scan.in_progress() else { return true };
+        drop(scan);
+        other.wait();
+    }
+}
+
 /// Returns the number of new rows. The table's trigger tells all backends.
 pub fn insert(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> i64 {
-    // The lock waits for an open revoke of the same grant.
+    if exists(tenant, role, right, queue, group) {
+        return 0;
+    }
     let statement = "INSERT INTO queen.queue_grant (tenant, role, privilege, queue, consumer_group, granted_by) \
-                     SELECT $1, $2, $3, $4, $5, queen.actor() WHERE NOT EXISTS (SELECT FROM queen.queue_grant \
-                      WHERE (tenant, role, privilege, queue, consumer_group) = ($1, $2, $3, $4, $5) FOR KEY SHARE)";
+                     VALUES ($1, $2, $3, $4, $5, queen.actor()) ON CONFLICT DO NOTHING";
     let args = [uuid(tenant).into(), role.oid().into(), right.as_str().into(), queue.into(), group.into()];
     spi::execute("granting a right", statement, &args)
 }
@@ -55,9 +75,10 @@ pub fn delete(tenant: u128, role: Role, right: Right, queue: &str, group: Option
     spi::execute("revoking a right", statement, &args)
 }
 
-/// Deletes the grants of dropped roles, long before PostgreSQL can give their numbers to others.
+/// Deletes the grants of dropped roles, long before PostgreSQL can give their numbers to others. Those that a restore
+/// has found no role for stay for `checkup`.
 pub fn remove_orphans() {
     let statement = "DELETE FROM queen.queue_grant WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.queue_grant \
-                      WHERE role::text ~ '^[0-9]+$' FOR UPDATE SKIP LOCKED))";
-    spi::execute("forgetting dropped roles", statement, &[]);
+                      WHERE role::text ~ '^[0-9]+$' AND role <> $1 FOR UPDATE SKIP LOCKED))";
+    spi::execute("forgetting dropped roles", statement, &[Role::MISSING.oid().into()]);
 }

@@ -1,6 +1,7 @@
 //! queen never costs a database its backup: whoever could dump it still can, and each way to restore it works.
 
 use crate::{UPDATE, database_of, markdown, releases, restored, stderr};
+use queen_tests::session::Session;
 use queen_tests::{Cluster, NO_BACKGROUND_WORKER, SUPERUSER, shared_cluster};
 use std::path::Path;
 
@@ -146,6 +147,12 @@ fn the_grant_of_a_missing_role_warns_and_reaches_nobody() {
         for name in names {
             assert_eq!(cluster.psql(&copy, &format!("SELECT queen.has_privilege('push', 'of left', '{name}')")), "f");
         }
+        maintain(cluster, &copy);
+        let finding =
+            |column| cluster.psql(&copy, &format!("SELECT {column} FROM queen.checkup() WHERE kind = 'missing_role'"));
+        assert_eq!(finding("subject"), "of left");
+        cluster.psql(&copy, &finding("statement"));
+        assert_eq!(finding("subject"), "");
     }
 }
 
@@ -217,4 +224,44 @@ fn the_installation_tells_how_a_read_only_login_keeps_its_dump() {
     for login in ["dumper", "reads_all"] {
         cluster.pg_dump(&database, &["-U", login]);
     }
+}
+
+#[test]
+fn a_database_that_has_run_its_migrations_before_the_update_takes_a_dump() {
+    let cluster = shared_cluster();
+    let (source, copy) = (cluster.fresh_database_blocking(), database_of(cluster, "0.5.0"));
+    cluster.psql(&source, "SELECT queen.configure('q', '{}'); SELECT queen.grant('push', 'q', 'queen_service')");
+    // Today's library cannot run queen.grant in that version.
+    let entry = "INSERT INTO queen.dlq_event (tenant, actor, action, detail) VALUES (gen_random_uuid(), 'migration', 'rights_granted', '{}')";
+    cluster.psql(&copy, &format!("{entry}; {UPDATE}"));
+    crate::assert_catalog_is_fresh(&copy);
+    cluster.pg_restore(&cluster.pg_dump(&source, &[]), &copy, &["--data-only"]);
+    maintain(cluster, &copy);
+    assert_eq!(cluster.psql(&copy, "SELECT actor FROM queen.dlq_event ORDER BY seq DESC LIMIT 1"), "migration");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_updated_subscriber_waits_for_a_role_and_follows_the_revokes_of_either_version() {
+    let settings = [("wal_level", "logical"), ("wal_retrieve_retry_interval", "100ms"), NO_BACKGROUND_WORKER];
+    let (primary, mirror) = (Cluster::start_with(&settings), Cluster::start_with(&settings));
+    let (source, copy) = (database_of(&primary, "0.5.0"), database_of(&mirror, "0.5.0"));
+    let subscriber = Session::open(&mirror, &copy).await;
+    primary.psql(&source, "CREATE PUBLICATION grants FOR TABLE queen.queue_grant");
+    subscriber
+        .run(&format!("CREATE SUBSCRIPTION grants CONNECTION '{}' PUBLICATION grants", crate::dsn(&primary, &source)))
+        .await;
+    subscriber.wait_for("SELECT bool_and(srsubstate IN ('s', 'r')) FROM pg_subscription_rel").await;
+    subscriber.run(UPDATE).await;
+
+    primary.psql(
+        &source,
+        "CREATE ROLE late; INSERT INTO queen.queue_grant SELECT gen_random_uuid(), 'late', 'push', n, '*', 'me' FROM generate_series(1, 2) n;
+         DELETE FROM queen.queue_grant WHERE queue = '1'",
+    );
+    subscriber.wait_for("SELECT apply_error_count + sync_error_count > 0 FROM pg_stat_subscription_stats").await;
+    subscriber.run("CREATE ROLE late").await;
+    subscriber.wait_for("SELECT count(*) = 1 AND bool_and(role::text = 'late') FROM queen.queue_grant").await;
+    primary.psql(&source, UPDATE);
+    primary.psql(&source, "DELETE FROM queen.queue_grant");
+    subscriber.wait_for("SELECT count(*) = 0 FROM queen.queue_grant").await;
 }

@@ -22,6 +22,7 @@
 --
 -- Kinds for the services and the queues of the current tenant:
 --
+-- - missing_role: a restore has left out permissions for the queue, because their roles did not exist.
 -- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues.
 -- - no_retention: nothing deletes its messages.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
@@ -233,6 +234,15 @@ BEGIN
              WHERE NOT EXISTS (SELECT FROM chosen c WHERE c.name = w.name AND c.login = 0))
         SELECT f.kind, f.subject, f.harm, f.statement, false FROM finding f ORDER BY f.place, f.subject;
     END IF;
+
+    -- The type grantee reads a missing role as the oid 1.
+    RETURN QUERY
+    SELECT 'missing_role', g.queue COLLATE "default",
+           format('A restore has left out permissions for this queue (%s), because their roles did not exist. If you need them, create '
+                  'the roles, and call queen.grant as queen.dlq_events(action => ''rights_granted'') shows. The statement only dismisses this row.',
+                  string_agg(DISTINCT g.privilege, ', ')) COLLATE "default",
+           format('DELETE FROM queen.queue_grant WHERE (tenant, role::oid, queue) = (%L, 1, %L);', me, g.queue) COLLATE "default", false
+      FROM queen.queue_grant g WHERE g.tenant = me AND g.role::oid = 1 GROUP BY g.queue ORDER BY g.queue;
 
     RETURN QUERY
     SELECT 'wide_service', w.service,

@@ -25,3 +25,8 @@ impl Client {
         unsafe { !pg_sys::ffi::pg_guard_ffi_boundary(|| pq_check_connection()) }
     }
 }
+
+pub fn is_logical_replication() -> bool {
+    // SAFETY: `IsLogicalWorker` only reads a variable of this backend.
+    unsafe { pg_sys::IsLogicalWorker() }
+}

@@ -91,3 +91,22 @@ async fn an_open_session_of_a_standby_follows_a_revoke() {
         .await;
     refusal(&reader, read).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grant_waits_only_for_a_change_of_the_same_grant() {
+    const GRANT: &str = "SELECT queen.grant('push', 'q', 'queen_service')";
+    const REVOKE: &str = "SELECT queen.revoke('push', 'q', 'queen_service')";
+    let (cluster, database) = (shared_cluster(), shared_cluster().fresh_database().await);
+    let open = async || Session::open(cluster, &database).await;
+    let (first, second, observer) = (open().await, open().await, open().await);
+    for (before, after, waits, stored) in [(GRANT, GRANT, true, 1), (REVOKE, GRANT, true, 1), (GRANT, REVOKE, false, 0)]
+    {
+        first.run(&format!("BEGIN; {before}")).await;
+        let in_old_snapshot = format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {after}; COMMIT");
+        let (call, has_waited) = second.start_and_watch(&observer, &in_old_snapshot).await;
+        first.run("COMMIT").await;
+        call.result().await;
+        let found = observer.number("SELECT count(*) FROM queen.queue_grant").await;
+        assert_eq!((has_waited, found), (waits, stored), "{before}; {after}");
+    }
+}
