@@ -83,7 +83,7 @@ impl Partition {
 
 async fn compare(name: &str, ids: TransactionIds) {
     let few = Partition::open(20_000, ids).await;
-    let many = Partition::open(size(100_000, 500_000), ids).await;
+    let many = Partition::open(500_000, ids).await;
     let mut report = Report::default();
     report
         .compare(&format!("read/{name}, message()"), 2.0, &few, &many, async |p: &Partition| {
