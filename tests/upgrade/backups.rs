@@ -26,10 +26,10 @@ fn migrations_of_the_guides() -> (String, String) {
 }
 
 /// The usual recipe for a login that makes backups.
-fn let_read(role: &str) -> String {
+fn let_read(schemas: &str, role: &str) -> String {
     format!(
-        "GRANT USAGE ON SCHEMA queen TO {role}; GRANT SELECT ON ALL TABLES IN SCHEMA queen, public TO {role};
-         GRANT SELECT ON ALL SEQUENCES IN SCHEMA queen, public TO {role};"
+        "GRANT USAGE ON SCHEMA {schemas} TO {role}; GRANT SELECT ON ALL TABLES IN SCHEMA {schemas} TO {role};
+         GRANT SELECT ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};"
     )
 }
 
@@ -85,7 +85,10 @@ fn a_read_only_login_dumps_before_and_after_an_update_and_each_way_of_restoring_
     let (roles, migrations) = migrations_of_the_guides();
     cluster.psql(
         &source,
-        &format!("{roles} CREATE ROLE nightly LOGIN; CREATE TABLE invoice AS SELECT 7 AS id; {}", let_read("nightly")),
+        &format!(
+            "{roles} CREATE ROLE nightly LOGIN; CREATE TABLE invoice AS SELECT 7 AS id; {}",
+            let_read("queen, public, shop", "nightly")
+        ),
     );
 
     for is_updated in [false, true] {
@@ -196,7 +199,7 @@ fn the_update_gives_new_tables_only_to_those_who_could_dump() {
         let database = database_of(cluster, release);
         cluster.psql(
             &database,
-            &format!("{} REVOKE ALL ON queen.trace FROM partial; {history}", let_read("readers, partial")),
+            &format!("{} REVOKE ALL ON queen.trace FROM partial; {history}", let_read("queen", "readers, partial")),
         );
         let said = stderr(&cluster.try_psql(&database, UPDATE));
         assert!(said.matches("GRANT SELECT ON").count() == 1 && said.contains(" TO readers;"), "{release}: {said}");
@@ -205,7 +208,7 @@ fn the_update_gives_new_tables_only_to_those_who_could_dump() {
     }
 
     let database = database_of(cluster, "0.5.0");
-    cluster.psql(&database, &format!("{} REVOKE ALL ON queen.job_value FROM reader", let_read("reader")));
+    cluster.psql(&database, &format!("{} REVOKE ALL ON queen.job_value FROM reader", let_read("queen", "reader")));
     cluster.psql(&database, UPDATE);
     assert_eq!(cluster.psql(&database, "SELECT has_table_privilege('reader', 'queen.job_value', 'SELECT')"), "f");
 }

@@ -9,7 +9,7 @@ import { type Subscriber, Worker, type WorkerOptions } from "queen-jobs";
 
 /** A database with queen. Each file of tests has its own. */
 export const url = process.env.DATABASE_URL ?? "";
-if (!url) throw new Error("run these tests with: cargo test -p queen-tests --test workers typescript_package");
+if (!url) throw new Error("run these tests with: make t L=workers F=typescript_package");
 
 export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 
