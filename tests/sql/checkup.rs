@@ -79,6 +79,9 @@ pub fn each_statement_ends_its_finding() {
     let copies = format!(
         r#"SET standard_conforming_strings = on;
            SELECT queen.grant('push', '{queue}', '{queue}');
+           INSERT INTO queen.queue_grant VALUES (queen.current_tenant(), 'missing', 'push', '{queue}', '*', 'a restore');
+           CREATE ROLE "Back up"; GRANT SELECT ON ALL TABLES IN SCHEMA queen TO "Back up";
+           REVOKE ALL ON queen.setup_event FROM "Back up";
            SELECT queen.configure('{queue}.new.failed'), queen.configure('{queue}.new', '{{"deadLetterTo": ".failed"}}');"#
     );
     paste(&cluster, ODD, &copies);
