@@ -84,7 +84,7 @@ run_rest() {
     fi
     if [ "${QUEEN_LONG:-}" = 1 ] && [ -z "${QUEEN_TEST_FILTER:-}" ]; then
         step "layer semantics, unusual defaults" run_with_unusual_defaults "$pg_config" semantics \
-            dlq_failures:: help:: history:: sidecar_queries:: status:: timers:: --skip ::ordered
+            dead_letters::failures:: help:: history:: sidecar_queries:: status:: timers:: --skip ::ordered
         step "layer http, unusual defaults" run_with_unusual_defaults "$pg_config" http \
             dead_letters:: messages:: timers::
     fi

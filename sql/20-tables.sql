@@ -46,7 +46,7 @@ CREATE TABLE queen.segment (
     frames     integer NOT NULL,
     created_at timestamptz NOT NULL,
     data       bytea NOT NULL,             -- format: crates/queen-core/src/segment/mod.rs
-    open_from  bigint,                     -- offsets from here to base may be missing: src/tables/overlap.rs
+    open_from  bigint,                     -- offsets from here to base may be missing: src/tables/storage/overlap.rs
     CONSTRAINT segment_pkey PRIMARY KEY (pid, base)
 ) USING heap;
 ALTER TABLE queen.segment ALTER COLUMN data SET STORAGE EXTERNAL;
@@ -623,7 +623,7 @@ CREATE INDEX dlq_event_original_idx ON queen.dlq_event ((detail ->> 'originalMes
     WHERE detail ? 'messageId';
 
 -- The audit entries of migrations that ran before the first queue. A dump with the same numbers may still be loaded, so they
--- wait here, where no key can collide. dlq_events shows them, and src/tables/setup_event.rs moves them into dlq_event.
+-- wait here, where no key can collide. dlq_events shows them, and src/tables/dead_letters/setup_event.rs moves them into dlq_event.
 -- Bounded by: housekeeping empties it after the first queue
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.setup_event (

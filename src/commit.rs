@@ -63,8 +63,8 @@ fn forget_written_rows() {
 
 fn forget_transaction() {
     pending::clear();
-    tables::cursor::forget_own_leases();
-    tables::group_activity::forget_transaction();
+    tables::position::cursor::forget_own_leases();
+    tables::groups::group_activity::forget_transaction();
     pause::clear_failures();
     caller::forget_transaction();
 }

@@ -11,7 +11,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::compatible_release;
+use crate::tables::database::compatible_release;
 use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::{AckResult, Status};
 use queen_core::jobs::outcome::JobResult;

@@ -4,8 +4,8 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::privilege;
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::QUEUE_MODE;
+use crate::tables::groups::subscription::QUEUE_MODE;
+use crate::tables::queues::queue::{self, Queue};
 use queen_core::names;
 
 /// Maximum duration of a lease: seven days, in seconds.

@@ -6,7 +6,7 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::shared::worker_times;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::hold;
+use crate::tables::database::hold;
 use pgrx::pg_sys::Datum;
 
 /// Works with an older version of the extension too, because a dump is restored into the version that wrote it.

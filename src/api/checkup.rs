@@ -7,7 +7,8 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::{queue, subscription};
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::checkup::{self, Finding};
 

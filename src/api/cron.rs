@@ -13,7 +13,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::cron::Key;
+use crate::tables::produce::cron::Key;
 use pgrx::pg_sys::Datum;
 use queen_core::headers::Headers;
 use queen_core::jobs::cron::{Cron, SKIP_IF_UNFINISHED, check_name};

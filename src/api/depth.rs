@@ -11,9 +11,9 @@ use crate::pg::rows::table::Tables;
 use crate::pg::shared::retry_counts;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::worker_report::{self, Living};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::workers::worker_report::{self, Living};
 use pgrx::pg_sys::Datum;
 
 fn columns(depth: &Depth) -> [Value<'static>; 11] {

@@ -10,9 +10,9 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::subscription::{self, Subscription};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::{self, Partition};
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 

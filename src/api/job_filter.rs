@@ -12,7 +12,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::timestamp::iso;
 use crate::settings;
-use crate::tables::worker_report;
+use crate::tables::workers::worker_report;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::{JobCursor, JobFilter, LiveState};
 use queen_core::{id, limits};

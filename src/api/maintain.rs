@@ -13,7 +13,7 @@ use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::compatible_release;
+use crate::tables::database::compatible_release;
 use pgrx::pg_sys::Datum;
 use queen_core::defaults::Rule;
 

@@ -8,7 +8,7 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::queue;
+use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 

@@ -16,7 +16,7 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::subscription::{QUEUE_MODE, Start};
+use crate::tables::groups::subscription::{QUEUE_MODE, Start};
 use pgrx::pg_sys::Datum;
 use queen_core::input::subscription_mode::UNCHOSEN;
 use queen_core::names;

@@ -7,7 +7,7 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::processed_mark::Mark;
+use crate::tables::settle::processed_mark::Mark;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 

@@ -14,7 +14,7 @@ use crate::pg::shared::worker_times;
 use crate::pg::values::datum::Value;
 use crate::pg::values::jsonb;
 use crate::settings;
-use crate::tables::partition;
+use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::jobs::job_queue;

@@ -14,7 +14,7 @@ use crate::pg::calls::privilege::may_execute_only_through;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::erasure::Scope;
+use crate::tables::housekeeping::erasure::Scope;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_queue::Settings;
 use queen_core::options::{Interface, Mode, QueueOptions, option_numbers};

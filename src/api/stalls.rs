@@ -11,8 +11,12 @@ use crate::pg::rows::table::Tables;
 use crate::pg::shared::commit_waits;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::watched_job::{self, SCHEDULES};
-use crate::tables::{flow, partition, queue, schedule_run, subscription};
+use crate::tables::flows::flow;
+use crate::tables::flows::watched_job::{self, SCHEDULES};
+use crate::tables::groups::subscription;
+use crate::tables::outcomes::schedule_run;
+use crate::tables::queues::queue;
+use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::stall::STALL_TIME;
 

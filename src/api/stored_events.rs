@@ -9,7 +9,7 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::ignored_event;
+use crate::tables::groups::ignored_event;
 use pgrx::pg_sys::Datum;
 
 arguments! {

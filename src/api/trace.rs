@@ -12,7 +12,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::trace::{self, Trace};
+use crate::tables::inspect::trace::{self, Trace};
 use pgrx::pg_sys::Datum;
 use queen_core::{limits, names};
 

@@ -7,7 +7,7 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
-use crate::tables::dead_letter_state::{self, Status};
+use crate::tables::dead_letters::dead_letter_state::{self, Status};
 use pgrx::pg_sys::Datum;
 
 arguments! {

@@ -10,7 +10,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
-use crate::tables::added_columns::{self, AddedColumn};
+use crate::tables::database::added_columns::{self, AddedColumn};
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::secrets::envelope::is_envelope;

@@ -9,7 +9,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::change_log::{Changes, LogOffset};
 use crate::pg::values::datum::Value;
-use crate::tables::queue;
+use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 

@@ -13,12 +13,17 @@ use crate::pg::process::clock;
 use crate::pg::process::subtransaction::attempt;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
-use crate::tables::delivery::{self, Delivery};
-use crate::tables::queue::{self, Queue};
-use crate::tables::{
-    first_poll, flow_turn, hold, job_value, maintenance_progress, replay_plan, schedule_run, signs_of_life,
-    stored_time, subscription, timer,
-};
+use crate::tables::database::hold;
+use crate::tables::dead_letters::replay_plan;
+use crate::tables::flows::flow_turn;
+use crate::tables::groups::{first_poll, subscription};
+use crate::tables::housekeeping::maintenance_progress;
+use crate::tables::outcomes::{job_value, schedule_run};
+use crate::tables::position::delivery::{self, Delivery};
+use crate::tables::produce::timer;
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::stored_time;
+use crate::tables::workers::signs_of_life;
 use queen_core::id;
 
 /// Compares the clock with the last record of it, and adapts the stored times of all tenants. `seen` is a step that this

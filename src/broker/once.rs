@@ -9,7 +9,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::processed_mark::Mark;
+use crate::tables::settle::processed_mark::Mark;
 use queen_core::request::AckItem;
 use std::collections::HashSet;
 

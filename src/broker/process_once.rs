@@ -13,8 +13,9 @@ use crate::pg::commit::transaction;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::processed_mark::{self, Mark};
-use crate::tables::{queue, subscription};
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue;
+use crate::tables::settle::processed_mark::{self, Mark};
 use queen_core::id::PartitionTag;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 

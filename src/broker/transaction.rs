@@ -10,7 +10,7 @@ use crate::broker::settle::acks;
 use crate::error::{Error, ErrorKind};
 use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::pg::rows::table::Tables;
-use crate::tables::subscription::QUEUE_MODE;
+use crate::tables::groups::subscription::QUEUE_MODE;
 use queen_core::delivery::ack::{Status, UNRESOLVABLE};
 use queen_core::options::Interface;
 use queen_core::request::{AckItem, Operation, PushItem, TransactionRequest};

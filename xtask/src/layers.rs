@@ -62,19 +62,19 @@ const RULES: [Rules; 5] = [
         ],
         reserved: &[
             Reserved {
-                module: "tables::delivery_hint",
+                module: "tables::storage::delivery_hint",
                 functions: &["insert", "delete"],
                 user: "broker::storage::delivery_hints",
                 reason: "a missing hint hides messages",
             },
             Reserved {
-                module: "tables::parallel_cursor",
+                module: "tables::position::parallel_cursor",
                 functions: &[""],
                 user: "broker::position",
                 reason: ONE_CHOICE_OF_ENGINE,
             },
             Reserved {
-                module: "tables::cursor",
+                module: "tables::position::cursor",
                 functions: &["newest", "lock", "exists", "is_known", "may_be_drained", "of_group", "few_of_group"],
                 user: "broker::position",
                 reason: ONE_CHOICE_OF_ENGINE,

@@ -6,11 +6,12 @@ use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::maintenance_progress::HintCheck;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::{delivery, delivery_hint};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::housekeeping::maintenance_progress::HintCheck;
+use crate::tables::position::delivery;
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::delivery_hint;
+use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.

@@ -11,9 +11,9 @@ use crate::pg::process::client::Client;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::waiters;
-use crate::tables::group_replay;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription;
+use crate::tables::dead_letters::group_replay;
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue::{self, Queue};
 use queen_core::options::Interface;
 use std::cell::Cell;
 

@@ -7,7 +7,9 @@ use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
-use crate::tables::{partition, queue, segment, subscription};
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue;
+use crate::tables::storage::{partition, segment};
 use queen_core::names;
 use std::cell::Cell;
 

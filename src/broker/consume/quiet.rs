@@ -11,8 +11,8 @@ use crate::pg::rows::invalidation;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::waiters::MAX_SLEEP_MS;
 use crate::pg::shared::{consumer_times, hint_times};
-use crate::tables::delivery_hint;
-use crate::tables::queue::Queue;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::delivery_hint;
 use std::convert::Infallible;
 
 /// The longest time without a check, in microseconds. It is shorter than the silence after which a group counts as

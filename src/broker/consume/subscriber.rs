@@ -8,7 +8,7 @@ use crate::broker::groups::start::Wish;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::table::Tables;
-use crate::tables::missed_count;
+use crate::tables::groups::missed_count;
 use queen_core::events::Subscriber;
 
 pub struct EventPop<'a> {

@@ -14,7 +14,8 @@ use crate::pg::rows::table::Tables;
 use crate::pg::shared::waiters::{self, MAX_SLEEP_MS, UNREGISTERED_SLEEP_MS, Waiter};
 use crate::pg::shared::worker_times;
 use crate::settings;
-use crate::tables::{queue, subscription};
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue;
 
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
 /// whole CPU core.

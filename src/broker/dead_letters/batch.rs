@@ -6,9 +6,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::pg::process::clock;
 use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::pg::rows::table::Tables;
-use crate::tables::dead_letter;
-use crate::tables::dead_letter_record::Record;
-use crate::tables::replay_item::{self, Outcome};
+use crate::tables::dead_letters::dead_letter;
+use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::replay_item::{self, Outcome};
 use queen_core::replay::replay_plan::{Plan, is_temporary};
 
 const MAX_LETTERS: i32 = 250;

@@ -3,8 +3,8 @@
 use crate::broker::dead_letters::order;
 use crate::broker::dead_letters::replay::{Destination, Replayed, replay};
 use crate::error::Result;
-use crate::tables::dead_letter_record::Record;
-use crate::tables::{dead_letter, dead_letter_place, dlq_event};
+use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
 use queen_core::id;
 use serde::Serialize;
 use serde_json::{Value, json};

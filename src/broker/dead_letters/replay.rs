@@ -19,13 +19,15 @@ use crate::broker::produce::pending::append_behind;
 use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
-use crate::tables::dead_letter_record::Record;
-use crate::tables::dead_letter_state::Address;
-use crate::tables::flow;
-use crate::tables::flow_member::{self, Listed};
-use crate::tables::{
-    compatible_release, dead_letter, group_replay, partition, planned_repair, queue, replay_plan, subscription,
-};
+use crate::tables::database::compatible_release;
+use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::dead_letter_state::Address;
+use crate::tables::dead_letters::{dead_letter, group_replay, planned_repair, replay_plan};
+use crate::tables::flows::flow;
+use crate::tables::flows::flow_member::{self, Listed};
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue;
+use crate::tables::storage::partition;
 use queen_core::jobs::flow::{flow_of, member_headers};
 use queen_core::options::{Interface, ReplayTo};
 use queen_core::replay::replay_headers;

@@ -6,10 +6,11 @@ use crate::broker::storage::delivery_hints;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::dead_letter_state::Address;
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::substitute::{Substitute, Substitutes};
-use crate::tables::{partition, queue};
+use crate::tables::dead_letters::dead_letter_state::Address;
+use crate::tables::dead_letters::substitute::{Substitute, Substitutes};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue;
+use crate::tables::storage::partition;
 
 #[derive(Clone, Copy)]
 pub enum Closing {

@@ -5,10 +5,10 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::consumer_times;
-use crate::tables::group_activity;
-use crate::tables::newest_row::NewestRowCache;
-use crate::tables::queue::Queue;
-use crate::tables::subscription::{self, Subscription};
+use crate::tables::common::newest_row::NewestRowCache;
+use crate::tables::groups::group_activity;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::Queue;
 
 thread_local! {
     /// The activity of each group that [`note_all`] has last seen.

@@ -6,9 +6,10 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::Queue;
-use crate::tables::subscription::Subscription;
-use crate::tables::{cursor, delivery_hint};
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::position::cursor;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::delivery_hint;
 use queen_core::names;
 use queen_core::options::{GroupOptions, QueueOptions};
 

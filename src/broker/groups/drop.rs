@@ -9,8 +9,13 @@ use crate::pg::commit::transaction;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::{dlq_event, first_wait, group_activity, group_offsets, queue, rate_window, worker_report};
+use crate::tables::consume::rate_window;
+use crate::tables::dead_letters::dlq_event;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::groups::{first_wait, group_activity};
+use crate::tables::outcomes::group_offsets;
+use crate::tables::queues::queue;
+use crate::tables::workers::worker_report;
 
 /// The part of a consumer group that is kept when the group is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]

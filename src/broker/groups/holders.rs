@@ -16,11 +16,11 @@ use crate::broker::position::Consumer;
 use crate::broker::position::progress::Readers;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::Partition;
-use crate::tables::queue::Queue;
-use crate::tables::segment::Head;
-use crate::tables::subscription::Subscription;
-use crate::tables::{early_loss, first_wait, group_activity};
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::groups::{early_loss, first_wait, group_activity};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::Partition;
+use crate::tables::storage::segment::Head;
 use queen_core::defaults::Rule;
 
 /// What one group keeps in a partition: the messages behind the offset `settled` that are dated at or after `since`.

@@ -11,13 +11,14 @@ use crate::pg::commit::transaction;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::delivery_hint::REVIEW;
-use crate::tables::group_rows::GroupRows;
-use crate::tables::maintenance_bookmarks::GroupCheck;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
-use crate::tables::{dlq_event, first_wait, group_activity};
+use crate::tables::common::group_rows::GroupRows;
+use crate::tables::dead_letters::dlq_event;
+use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
+use crate::tables::groups::{first_wait, group_activity};
+use crate::tables::housekeeping::maintenance_bookmarks::GroupCheck;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::delivery_hint::REVIEW;
+use crate::tables::storage::partition::{self, Partition};
 use std::collections::BTreeSet;
 
 /// Number of a group's rows in one table that a step reads or deletes at once.

@@ -7,11 +7,11 @@ use crate::pg::commit::advisory_lock::{Resource, lock, share, unlock_shared};
 use crate::pg::commit::transaction;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::dead_letter::{self, Cause};
-use crate::tables::dead_letter_record::Record;
-use crate::tables::dlq_event;
-use crate::tables::queue::Queue;
-use crate::tables::subscription::{self, Subscription};
+use crate::tables::dead_letters::dead_letter::{self, Cause};
+use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::dlq_event;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::Queue;
 use serde_json::json;
 use std::cell::RefCell;
 

@@ -3,9 +3,11 @@
 use crate::broker::position::blocked;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::substitute::{self, Substitute, Substitutes};
-use crate::tables::{group_replay, outcome, segment};
+use crate::tables::dead_letters::group_replay;
+use crate::tables::dead_letters::substitute::{self, Substitute, Substitutes};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::outcomes::outcome;
+use crate::tables::storage::segment;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::cut;
 use queen_core::options::GroupOptions;

@@ -15,12 +15,14 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::timestamp::iso;
 use crate::settings;
-use crate::tables::delivery::Delivery;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, NewSubscription, Start, Subscription};
-use crate::tables::substitute::Substitutes;
-use crate::tables::{dlq_event, outcome, overlap};
+use crate::tables::dead_letters::dlq_event;
+use crate::tables::dead_letters::substitute::Substitutes;
+use crate::tables::groups::subscription::{self, NewSubscription, Start, Subscription};
+use crate::tables::outcomes::outcome;
+use crate::tables::position::delivery::Delivery;
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::overlap;
+use crate::tables::storage::partition::{self, Partition};
 use queen_core::jobs::outcome::Outcome;
 
 #[derive(Clone, Copy)]

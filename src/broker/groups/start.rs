@@ -12,13 +12,15 @@ use crate::pg::process::clock;
 use crate::pg::rows::invalidation::list_changed;
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::first_poll::{self, Poll, QueueFilter};
-use crate::tables::first_wait::{self, Since};
-use crate::tables::overlap::{self, End};
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, QUEUE_MODE, Start, Subscription};
-use crate::tables::{maintenance_progress, start_offset, stored_time};
+use crate::tables::groups::first_poll::{self, Poll, QueueFilter};
+use crate::tables::groups::first_wait::{self, Since};
+use crate::tables::groups::start_offset;
+use crate::tables::groups::subscription::{self, QUEUE_MODE, Start, Subscription};
+use crate::tables::housekeeping::maintenance_progress;
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::overlap::{self, End};
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::stored_time;
 use queen_core::defaults::Rule;
 
 /// Where a pop wants its group to start, if it creates that.

@@ -8,12 +8,13 @@ use crate::pg::calls::worker::Worker;
 use crate::pg::commit::transaction;
 use crate::pg::process::{clock, database};
 use crate::pg::rows::table::Tables;
-use crate::tables::new_name;
-use crate::tables::overlap;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
-use crate::tables::{first_wait, segment};
+use crate::tables::common::new_name;
+use crate::tables::groups::first_wait;
+use crate::tables::groups::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::overlap;
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::segment;
 use queen_core::names;
 
 /// Maximum number of partitions that a pop reads to report how many messages a new group skips.

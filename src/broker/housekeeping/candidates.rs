@@ -9,11 +9,11 @@
 use super::retention::EmptyPartition;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::delivery_hint::BLOCKED;
-use crate::tables::group_rows::{GroupRows, Place};
-use crate::tables::maintenance_bookmarks::{Pass, Shortcut, Stage};
-use crate::tables::subscription::Subscription;
-use crate::tables::{changed_partition, partition, partition_summary};
+use crate::tables::common::group_rows::{GroupRows, Place};
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::housekeeping::maintenance_bookmarks::{Pass, Shortcut, Stage};
+use crate::tables::storage::delivery_hint::BLOCKED;
+use crate::tables::storage::{changed_partition, partition, partition_summary};
 
 /// Number of kept partitions of each kind that a pass visits despite a shortcut.
 const ALWAYS_TRIED: i64 = 100;

@@ -10,8 +10,9 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::partition::{self, Partition};
-use crate::tables::{dead_letter, removed_messages, replay_item, segment, substitute};
+use crate::tables::dead_letters::{dead_letter, replay_item, substitute};
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::{removed_messages, segment};
 use std::cell::OnceCell;
 use std::collections::HashSet;
 

@@ -7,9 +7,11 @@ use super::old_records::Deleted;
 use crate::broker::position;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
-use crate::tables::group_rows::{GroupRows, Place};
-use crate::tables::maintenance_bookmarks::LeftoverSearch;
-use crate::tables::{group_offsets, partition, segment, subscription};
+use crate::tables::common::group_rows::{GroupRows, Place};
+use crate::tables::groups::subscription;
+use crate::tables::housekeeping::maintenance_bookmarks::LeftoverSearch;
+use crate::tables::outcomes::group_offsets;
+use crate::tables::storage::{partition, segment};
 
 /// Number of partitions in a slice.
 const SLICE: i64 = 64;

@@ -8,11 +8,14 @@ use crate::broker::position::progress::Readers;
 use crate::broker::storage::late_ids;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
-use crate::tables::maintenance_progress::Held;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::segment::Head;
-use crate::tables::{changed_partition, group_offsets, overlap, segment, subscription, substitute, transaction_id};
+use crate::tables::dead_letters::substitute;
+use crate::tables::groups::subscription;
+use crate::tables::housekeeping::maintenance_progress::Held;
+use crate::tables::outcomes::group_offsets;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::segment::Head;
+use crate::tables::storage::{changed_partition, overlap, segment, transaction_id};
 use queen_core::jobs::outcome::Outcome;
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.

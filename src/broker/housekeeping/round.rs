@@ -22,15 +22,19 @@ use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::settings;
-use crate::tables::early_loss;
-use crate::tables::hold::{self, Hold};
-use crate::tables::maintenance_bookmarks::{Bookmarks, LeftoverSearch, Pass};
-use crate::tables::maintenance_progress::{self, Held, Progress};
-use crate::tables::{
-    compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
-    group_replay, missed_count, queue, queue_grant, rate_window, refused_job, restored_table, setup_event, stored_time,
-    subscriber_claim, worker_claim, worker_report,
-};
+use crate::tables::consume::rate_window;
+use crate::tables::database::hold::{self, Hold};
+use crate::tables::database::{compatible_release, restored_table};
+use crate::tables::dead_letters::{dlq_tally, group_replay, setup_event};
+use crate::tables::groups::early_loss;
+use crate::tables::groups::{event_type, first_poll, group_activity, missed_count};
+use crate::tables::housekeeping::maintenance_bookmarks::{Bookmarks, LeftoverSearch, Pass};
+use crate::tables::housekeeping::maintenance_progress::{self, Held, Progress};
+use crate::tables::produce::duplicate_commit;
+use crate::tables::queues::{queue, queue_grant};
+use crate::tables::settle::{failed_attempt, refused_job};
+use crate::tables::storage::stored_time;
+use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
 use std::collections::HashSet;
 use std::time::Duration;
 

@@ -10,13 +10,14 @@ use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::settings;
-use crate::tables::changed_partition::{self, Changes};
-use crate::tables::maintenance_progress::Progress;
-use crate::tables::partition::{self, Partition};
-use crate::tables::partition_summary::{self, Summary, Totals};
-use crate::tables::queue_summary::{self, QueueSummary};
-use crate::tables::segment::{self, Size};
-use crate::tables::{overlap, queue, stored_time};
+use crate::tables::housekeeping::maintenance_progress::Progress;
+use crate::tables::queues::queue;
+use crate::tables::storage::changed_partition::{self, Changes};
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::partition_summary::{self, Summary, Totals};
+use crate::tables::storage::queue_summary::{self, QueueSummary};
+use crate::tables::storage::segment::{self, Size};
+use crate::tables::storage::{overlap, stored_time};
 
 /// A round summarizes a partition this many microseconds after its last append.
 const QUIET_TIME: i64 = 15_000_000;

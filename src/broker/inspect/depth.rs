@@ -9,11 +9,11 @@ use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::Partition;
-use crate::tables::partition_summary::Totals;
-use crate::tables::queue::Queue;
-use crate::tables::removed_messages;
-use crate::tables::subscription::{self, Subscription};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::Partition;
+use crate::tables::storage::partition_summary::Totals;
+use crate::tables::storage::removed_messages;
 use std::collections::BTreeSet;
 
 /// The numbers of messages in all partitions of a queue, by state. Times are microseconds since 2000-01-01 UTC.

@@ -2,8 +2,8 @@
 
 use crate::broker::inspect::message_redaction;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::Queue;
-use crate::tables::{event_type, subscription};
+use crate::tables::groups::{event_type, subscription};
+use crate::tables::queues::queue::Queue;
 use queen_core::events::type_of;
 use std::collections::BTreeSet;
 

@@ -5,10 +5,10 @@ use crate::broker::position::progress::{GroupProgress, StoredRange};
 use crate::error::Result;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
-use crate::tables::delivery_hint::{self, BLOCKED};
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::subscription::Subscription;
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::delivery_hint::{self, BLOCKED};
+use crate::tables::storage::partition::{self, Partition};
 use std::collections::BTreeSet;
 
 /// Number of hints that are tried before all are read.

@@ -3,9 +3,9 @@
 use crate::broker::storage::survey::Survey;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition;
-use crate::tables::partition_summary::Summary;
-use crate::tables::subscription::{self, Subscription};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::storage::partition;
+use crate::tables::storage::partition_summary::Summary;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 

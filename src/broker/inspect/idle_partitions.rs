@@ -1,7 +1,7 @@
 //! Merges the idle partitions of several queues by the time of their last write.
 
 use crate::broker::storage::survey::Survey;
-use crate::tables::partition_summary::Summary;
+use crate::tables::storage::partition_summary::Summary;
 use std::collections::BTreeMap;
 
 /// Later than the last write and the pid of any partition.

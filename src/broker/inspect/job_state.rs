@@ -5,9 +5,9 @@ use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::message_fate::{self, Event};
-use crate::tables::queue;
-use crate::tables::subscription::{self, QUEUE_MODE};
+use crate::tables::groups::subscription::{self, QUEUE_MODE};
+use crate::tables::outcomes::message_fate::{self, Event};
+use crate::tables::queues::queue;
 use queen_core::jobs::lifecycle::{Report, Traces};
 
 /// Returns the state of a message for a group. A dead letter that was replayed has the state of its replay.

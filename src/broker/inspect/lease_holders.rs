@@ -3,9 +3,10 @@
 use crate::broker::position::busy_partitions;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::stored_lease::{self, StoredLease};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::{delivery_hint, queue};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::position::stored_lease::{self, StoredLease};
+use crate::tables::queues::queue;
+use crate::tables::storage::delivery_hint;
 use queen_core::id;
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Redacts stored messages by the same rules as the dead letters of their queue.
 
 use crate::broker::dead_letters::file::compiled;
-use crate::tables::queue::Queue;
+use crate::tables::queues::queue::Queue;
 use queen_core::headers::Headers;
 use queen_core::options::DeadLetterPayload;
 use queen_core::secrets::redact::{AllowedPaths, redact};

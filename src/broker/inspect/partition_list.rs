@@ -7,9 +7,9 @@ use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::subscription::{self, Subscription};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::{self, Partition};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;

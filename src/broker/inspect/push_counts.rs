@@ -4,8 +4,8 @@ use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::Queue;
-use crate::tables::segment;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::segment;
 
 /// Maximum number of table rows to read when counting a partition's messages in one time interval. If the messages of a
 /// time interval fill more table rows than this limit, it is faster to compute their number from the offsets at the

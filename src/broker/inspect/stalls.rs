@@ -8,10 +8,13 @@ use crate::broker::position::{Consumer, busy_partitions};
 use crate::error::Result;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::watched_job::{self, Watched};
-use crate::tables::{delivery, group_pace, job_value, outcome, partition, segment};
+use crate::tables::flows::watched_job::{self, Watched};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::inspect::group_pace;
+use crate::tables::outcomes::{job_value, outcome};
+use crate::tables::position::delivery;
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::{partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME};
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.

@@ -4,11 +4,11 @@ use crate::broker::position::Consumer;
 use crate::broker::position::progress::State;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::dead_letter;
-use crate::tables::delivery::{self, Delivery};
-use crate::tables::partition::Partition;
-use crate::tables::queue::Queue;
-use crate::tables::subscription::{QUEUE_MODE, Subscription};
+use crate::tables::dead_letters::dead_letter;
+use crate::tables::groups::subscription::{QUEUE_MODE, Subscription};
+use crate::tables::position::delivery::{self, Delivery};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::Partition;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

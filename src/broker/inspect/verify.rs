@@ -11,9 +11,11 @@ use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::rows::table_shape;
-use crate::tables::hold::{self, Hold};
-use crate::tables::segment::{self, Stored};
-use crate::tables::{overlap, partition, queue, subscription};
+use crate::tables::database::hold::{self, Hold};
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue;
+use crate::tables::storage::segment::{self, Stored};
+use crate::tables::storage::{overlap, partition};
 
 pub struct Problem {
     pub partition_id: Option<u128>,

@@ -7,8 +7,9 @@ use crate::broker::inspect::depth::{Counts, Wanted};
 use crate::broker::inspect::idle;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::Queue;
-use crate::tables::{partition, subscription};
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition;
 
 /// How often a difference must be found again.
 const CONFIRMATIONS: usize = 3;

@@ -6,10 +6,12 @@ use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::message_fate::{self, Event};
-use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::substitute::Substitutes;
-use crate::tables::{job_alias, queue, segment};
+use crate::tables::dead_letters::substitute::Substitutes;
+use crate::tables::groups::subscription::{self, QUEUE_MODE};
+use crate::tables::outcomes::message_fate::{self, Event};
+use crate::tables::produce::job_alias;
+use crate::tables::queues::queue;
+use crate::tables::storage::segment;
 
 #[derive(Clone)]
 pub struct Job {

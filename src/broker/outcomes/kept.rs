@@ -7,9 +7,10 @@ use crate::error::Result;
 use crate::pg::process::interrupts;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::rows::table::Tables;
-use crate::tables::flow_member::{self, Kind};
-use crate::tables::queue::Queue;
-use crate::tables::{job_value, kept_outcome, segment};
+use crate::tables::flows::flow_member::{self, Kind};
+use crate::tables::outcomes::{job_value, kept_outcome};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Kept, Loss, Stage};
 use queen_core::jobs::outcome::Outcome;
 

@@ -6,11 +6,11 @@ use crate::broker::position::progress::Readers;
 use crate::broker::storage::find_message;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::Partition;
-use crate::tables::queue::{self, Queue};
-use crate::tables::segment::{self, Stored};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::watched_job::Watched;
+use crate::tables::flows::watched_job::Watched;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::partition::Partition;
+use crate::tables::storage::segment::{self, Stored};
 use queen_core::jobs::lifecycle::Stage;
 use std::collections::HashMap;
 

@@ -4,7 +4,7 @@ use super::judge::{Judge, Place};
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
 use crate::pg::process::clock;
-use crate::tables::segment;
+use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::Ending;
 
 pub enum OffsetState {

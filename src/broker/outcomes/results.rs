@@ -4,7 +4,7 @@ use crate::broker::position::Consumer;
 use crate::broker::storage::encryption;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::clock;
-use crate::tables::job_value::{self, JobValue, Kind};
+use crate::tables::outcomes::job_value::{self, JobValue, Kind};
 use queen_core::jobs::outcome::{JobResult, MAX_RESULT_BYTES};
 use queen_core::{id, limits};
 

@@ -3,10 +3,12 @@
 use super::lookout::Lookout;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::cron::Key;
-use crate::tables::message_fate::{self, Event};
-use crate::tables::watched_job::{self, SCHEDULES, Watched};
-use crate::tables::{queue, schedule_run, subscription};
+use crate::tables::flows::watched_job::{self, SCHEDULES, Watched};
+use crate::tables::groups::subscription;
+use crate::tables::outcomes::message_fate::{self, Event};
+use crate::tables::outcomes::schedule_run;
+use crate::tables::produce::cron::Key;
+use crate::tables::queues::queue;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
 

@@ -4,12 +4,13 @@ use super::{back_to_order, blocked};
 use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::cursor::{self, Cursor, LockedCursor};
-use crate::tables::delivery::{self, Delivery};
-use crate::tables::group_rows::{GroupRows, Place};
-use crate::tables::subscription::Subscription;
-use crate::tables::substitute::Substitutes;
-use crate::tables::{parallel_cursor, segment};
+use crate::tables::common::group_rows::{GroupRows, Place};
+use crate::tables::dead_letters::substitute::Substitutes;
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::position::cursor::{self, Cursor, LockedCursor};
+use crate::tables::position::delivery::{self, Delivery};
+use crate::tables::position::parallel_cursor;
+use crate::tables::storage::segment;
 
 /// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {

@@ -8,9 +8,10 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::queue::Queue;
-use crate::tables::subscription::Subscription;
-use crate::tables::{cursor, delivery, parallel_cursor, partition, segment};
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::position::{cursor, delivery, parallel_cursor};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::{partition, segment};
 
 /// Converts the position for a pop, if it is drained and has a new message. So a sweep writes nothing for an idle partition.
 pub(super) fn convert_for_pop(consumer: &Consumer<'_>, held: &HeldReceived<'_>) -> bool {

@@ -4,10 +4,13 @@
 use super::{Consumer, Position};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::cursor::{self, Cursor, LockedCursor};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::substitute::{Substitute, Substitutes};
-use crate::tables::{dead_letter_state, delivery_hint, ignored_event, outcome, segment};
+use crate::tables::dead_letters::dead_letter_state;
+use crate::tables::dead_letters::substitute::{Substitute, Substitutes};
+use crate::tables::groups::ignored_event;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::outcomes::outcome;
+use crate::tables::position::cursor::{self, Cursor, LockedCursor};
+use crate::tables::storage::{delivery_hint, segment};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;

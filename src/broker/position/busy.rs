@@ -1,8 +1,9 @@
 //! Finds the partitions in which a group runs or retries messages, without visiting the idle or blocked ones.
 
 use crate::pg::rows::table::Tables;
-use crate::tables::subscription::Subscription;
-use crate::tables::{cursor, delivery, delivery_hint};
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::position::{cursor, delivery};
+use crate::tables::storage::delivery_hint;
 use std::collections::BTreeSet;
 
 /// Up to this many ordered cursors are cheaper to visit than the hints, of which parallel partitions can have many.

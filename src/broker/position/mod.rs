@@ -19,12 +19,14 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::cursor::{self, Cursor, LockedCursor};
-use crate::tables::group_replay::Foreign;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, BEGINNING, Subscription};
-use crate::tables::{delivery, overlap, parallel_cursor, segment, start_offset};
+use crate::tables::dead_letters::group_replay::Foreign;
+use crate::tables::groups::start_offset;
+use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
+use crate::tables::position::cursor::{self, Cursor, LockedCursor};
+use crate::tables::position::{delivery, parallel_cursor};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::{overlap, segment};
 pub use across::{
     holder_of, lock_all, lock_one, move_all, of_lease, partitions_of, remove_all, remove_outdated,
     remove_with_partition,

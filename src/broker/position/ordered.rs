@@ -4,8 +4,8 @@ use super::Consumer;
 use crate::pg::commit::advisory_lock::Guard;
 use crate::pg::process::clock;
 use crate::pg::values::row::IfLocked;
-use crate::tables::cursor::{self, Cursor, LockedCursor};
-use crate::tables::delivery::Delivery;
+use crate::tables::position::cursor::{self, Cursor, LockedCursor};
+use crate::tables::position::delivery::Delivery;
 
 /// A cursor that this transaction has locked, or has the right to create as long as this value lives.
 pub struct HeldCursor {

@@ -13,10 +13,11 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::rows::invalidation::queue_generation;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
-use crate::tables::segment::Size;
-use crate::tables::{changed_partition, group_cache, partition_cache, start_offset};
+use crate::tables::groups::{group_cache, start_offset};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::segment::Size;
+use crate::tables::storage::{changed_partition, partition_cache};
 use std::cell::LazyCell;
 use std::rc::Rc;
 

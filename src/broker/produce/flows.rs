@@ -8,11 +8,12 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::flow::{self, Kept, LastJob, Options, Settings};
-use crate::tables::flow_member::{self, Kind, Listed};
-use crate::tables::message_fate;
-use crate::tables::watched_job::{self, Watched};
-use crate::tables::{partition, queue};
+use crate::tables::flows::flow::{self, Kept, LastJob, Options, Settings};
+use crate::tables::flows::flow_member::{self, Kind, Listed};
+use crate::tables::flows::watched_job::{self, Watched};
+use crate::tables::outcomes::message_fate;
+use crate::tables::queues::queue;
+use crate::tables::storage::partition;
 use queen_core::id;
 use queen_core::jobs::flow::member_headers;
 

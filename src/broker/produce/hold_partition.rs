@@ -7,9 +7,9 @@ use crate::pg::rows::table::Tables;
 use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::shared::commit_waits;
 use crate::pg::values::row::{IfLocked, Lock};
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::timer;
+use crate::tables::produce::timer;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::{self, Partition};
 use std::cell::Cell;
 
 /// What to do while another transaction has the partition.

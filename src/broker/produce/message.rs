@@ -1,7 +1,7 @@
 //! A pushed message, and the result of its push.
 
 use crate::pg::process::clock;
-use crate::tables::partition;
+use crate::tables::storage::partition;
 use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;
 use queen_core::segment::NewFrame;

@@ -9,10 +9,10 @@ use crate::error::Result;
 use crate::pg::commit::transaction::nest_level;
 use crate::pg::process::{clock, out_of_memory};
 use crate::pg::rows::table::Tables;
-use crate::tables::flow_member::{self, Listed};
-use crate::tables::flow_wait;
-use crate::tables::job_alias::Alias;
-use crate::tables::watched_job;
+use crate::tables::flows::flow_member::{self, Listed};
+use crate::tables::flows::flow_wait;
+use crate::tables::flows::watched_job;
+use crate::tables::produce::job_alias::Alias;
 use foldhash::{HashMap, HashSet};
 use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
@@ -364,7 +364,7 @@ pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]
         }
     }
     for ((tenant, queue), n) in &duplicates {
-        crate::tables::queue::count_duplicates(tables, *tenant, queue, *n)?;
+        crate::tables::queues::queue::count_duplicates(tables, *tenant, queue, *n)?;
     }
     Ok(())
 }

@@ -11,10 +11,10 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::worker_times;
 use crate::settings;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::subscription;
-use crate::tables::timer::{self, NewTimer};
+use crate::tables::groups::subscription;
+use crate::tables::produce::timer::{self, NewTimer};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::{self, Partition};
 use queen_core::secrets::envelope::KeyRing;
 
 /// Returns whether a timer can do the same as these pushes, which go to one partition.

@@ -8,7 +8,7 @@ use crate::pg::commit::{commit_durability, transaction};
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::bell::{Bell, Wait};
 use crate::pg::values::row::{IfLocked, Lock};
-use crate::tables::partition::Partition;
+use crate::tables::storage::partition::Partition;
 use queen_core::secrets::envelope::KeyRing;
 use std::cell::Cell;
 

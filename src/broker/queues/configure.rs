@@ -9,9 +9,11 @@ use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::Subscription;
-use crate::tables::{compatible_release, dead_letter, dlq_event, subscription};
+use crate::tables::database::compatible_release;
+use crate::tables::dead_letters::{dead_letter, dlq_event};
+use crate::tables::groups::subscription;
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::queues::queue::{self, Queue};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, Mode, QueueOptions};
 

@@ -8,9 +8,10 @@ use crate::broker::rights::caller;
 use crate::error::Result;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{Start, Subscription};
-use crate::tables::{compatible_release, first_wait, subscription};
+use crate::tables::database::compatible_release;
+use crate::tables::groups::subscription::{Start, Subscription};
+use crate::tables::groups::{first_wait, subscription};
+use crate::tables::queues::queue::{self, Queue};
 use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Neighbour, Settings, Setup};
 use queen_core::options::{GroupOptions, Interface, Parallel, QueueOptions};
 

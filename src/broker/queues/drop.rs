@@ -12,11 +12,14 @@ use crate::pg::commit::transaction;
 use crate::pg::rows::invalidation::queues_changed;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::{self, Queue};
-use crate::tables::{
-    cron, dead_letter, discard_request, dlq_event, first_wait, flow, group_offsets, kept_outcome, partition,
-    queue_summary, rate_window, schedule_run, subscription, timer,
-};
+use crate::tables::consume::rate_window;
+use crate::tables::dead_letters::{dead_letter, discard_request, dlq_event};
+use crate::tables::flows::flow;
+use crate::tables::groups::{first_wait, subscription};
+use crate::tables::outcomes::{group_offsets, kept_outcome, schedule_run};
+use crate::tables::produce::{cron, timer};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::{partition, queue_summary};
 use queen_core::options::QueueOptions;
 
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no

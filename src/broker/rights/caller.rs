@@ -5,7 +5,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::privilege;
 use crate::pg::calls::roles::{self, Role};
 use crate::pg::rows::table::Tables;
-use crate::tables::queue_grant;
+use crate::tables::queues::queue_grant;
 use pgrx::pg_sys::Oid;
 use queen_core::names;
 use queen_core::rights::Right;

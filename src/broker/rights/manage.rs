@@ -4,7 +4,8 @@ use super::caller::{self, Source};
 use crate::error::Result;
 use crate::pg::calls::roles::Role;
 use crate::settings;
-use crate::tables::{queue_grant, setup_event};
+use crate::tables::dead_letters::setup_event;
+use crate::tables::queues::queue_grant;
 use queen_core::rights::{ALL, Need, Right};
 use serde_json::json;
 

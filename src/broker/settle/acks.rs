@@ -11,8 +11,8 @@ use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::stored_time;
-use crate::tables::subscription;
+use crate::tables::groups::subscription;
+use crate::tables::storage::stored_time;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, Status};
 use queen_core::id;
 

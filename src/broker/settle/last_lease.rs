@@ -1,7 +1,7 @@
 //! Remembers the partitions of this session's last leases. Most consumers pop and acknowledge in the same session, so an
 //! acknowledgment usually finds its lease's partitions in the session's memory, without searching the tables.
 
-use crate::tables::delivery::Delivery;
+use crate::tables::position::delivery::Delivery;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 

@@ -13,9 +13,9 @@ use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::cursor::{self, Cursor};
-use crate::tables::delivery::Delivery;
-use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
+use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
+use crate::tables::position::cursor::{self, Cursor};
+use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
 

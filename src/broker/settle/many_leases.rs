@@ -10,9 +10,10 @@ use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::{cursor, delivery, partition};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::position::{cursor, delivery};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::partition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 

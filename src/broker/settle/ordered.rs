@@ -10,10 +10,10 @@ use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::Result;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
-use crate::tables::cursor::Cursor;
-use crate::tables::delivery::Delivery;
-use crate::tables::ignored_event;
-use crate::tables::substitute::Substitute;
+use crate::tables::dead_letters::substitute::Substitute;
+use crate::tables::groups::ignored_event;
+use crate::tables::position::cursor::Cursor;
+use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{
     AckResult, AckedOffset, Acknowledgment, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, UNRESOLVABLE, settle,
 };

@@ -4,7 +4,10 @@ use crate::broker::position::Consumer;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::{compatible_release, rate_window, refused_job, worker_report};
+use crate::tables::consume::rate_window;
+use crate::tables::database::compatible_release;
+use crate::tables::settle::refused_job;
+use crate::tables::workers::worker_report;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
 

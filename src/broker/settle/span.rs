@@ -4,7 +4,7 @@ use crate::broker::dead_letters::file::Found;
 use crate::broker::storage::segment_cache::{self, ClaimedSegment, Frames};
 use crate::error::{Error, Result};
 use crate::pg::rows::table::Tables;
-use crate::tables::{overlap, segment};
+use crate::tables::storage::{overlap, segment};
 use queen_core::delivery::lease_keys::Key;
 use queen_core::id;
 use queen_core::segment::{OwnedFrame, transaction_hash};

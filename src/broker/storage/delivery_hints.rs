@@ -26,15 +26,15 @@ use crate::broker::position::{self, Consumer};
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
-use crate::tables::cursor::{self, Cursor};
-use crate::tables::delivery::{self, Delivery};
-use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
-use crate::tables::group_cache::Groups;
-use crate::tables::lease_count::{Full, Leases, Purpose};
-use crate::tables::partition::Partition;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::{segment, stored_time};
+use crate::tables::consume::lease_count::{Full, Leases, Purpose};
+use crate::tables::groups::group_cache::Groups;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::position::cursor::{self, Cursor};
+use crate::tables::position::delivery::{self, Delivery};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::delivery_hint::{self, DueHint, Hint, PARKED};
+use crate::tables::storage::partition::Partition;
+use crate::tables::storage::{segment, stored_time};
 use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
@@ -63,7 +63,7 @@ pub struct Appended {
     pub end: i64,
     pub messages: i64,
     pub created_at: i64,
-    /// Earlier than `created_at` if that is [ahead](crate::tables::stored_time) of the clock.
+    /// Earlier than `created_at` if that is [ahead](crate::tables::storage::stored_time) of the clock.
     pub stored_at: i64,
 }
 

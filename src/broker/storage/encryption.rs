@@ -4,7 +4,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::missing_keys;
 use crate::settings;
-use crate::tables::queue;
+use crate::tables::queues::queue;
 use queen_core::options::QueueOptions;
 use queen_core::payload::check_json;
 use queen_core::secrets::envelope::{KeyRing, is_envelope};

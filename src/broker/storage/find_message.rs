@@ -5,8 +5,8 @@ use crate::broker::storage::late_ids::{self, MAX_DELAY_TO_FIND_BY_TIME};
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::{self, Partition};
-use crate::tables::{segment, stored_time, transaction_id};
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::{segment, stored_time, transaction_id};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
 

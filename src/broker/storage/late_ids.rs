@@ -7,8 +7,8 @@
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::segment::{self, Stored};
-use crate::tables::transaction_id;
+use crate::tables::storage::segment::{self, Stored};
+use crate::tables::storage::transaction_id;
 use queen_core::id;
 use queen_core::segment::{Segment, transaction_hash};
 use xxhash_rust::xxh3::xxh3_64;

@@ -2,8 +2,8 @@
 
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::partition::{self, Partition};
 
 /// Returns the partition with this id and its queue. Returns `None` if the partition does not exist or belongs to
 /// another tenant.

@@ -3,7 +3,7 @@
 //! could deliver rolled-back messages, because a new segment can have the same cache key as a rolled-back one.
 
 use crate::error::Result;
-use crate::tables::segment::{Head, Stored};
+use crate::tables::storage::segment::{Head, Stored};
 use queen_core::delivery::lease_keys::{Key, LeaseKeys};
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, transaction_hash};
 use std::cell::RefCell;

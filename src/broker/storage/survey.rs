@@ -4,11 +4,12 @@
 use crate::broker::position;
 use crate::pg::rows::index_scan::{LatestSnapshot, Visibility};
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::{self, Partition};
-use crate::tables::partition_summary::{self, Order, Summary, Totals};
-use crate::tables::queue_summary::{self, QueueSummary};
-use crate::tables::subscription::Subscription;
-use crate::tables::{changed_partition, delivery, delivery_hint};
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::position::delivery;
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::partition_summary::{self, Order, Summary, Totals};
+use crate::tables::storage::queue_summary::{self, QueueSummary};
+use crate::tables::storage::{changed_partition, delivery_hint};
 use std::collections::BTreeSet;
 
 /// Many callers want only the first few summaries, so pages begin small.

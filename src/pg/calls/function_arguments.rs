@@ -2,7 +2,7 @@
 //!
 //! PostgreSQL does not check that a compiled function fits its SQL declaration. A Rust function whose arguments differ
 //! from its SQL declaration may read an integer as a pointer. Each SQL function has a struct of its arguments, made
-//! with [`arguments!`], and `tests/semantics/arguments.rs` compares these structs with the declarations in `pg_proc`.
+//! with [`arguments!`], and `tests/semantics/api/arguments.rs` compares these structs with the declarations in `pg_proc`.
 #![allow(unsafe_code)]
 
 use crate::error::{Error, ErrorKind, Result, error};

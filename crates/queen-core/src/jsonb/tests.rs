@@ -1,4 +1,4 @@
-//! `tests/semantics/jsonb.rs` compares both directions with PostgreSQL.
+//! `tests/semantics/api/jsonb.rs` compares both directions with PostgreSQL.
 
 use super::*;
 

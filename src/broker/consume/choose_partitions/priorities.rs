@@ -11,10 +11,10 @@ use crate::broker::storage::delivery_hints;
 use crate::error::{ErrorKind, Result};
 use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::values::row::IfLocked;
-use crate::tables::queue::Queue;
-use crate::tables::reserved_partitions::{self, Reserved};
-use crate::tables::subscription::Subscription;
-use crate::tables::{delivery_hint, partition};
+use crate::tables::consume::reserved_partitions::{self, Reserved};
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::{delivery_hint, partition};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Priority {

@@ -9,10 +9,10 @@ use crate::broker::storage::delivery_hints::sweeps::{self, Reach};
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::delivery_hint::{DueHint, Hint};
-use crate::tables::partition;
-use crate::tables::queue::Queue;
-use crate::tables::subscription::{self, Subscription};
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::delivery_hint::{DueHint, Hint};
+use crate::tables::storage::partition;
 
 /// Number of partitions that are read at once.
 const PAGE: usize = 256;

@@ -3,8 +3,8 @@
 use super::Revisit;
 use crate::broker::position::{Consumer, blocked};
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
-use crate::tables::cursor::Cursor;
-use crate::tables::dead_letter_state;
+use crate::tables::dead_letters::dead_letter_state;
+use crate::tables::position::cursor::Cursor;
 
 /// Ends the block of a locked cursor, and points it to the replay if there is one. Returns when to come back if the key
 /// stays blocked.

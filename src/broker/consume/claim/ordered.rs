@@ -9,8 +9,8 @@ use crate::broker::storage::delivery_hints;
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
-use crate::tables::cursor::{self, Cursor};
-use crate::tables::segment;
+use crate::tables::position::cursor::{self, Cursor};
+use crate::tables::storage::segment;
 use queen_core::delivery::limit::Allowed;
 
 pub(super) fn claim(

@@ -9,7 +9,7 @@ use crate::pg::commit::transaction;
 use crate::pg::process::{clock, database};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
-use crate::tables::delivery::{self, Delivery};
+use crate::tables::position::delivery::{self, Delivery};
 use std::cell::RefCell;
 
 /// Maximum number of rows that one worker reads, and of single messages that it writes.

@@ -9,7 +9,7 @@ use super::readable_at;
 use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
-use crate::tables::delivery::{self, Due};
+use crate::tables::position::delivery::{self, Due};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

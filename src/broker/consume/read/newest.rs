@@ -5,9 +5,9 @@ use crate::broker::storage::original;
 use crate::broker::storage::segment_cache::{self, ClaimedSegment};
 use crate::error::Result;
 use crate::pg::process::interrupts;
-use crate::tables::overlap::{self, Gap};
-use crate::tables::segment::{self, Head};
-use crate::tables::stored_time;
+use crate::tables::storage::overlap::{self, Gap};
+use crate::tables::storage::segment::{self, Head};
+use crate::tables::storage::stored_time;
 
 impl Reader<'_> {
     /// Reads only up to the first open append, so no message can appear later below the one that this returns.

@@ -2,8 +2,9 @@
 
 use super::{Messages, Range, Reader};
 use crate::broker::position::blocked;
-use crate::tables::substitute::Substitute;
-use crate::tables::{group_replay, outcome};
+use crate::tables::dead_letters::group_replay;
+use crate::tables::dead_letters::substitute::Substitute;
+use crate::tables::outcomes::outcome;
 use queen_core::jobs::outcome::Outcome;
 
 /// What a range is to its group.

@@ -6,9 +6,9 @@ use crate::broker::outcomes::job_id::Job;
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::flow_member::{self, Kind};
-use crate::tables::job_alias::{self, CHECK_INTERVAL};
-use crate::tables::kept_outcome;
+use crate::tables::flows::flow_member::{self, Kind};
+use crate::tables::outcomes::kept_outcome;
+use crate::tables::produce::job_alias::{self, CHECK_INTERVAL};
 use queen_core::id;
 use queen_core::jobs::lifecycle::Stage;
 

@@ -6,7 +6,7 @@ mod ids;
 use crate::pg::calls::spi;
 use crate::pg::commit::transaction;
 use crate::settings;
-use crate::tables::schedule_run;
+use crate::tables::outcomes::schedule_run;
 
 /// Number of rows that one statement deletes.
 const BATCH: i64 = 2000;

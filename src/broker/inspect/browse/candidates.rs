@@ -6,9 +6,10 @@ use crate::broker::inspect::status::{MessageStatus, decides_status};
 use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::{dead_letter, partition};
+use crate::tables::dead_letters::dead_letter;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::partition;
 use std::collections::HashMap;
 
 pub struct ListedQueue {

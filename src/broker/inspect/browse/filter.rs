@@ -3,7 +3,7 @@
 use crate::broker::inspect::status::MessageStatus;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
-use crate::tables::segment::{self, Head};
+use crate::tables::storage::segment::{self, Head};
 use std::collections::HashSet;
 
 /// The key by which [`super::newest_first`] sorts messages: creation time, partition id and offset.

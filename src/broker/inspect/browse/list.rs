@@ -6,9 +6,10 @@ use super::{MessageFilter, Source, StoredMessage};
 use crate::broker::inspect::status::{MessageStatus, PartitionProgress};
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::Queue;
-use crate::tables::{dead_letter, segment};
+use crate::tables::dead_letters::dead_letter;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition::{self, Partition};
+use crate::tables::storage::segment;
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 

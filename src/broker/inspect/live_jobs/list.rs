@@ -3,9 +3,9 @@
 use super::{Place, Search, StoredJob};
 use crate::broker::inspect::received::{Page, Span};
 use crate::error::Result;
-use crate::tables::failed_attempt;
-use crate::tables::job_value::{self, Kind};
-use crate::tables::queue::Queue;
+use crate::tables::outcomes::job_value::{self, Kind};
+use crate::tables::queues::queue::Queue;
+use crate::tables::settle::failed_attempt;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, job_type};
 use queen_core::names;
 use std::time::Instant;

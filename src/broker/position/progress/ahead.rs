@@ -4,7 +4,7 @@ use super::State;
 use crate::broker::position::blocked::ReplayState;
 use crate::broker::position::{Consumer, Position, ordered};
 use crate::pg::process::clock;
-use crate::tables::cursor::Cursor;
+use crate::tables::position::cursor::Cursor;
 
 impl Consumer<'_> {
     /// Returns the state of a replay that the group does not get at its own offset. This reads the position anew, because a pop may have

@@ -2,7 +2,7 @@
 
 use super::{Progress, StoredRange};
 use crate::broker::position::Consumer;
-use crate::tables::segment;
+use crate::tables::storage::segment;
 
 /// The pending messages of a group in one partition.
 #[derive(Clone, Copy, Default)]

@@ -4,9 +4,9 @@ use super::{GroupProgress, StoredRange};
 use crate::broker::position::Consumer;
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::cursor;
-use crate::tables::partition::Partition;
-use crate::tables::subscription::Subscription;
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::position::cursor;
+use crate::tables::storage::partition::Partition;
 use std::collections::HashMap;
 
 /// Below this number of partitions, a scan of their cursors saves nothing.

@@ -8,8 +8,8 @@ use crate::broker::settle::parallel;
 use crate::broker::storage::delivery_hints;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::values::row::{IfLocked, Lock};
-use crate::tables::delivery::{self, Delivery};
-use crate::tables::outcome;
+use crate::tables::outcomes::outcome;
+use crate::tables::position::delivery::{self, Delivery};
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::jobs::outcome::Outcome;
 

@@ -8,10 +8,10 @@ use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::delivery_hint::{self, Hint, REVIEW, REVIEW_AFTER_CHANGE};
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, BEGINNING, Subscription};
+use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::delivery_hint::{self, Hint, REVIEW, REVIEW_AFTER_CHANGE};
+use crate::tables::storage::partition::{self, Partition};
 use std::collections::BTreeSet;
 
 /// Number of partitions that [`lead_to_unread`] visits itself. It leaves the rest to a sweep.

@@ -1,0 +1,141 @@
+//! Walks and deletes the rows that belong to a group, in the tables whose first column and first index begin with `gid`.
+//! Nothing here waits for a lock.
+
+use crate::pg::process::interrupts;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::datum::Value;
+use serde::{Deserialize, Serialize};
+use std::cell::Ref;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum GroupRows {
+    Hints,
+    Cursors,
+    ParallelCursors,
+    Deliveries,
+    StartOffsets,
+    Outcomes,
+    JobValues,
+    IgnoredEvents,
+}
+
+/// A place in an index that is ordered by time and partition. Most tables ignore the time.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    pub time: i64,
+    pub pid: i64,
+}
+
+impl Place {
+    pub const START: Place = Place::before(i64::MIN);
+
+    /// The place before the first partition with this time.
+    pub const fn before(time: i64) -> Place {
+        Place { time, pid: 0 }
+    }
+
+    /// Returns the next place in the index `index`, which has the columns `owner`, time and partition. `columns` are the
+    /// positions of the last two in the table.
+    pub(in crate::tables) fn next_in(
+        self,
+        table: &Table,
+        index: usize,
+        owner: i64,
+        columns: [usize; 2],
+    ) -> Option<Place> {
+        let first = |keys: &[Key<'_>]| {
+            let mut scan = table.scan(index, keys, Visibility::CommittedNow);
+            scan.forward().map(|row| Place { time: row.int8(columns[0]), pid: row.int8(columns[1]) })
+        };
+        let owner = eq(1, Value::Int8(owner));
+        first(&[owner, eq(2, Value::Time(self.time)), cmp(3, Compare::Greater, Value::Int8(self.pid))])
+            .or_else(|| first(&[owner, cmp(2, Compare::Greater, Value::Time(self.time))]))
+    }
+}
+
+impl Default for Place {
+    fn default() -> Self {
+        Self::START
+    }
+}
+
+impl GroupRows {
+    pub const ALL: [Self; 8] = [
+        Self::Hints,
+        Self::Cursors,
+        Self::ParallelCursors,
+        Self::Deliveries,
+        Self::StartOffsets,
+        Self::Outcomes,
+        Self::JobValues,
+        Self::IgnoredEvents,
+    ];
+
+    fn table(self, tables: &Tables) -> Ref<'_, Table> {
+        match self {
+            Self::Hints => tables.ready(),
+            Self::Cursors => tables.cursor(),
+            Self::ParallelCursors => tables.parallel_cursor(),
+            Self::Deliveries => tables.delivery(),
+            Self::StartOffsets => tables.start_offset(),
+            Self::Outcomes => tables.outcome(),
+            Self::JobValues => tables.job_value(),
+            Self::IgnoredEvents => tables.ignored_event(),
+        }
+        .borrow()
+    }
+
+    /// Returns the first group from `gid` on that has rows. It may not exist any more.
+    pub fn first_group_from(self, tables: &Tables, gid: i64) -> Option<i64> {
+        let keys = [cmp(1, Compare::GreaterOrEqual, Value::Int8(gid))];
+        self.table(tables).scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(0))
+    }
+
+    /// Returns the next place at which the group has rows. The `pid` of a sweep is negative.
+    pub fn next(self, tables: &Tables, gid: i64, after: Place) -> Option<Place> {
+        let table = self.table(tables);
+        if self == Self::Hints {
+            return after.next_in(&table, 0, gid, [1, 2]);
+        }
+        let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Int8(after.pid))];
+        table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| Place { pid: row.int8(1), ..after })
+    }
+
+    /// Returns the `pid` of each of the group's rows, or `None` if there are more than `limit`.
+    pub fn few_partitions(self, tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>> {
+        let table = self.table(tables);
+        let column = if self == Self::Hints { 2 } else { 1 };
+        let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::LatestSnapshot);
+        let pids: Vec<i64> =
+            std::iter::from_fn(|| scan.forward().map(|row| row.int8(column))).take(limit + 1).collect();
+        (pids.len() <= limit).then_some(pids)
+    }
+
+    /// Returns the number of deleted rows.
+    pub fn delete_at(self, tables: &Tables, gid: i64, place: Place) -> i64 {
+        let (group, pid) = (eq(1, Value::Int8(gid)), Value::Int8(place.pid));
+        match self {
+            Self::Hints => self.delete(tables, &[group, eq(2, Value::Time(place.time)), eq(3, pid)], i64::MAX),
+            _ => self.delete(tables, &[group, eq(2, pid)], i64::MAX),
+        }
+    }
+
+    /// Deletes at most `limit` rows, and returns their number.
+    pub fn delete_of_group(self, tables: &Tables, gid: i64, limit: i64) -> i64 {
+        self.delete(tables, &[eq(1, Value::Int8(gid))], limit)
+    }
+
+    fn delete(self, tables: &Tables, keys: &[Key<'_>], limit: i64) -> i64 {
+        let table = self.table(tables);
+        let mut scan = table.scan(0, keys, Visibility::CommittedNow);
+        let mut deleted = 0;
+        while deleted < limit
+            && let Some(tid) = scan.forward().map(|row| row.tid)
+        {
+            deleted += i64::from(table.delete_unless_locked(tid));
+            interrupts::check();
+        }
+        deleted
+    }
+}

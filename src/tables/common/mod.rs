@@ -1,0 +1,8 @@
+//! What the files of several tables share.
+
+pub mod group_rows;
+pub mod new_name;
+pub mod newest_row;
+pub(super) mod rare_feature;
+pub(super) mod scan_starts;
+pub(super) mod stored_record;

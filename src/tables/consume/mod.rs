@@ -1,0 +1,5 @@
+//! What limits and orders pops.
+
+pub mod lease_count;
+pub mod rate_window;
+pub mod reserved_partitions;

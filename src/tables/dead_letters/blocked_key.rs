@@ -1,0 +1,30 @@
+//! Counts blocked keys through the views that list them.
+
+use crate::pg::calls::spi::{self, uuid};
+use crate::pg::rows::table::Tables;
+use crate::tables::dead_letters::dlq_tally::Kind;
+use crate::tables::storage::delivery_hint;
+
+/// The condition that the open dead letter `r` blocks its key.
+pub(in crate::tables) const IS_BLOCKING: &str =
+    "EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0)";
+
+/// Counts the blocking ones among these kinds of dead letters.
+pub fn count_dead_letters(kinds: &[Kind]) -> i64 {
+    let statement = format!(
+        "SELECT count(*) FROM unnest($1::uuid[], $2::text[]) k (kind, status) CROSS JOIN LATERAL ( \
+            SELECT id FROM queen.dead_letter_record WHERE kind = k.kind AND status = k.status OFFSET 0) r WHERE {IS_BLOCKING}"
+    );
+    let (ids, statuses): (Vec<_>, Vec<_>) = kinds.iter().map(|one| (uuid(one.kind), one.status.clone())).unzip();
+    let count = spi::select("counting dead letters", &statement, &[ids.into(), statuses.into()], |row| row[1].value());
+    count.first().copied().flatten().unwrap_or(0)
+}
+
+/// Every ordered worker keeps asking this, so the usual answer needs no statement.
+pub fn count(tables: &Tables, gid: i64) -> i64 {
+    if delivery_hint::blocked_partitions(tables, gid).is_empty() {
+        return 0;
+    }
+    let statement = "SELECT count(*) FROM queen.blocked_key WHERE gid = $1";
+    spi::select("counting blocked keys", statement, &[gid.into()], |row| row[1].value()).pop().flatten().unwrap_or(0)
+}

@@ -1,0 +1,94 @@
+//! Where dead letters stand in their partitions.
+
+use crate::pg::calls::spi::{self, read_id, uuid};
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::tables::dead_letters::dead_letter_record::Record;
+use pgrx::datum::Uuid;
+use queen_core::id;
+use queen_core::replay::replay_headers::has_replay_prefix;
+use queen_core::segment::transaction_hash;
+
+pub struct Place {
+    pub dlq_id: u128,
+    pub partition_id: u128,
+    pub group: String,
+    pub offset: i64,
+    pub message_id: u128,
+    pub may_be_replay: bool,
+}
+
+impl From<&Record> for Place {
+    fn from(record: &Record) -> Self {
+        Place {
+            dlq_id: record.id,
+            partition_id: record.partition_id,
+            group: record.group.clone(),
+            offset: record.offset,
+            message_id: record.message_id,
+            may_be_replay: has_replay_prefix(&record.transaction_id),
+        }
+    }
+}
+
+/// Returns the places of these dead letters, sorted by partition and group.
+pub fn of(ids: &[u128]) -> Vec<Place> {
+    let statement = "SELECT r.* FROM unnest($1) i (id) CROSS JOIN LATERAL ( \
+            SELECT id, partition_id, consumer_group, at_offset, message_id, transaction_id \
+              FROM queen.dead_letter_record WHERE id = i.id OFFSET 0) r ORDER BY 2, 3";
+    let ids: Vec<Uuid> = ids.iter().copied().map(uuid).collect();
+    spi::select("reading dead letters", statement, &[ids.into()], |row| {
+        Ok(Place {
+            dlq_id: read_id(&row[1])?.unwrap_or_default(),
+            partition_id: read_id(&row[2])?.unwrap_or_default(),
+            group: row[3].value()?.unwrap_or_default(),
+            offset: row[4].value()?.unwrap_or_default(),
+            message_id: read_id(&row[5])?.unwrap_or_default(),
+            may_be_replay: has_replay_prefix(&row[6].value::<String>()?.unwrap_or_default()),
+        })
+    })
+}
+
+/// Locks the pending dead letters that match a plan's filter. Returns them in the order in which all transactions lock
+/// partitions, and within a partition in the order of a plan.
+pub fn lock_in_order(tenant: u128, filter: &str) -> Vec<u128> {
+    let statement = "SELECT r.id FROM (SELECT * FROM queen.dlq_select($1, NULL, $2::jsonb, NULL) ORDER BY id OFFSET 0) s \
+          CROSS JOIN LATERAL (SELECT id, partition FROM queen.dead_letter_record WHERE id = s.id OFFSET 0 FOR UPDATE) r \
+          ORDER BY r.partition, s.n";
+    let args = [uuid(tenant).into(), filter.into()];
+    spi::query("locking dead letters", statement, &args, |row| Ok(read_id(&row[1])?.unwrap_or_default()))
+}
+
+/// Asks `queen.first_place`, also about the replays of the running statement.
+pub fn first_offset(partition_id: u128, group: &str, message_id: u128, offset: i64) -> Option<i64> {
+    let statement = "SELECT first_offset::text FROM queen.first_place($1::uuid, $2, $3::uuid, $4::bigint)";
+    let args: [&str; 4] = [&id::format(partition_id), group, &id::format(message_id), &offset.to_string()];
+    let [first] = spi::first_row_now("reading the audit log", statement, &args)?;
+    first?.parse().ok()
+}
+
+/// Returns whether the group has a dead letter of any status for this message.
+pub fn exists(tables: &Tables, partition_id: u128, group: &str, transaction_id: &str, offset: i64) -> bool {
+    let table = tables.dead_letter_record().borrow();
+    let keys = [
+        eq(1, Value::Uuid(partition_id)),
+        eq(2, Value::Int8(transaction_hash(transaction_id) as i64)),
+        eq(3, Value::Int8(offset)),
+        eq(4, Value::Text(group)),
+    ];
+    table.scan(0, &keys, Visibility::LatestSnapshot).forward().is_some()
+}
+
+/// Returns the sorted offsets of a group's dead letters, or `None` if the partition has more than `limit`.
+pub fn offsets(tables: &Tables, partition_id: u128, group: &str, mut limit: usize) -> Option<Vec<i64>> {
+    let table = tables.dead_letter_record().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(partition_id))], Visibility::LatestSnapshot);
+    let mut offsets = Vec::new();
+    while let Some(row) = scan.forward() {
+        limit = limit.checked_sub(1)?;
+        offsets.extend((row.text(6) == group).then(|| row.int8(7)));
+    }
+    offsets.sort_unstable();
+    Some(offsets)
+}

@@ -1,0 +1,165 @@
+//! The table columns of a dead letter: a message that a consumer group could not process.
+
+use crate::pg::calls::spi;
+use crate::pg::rows::table::Table;
+use crate::pg::values::datum::Value;
+use crate::tables::common::stored_record::stored_record;
+use pgrx::spi::SpiHeapTupleData;
+use queen_core::options::retry_policy_json;
+use queen_core::secrets::redact::payload_hash;
+use queen_core::segment::transaction_hash;
+use xxhash_rust::xxh3::xxh3_128;
+
+stored_record! {
+    /// A row of `dead_letter_record`, in the order of the table. It leaves out the two columns that [`insert`] computes.
+    Record;
+    id: Id = "id",
+    tenant: Id = "tenant",
+    qid: Int8 = "qid",
+    queue: Text = "queue",
+    partition: Text = "partition",
+    partition_id: Id = "partition_id",
+    group: Text = "consumer_group",
+    offset: Int8 = "at_offset",
+    message_id: Id = "message_id",
+    transaction_id: Text = "transaction_id",
+    payload: Bytes = "payload",
+    headers: OptionalBytes = "headers",
+    trace_id: OptionalId = "trace_id",
+    producer: OptionalText = "producer",
+    error: OptionalText = "error",
+    reason: Text = "reason",
+    retry_count: Int4 = "retry_count",
+    enqueued_at: Time = "enqueued_at",
+    first_failed_at: Time = "first_failed_at",
+    failed_at: Time = "failed_at",
+    is_encrypted: Bool = "is_encrypted",
+    class: Text = "failure_class",
+    code: Text = "error_code",
+    fingerprint: Text = "fingerprint",
+    /// SHA-256 or HMAC of the payload, or `None` if the payload could not be decrypted. The hash of an unencrypted,
+    /// unredacted payload is not stored, but computed when the dead letter is read.
+    payload_hash: OptionalText = "payload_hash",
+    /// The number of times that the failed message was delivered to the consumer group.
+    attempts: Int4 = "attempts",
+    /// The queue's options for retries, as a JSON object.
+    retry_policy: Text = "retry_policy",
+    traceparent: OptionalText = "traceparent",
+    redaction: Text = "redaction",
+    status: Text = "status",
+    hops: Int4 = "hops",
+    job: OptionalText = "job",
+    traceback: OptionalText = "traceback",
+}
+
+/// The value of the column `redaction` for a dead letter that stores its payload and headers unchanged.
+pub const NOT_REDACTED: &str = "none";
+/// The value of the column `redaction` if sensitive data is hidden in the payload, headers, error and reason.
+pub const REDACTED: &str = "redacted";
+/// Marks a dead letter whose whole payload is stored encrypted, and whose headers, error and reason are stored without
+/// sensitive data (column `redaction`).
+pub const ENCRYPTED: &str = "encrypted";
+/// The status of a new dead letter, until its replay is approved or done, or until an operator discards it.
+pub const PENDING: &str = "pending";
+
+/// The columns of [`Record`], for a query that calls the table `r`.
+pub(in crate::tables) const COLUMNS: &str = Record::SELECT_LIST;
+
+/// Returns the kind of a dead letter: a hash of its tenant, queue, group, failure class, error code and the fingerprint
+/// of its error text. The statistics table `dlq_tally` counts dead letters by their column `kind`.
+pub(in crate::tables) fn kind(r: &Record) -> u128 {
+    let parts = [&r.queue, &r.group, &r.class, &r.code, &r.fingerprint];
+    let mut named = Vec::with_capacity(16 + parts.iter().map(|part| part.len() + 1).sum::<usize>());
+    named.extend_from_slice(&r.tenant.to_be_bytes());
+    for part in parts {
+        named.extend_from_slice(part.as_bytes());
+        named.push(0);
+    }
+    xxh3_128(&named)
+}
+
+/// Inserts a dead letter of the given [`kind`].
+pub(in crate::tables) fn insert(table: &Table, r: &Record, kind: u128) {
+    let columns = r.columns();
+    let computed = [Value::Int8(transaction_hash(&r.transaction_id) as i64), Value::Uuid(kind)];
+    let (first, appended) = columns.split_at(table.columns_by_position() - computed.len());
+    let mut row: Vec<Value<'_>> = first.iter().map(|column| column.value).chain(computed).collect();
+    row.resize(row.len() + appended.len(), Value::Null);
+    // An update has appended these, perhaps behind columns that an administrator had added.
+    for column in appended.iter().filter(|column| !matches!(column.value, Value::Null)) {
+        if let Some(position) = table.position_of(column.name, column.type_oid) {
+            row.resize(row.len().max(position + 1), Value::Null);
+            row[position] = column.value;
+        }
+    }
+    table.insert(&row);
+}
+
+/// Reads a dead letter from a result row that has the columns [`COLUMNS`].
+pub(in crate::tables) fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Record> {
+    let mut record = Record::from_row(row)?;
+    record.retry_policy = retry_policy_json(&record.retry_policy);
+    if record.payload_hash.is_none() && record.redaction == NOT_REDACTED && !record.is_encrypted {
+        record.payload_hash = Some(payload_hash(&record.payload));
+    }
+    Ok(record)
+}
+
+impl Record {
+    /// Returns the pagination token with which a client lists the dead letters after this one.
+    pub fn page_cursor(&self) -> String {
+        format!("{:x}-{:032x}", self.failed_at, self.id)
+    }
+
+    /// Returns the dead letter as columns of the SQL type `queen.dead_letter`. `payload` and `payload_text` contain
+    /// only the part of the payload that the user may see.
+    pub fn row<'a>(
+        &'a self,
+        [payload, payload_text]: [Value<'a>; 2],
+        headers: Option<&'a str>,
+        sealed: bool,
+        cursor: &'a str,
+    ) -> [Value<'a>; 34] {
+        [
+            Value::Uuid(self.id),
+            Value::Text(&self.queue),
+            Value::Text(&self.partition),
+            Value::Uuid(self.partition_id),
+            Value::Text(&self.group),
+            Value::Int8(self.offset),
+            Value::Uuid(self.message_id),
+            Value::Text(&self.transaction_id),
+            payload,
+            payload_text,
+            headers.map_or(Value::Null, Value::Jsonb),
+            Value::opt_uuid(self.trace_id),
+            Value::opt_text(self.producer.as_deref()),
+            Value::opt_text(self.error.as_deref()),
+            Value::Text(&self.reason),
+            Value::Int4(self.retry_count),
+            Value::Time(self.enqueued_at),
+            Value::Time(self.first_failed_at),
+            Value::Time(self.failed_at),
+            Value::Bool(sealed),
+            Value::Text(&self.class),
+            Value::Text(&self.code),
+            Value::Text(&self.fingerprint),
+            Value::opt_text(self.payload_hash.as_deref()),
+            Value::Int4(self.attempts),
+            Value::Jsonb(&self.retry_policy),
+            Value::opt_text(self.traceparent.as_deref()),
+            Value::Text(&self.redaction),
+            Value::Text(&self.status),
+            Value::Int4(self.hops),
+            Value::Text(cursor),
+            Value::opt_text(self.job.as_deref()),
+            Value::opt_text(self.traceback.as_deref()),
+            Value::Bool(self.is_encrypted),
+        ]
+    }
+}
+
+pub fn parse_page_cursor(text: &str) -> Option<(i64, u128)> {
+    let (time, id) = text.split_once('-').filter(|(_, id)| id.len() == 32)?;
+    Some((i64::from_str_radix(time, 16).ok()?, u128::from_str_radix(id, 16).ok()?))
+}

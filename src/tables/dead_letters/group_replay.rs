@@ -1,0 +1,143 @@
+//! Marks the replays that only one group gets. For the others, such a message is **foreign**. No producer can write the mark.
+
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::tables::common::rare_feature::{self, Users};
+use crate::tables::dead_letters::substitute::Substitutes;
+use crate::tables::groups::subscription::Subscription;
+use std::ops::RangeInclusive;
+
+/// Takes queue, partition, offset and group of messages that this transaction has appended.
+pub fn insert(tables: &Tables, replays: &[(i64, i64, i64, &str)]) {
+    for &(qid, pid, offset, group) in replays {
+        tables.group_replay().borrow().insert(&[
+            Value::Int8(qid),
+            Value::Int8(pid),
+            Value::Int8(offset),
+            Value::Text(group),
+        ]);
+    }
+    if !replays.is_empty() {
+        rare_feature::announce();
+    }
+}
+
+/// Returns partition and offset of the replays for a group's name.
+pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
+    let table = tables.group_replay().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(group.qid))], Visibility::CommittedNow);
+    std::iter::from_fn(|| scan.forward().map(|row| (row.text(3) == group.name).then(|| (row.int8(1), row.int8(2)))))
+        .flatten()
+        .collect()
+}
+
+/// This rarely reads a row.
+pub fn may_be_in(tables: &Tables, qid: i64) -> bool {
+    thread_local! {
+        static USERS: Users = Users::default();
+    }
+    let look = || {
+        let table = tables.group_replay().borrow();
+        table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::IncludingUncommitted).forward().is_some()
+    };
+    USERS.with(|users| users.may_include(qid, look))
+}
+
+/// The messages of one partition that a group passes: the replays for other groups, and those that it gets in the place of
+/// their originals.
+#[derive(Clone, Copy)]
+pub struct Foreign<'a> {
+    pub tables: &'a Tables,
+    pub group: &'a Subscription,
+    pub pid: i64,
+}
+
+impl Foreign<'_> {
+    /// Visits the replays in order, with whether the group passes each, until `visit` returns `false`. A substitute
+    /// overrules the mark of its offset.
+    fn each(self, offsets: RangeInclusive<i64>, mut visit: impl FnMut(i64, bool) -> bool) {
+        let Self { tables, group, pid } = self;
+        let (mut from, upto) = offsets.into_inner();
+        while let Some(substitute) = (Substitutes { tables, group, pid }).first_replay_in(from..=upto)
+            && let Some(offset) = substitute.replay_at
+        {
+            if !self.each_marked(from..=offset - 1, &mut visit) || !visit(offset, substitute.is_taken) {
+                return;
+            }
+            from = offset + 1;
+        }
+        self.each_marked(from..=upto, &mut visit);
+    }
+
+    /// Returns `false` if `visit` has.
+    fn each_marked(self, offsets: RangeInclusive<i64>, visit: &mut impl FnMut(i64, bool) -> bool) -> bool {
+        if offsets.is_empty() || !may_be_in(self.tables, self.group.qid) {
+            return true;
+        }
+        let table = self.tables.group_replay().borrow();
+        let keys = [
+            eq(1, Value::Int8(self.group.qid)),
+            eq(2, Value::Int8(self.pid)),
+            cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start())),
+            cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
+        ];
+        let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+        std::iter::from_fn(|| scan.forward().map(|row| (row.int8(2), row.text(3) != self.group.name)))
+            .all(|(offset, is_foreign)| visit(offset, is_foreign))
+    }
+
+    pub fn first_in(self, offsets: RangeInclusive<i64>) -> Option<i64> {
+        let mut first = None;
+        self.each(offsets, |offset, is_foreign| {
+            first = is_foreign.then_some(offset);
+            !is_foreign
+        });
+        first
+    }
+
+    pub fn contains(self, offset: i64) -> bool {
+        self.first_in(offset..=offset).is_some()
+    }
+
+    /// Returns the first and the last offset of each range between the foreign messages.
+    pub fn cut_out(self, mut first: i64, last: i64) -> Vec<(i64, i64)> {
+        let mut ranges = Vec::new();
+        self.each(first..=last, |offset, is_foreign| {
+            if is_foreign {
+                ranges.extend((first < offset).then_some((first, offset - 1)));
+                first = offset + 1;
+            }
+            true
+        });
+        ranges.extend((first <= last).then_some((first, last)));
+        ranges
+    }
+
+    pub fn count(self, offsets: RangeInclusive<i64>) -> i64 {
+        let mut count = 0;
+        self.each(offsets, |_, is_foreign| {
+            count += i64::from(is_foreign);
+            true
+        });
+        count
+    }
+
+    /// Returns the last offset of the foreign messages that directly follow `after`, or `after` if none does.
+    pub fn pass(self, mut after: i64, upto: i64) -> i64 {
+        self.each(after + 1..=upto, |offset, is_foreign| {
+            let is_next = is_foreign && offset == after + 1;
+            after += i64::from(is_next);
+            is_next
+        });
+        after
+    }
+}
+
+/// Deletes the marks whose messages are gone.
+pub fn remove_unused() {
+    let statement = "DELETE FROM queen.group_replay r WHERE (SELECT s.base FROM queen.segment s \
+        WHERE s.pid = r.pid AND s.base <= r.at_offset ORDER BY s.base DESC LIMIT 1) IS NULL";
+    spi::execute("deleting the marks of replays", statement, &[]);
+}

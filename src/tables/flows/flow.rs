@@ -1,0 +1,216 @@
+//! Stores flows. A transaction that adds members locks its flow `FOR KEY SHARE`, as a foreign key would. Only the end of
+//! the flow conflicts with that lock.
+
+use crate::pg::calls::spi::{self, Prepared, uuid};
+use crate::tables::flows::flow_wait;
+use queen_core::id;
+use std::collections::HashSet;
+
+/// The job that a flow pushes at its end.
+pub struct LastJob {
+    pub queue: String,
+    pub partition: String,
+    pub payload: String,
+    pub is_encrypted: bool,
+    pub headers: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Settings<'a> {
+    pub name: Option<&'a str>,
+    pub parent: Option<u128>,
+    pub group: Option<&'a str>,
+}
+
+pub fn insert(tenant: u128, flow_id: u128, settings: Settings<'_>, job: &LastJob) {
+    let statement = "INSERT INTO queen.flow (tenant, flow_id, name, parent_id, consumer_group, queue, partition, payload, \
+            is_encrypted, headers) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
+    let values = [
+        uuid(tenant).into(),
+        uuid(flow_id).into(),
+        settings.name.into(),
+        settings.parent.map(uuid).into(),
+        settings.group.into(),
+        job.queue.as_str().into(),
+        job.partition.as_str().into(),
+        job.payload.as_str().into(),
+        job.is_encrypted.into(),
+        job.headers.as_deref().into(),
+    ];
+    spi::execute("opening a flow", statement, &values);
+}
+
+pub struct Kept {
+    /// The queue of its last job.
+    pub queue: String,
+    /// Whether it has ended, or was cancelled whole.
+    pub has_ended: bool,
+    pub keeps_members: bool,
+    pub group: Option<String>,
+}
+
+/// Keeps a flow from ending until this transaction ends.
+pub fn keep(tenant: u128, flow_id: u128) -> Option<Kept> {
+    thread_local! {
+        static KEEP: Prepared = const { Prepared::new(
+            "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members, queue FROM queen.flow \
+              WHERE flow_id = $2 AND tenant IS NOT DISTINCT FROM $1 FOR KEY SHARE",
+        ) };
+    }
+    let values = [uuid(tenant).into(), uuid(flow_id).into()];
+    KEEP.with(|keep| {
+        keep.query("locking a flow", &values, |row| {
+            Ok(Kept {
+                queue: row[4].value()?.unwrap_or_default(),
+                has_ended: row[1].value()? == Some(true),
+                group: row[2].value()?,
+                keeps_members: row[3].value()? == Some(true),
+            })
+        })
+    })
+    .pop()
+}
+
+/// A flow as it is committed now.
+#[derive(Clone)]
+pub struct Found {
+    pub flow_id: u128,
+    pub queue: String,
+    pub group: Option<String>,
+    pub keeps_members: bool,
+    pub takes_members: bool,
+    pub counted: usize,
+}
+
+pub fn find(tenant: u128, flow_id: u128) -> Option<Found> {
+    let statement = "SELECT queue, consumer_group, keeps_members, ended_at IS NULL AND NOT is_closed, \
+        completed + dead + cancelled + skipped + expired + settled FROM queen.flow \
+        WHERE flow_id = $2::uuid AND tenant = $1::uuid";
+    let [queue, group, keeps, takes, counted] =
+        spi::first_row_now("reading a flow", statement, &[&id::format(tenant), &id::format(flow_id)])?;
+    Some(Found {
+        flow_id,
+        queue: queue?,
+        group,
+        keeps_members: keeps? == "t",
+        takes_members: takes? == "t",
+        counted: counted?.parse().ok()?,
+    })
+}
+
+/// Waits for the transactions that add members, and keeps others from doing so.
+fn lock(flow_id: u128) {
+    spi::execute("locking a flow", "SELECT FROM queen.flow WHERE flow_id = $1 FOR UPDATE", &[uuid(flow_id).into()]);
+}
+
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub keeps_members: bool,
+    pub stops_on_failure: bool,
+}
+
+/// Turns options on. Returns `false` if the flow is sealed, or has counted a member.
+pub fn turn_on(flow_id: u128, options: Options) -> bool {
+    lock(flow_id);
+    let statement = "UPDATE queen.flow SET keeps_members = keeps_members OR $2 OR $3, stops_on_failure = stops_on_failure OR $3 \
+        WHERE flow_id = $1 AND sealed_at IS NULL AND completed + dead + cancelled + skipped + expired + settled = 0";
+    spi::execute(
+        "configuring a flow",
+        statement,
+        &[uuid(flow_id).into(), options.keeps_members.into(), options.stops_on_failure.into()],
+    ) > 0
+}
+
+pub fn open_children(flow_id: u128) -> Vec<u128> {
+    let statement = "SELECT flow_id FROM queen.flow WHERE parent_id = $1 AND ended_at IS NULL ORDER BY 1";
+    spi::query("looking for flows", statement, &[uuid(flow_id).into()], |row| {
+        Ok(spi::read_id(&row[1])?.unwrap_or_default())
+    })
+}
+
+/// Refuses further members.
+pub fn close(flow_id: u128) {
+    lock(flow_id);
+    spi::execute(
+        "closing a flow",
+        "UPDATE queen.flow SET is_closed = true WHERE flow_id = $1",
+        &[uuid(flow_id).into()],
+    );
+}
+
+/// Drops the last job of a flow that this transaction counts, because a member has failed for good.
+pub fn give_up(tenant: u128, flow_id: u128) {
+    let statement = "UPDATE queen.flow SET cancelled_by = 'queen', cancelled_at = clock_timestamp(), payload = NULL, headers = NULL \
+        WHERE flow_id = $1 RETURNING queue";
+    let queue = spi::query("cancelling a flow", statement, &[uuid(flow_id).into()], |row| row[1].value::<String>());
+    queue.iter().flatten().for_each(|queue| flow_wait::wake_for(tenant, queue, [flow_id]));
+}
+
+/// Lets the next count begin at once.
+const SEAL: &str = "sealed_at = coalesce(sealed_at, clock_timestamp()), check_at = clock_timestamp(), \
+    changed_at = clock_timestamp()";
+
+/// Returns `false` if the flow was sealed before.
+pub fn seal(flow_id: u128) -> bool {
+    let statement = format!("UPDATE queen.flow SET {SEAL} WHERE flow_id = $1 AND sealed_at IS NULL");
+    spi::execute("sealing a flow", &statement, &[uuid(flow_id).into()]) > 0
+}
+
+/// Drops the last job of one flow, or of all whose last job is for this queue. Returns whether there was one.
+pub fn cancel(tenant: u128, queue: &str, flow_id: Option<u128>) -> bool {
+    let statement = format!(
+        "UPDATE queen.flow SET {SEAL}, cancelled_by = queen.actor(), cancelled_at = clock_timestamp(), \
+                payload = NULL, headers = NULL \
+          WHERE {} AND (tenant, queue) IS NOT DISTINCT FROM ($1, $2) AND payload IS NOT NULL",
+        if flow_id.is_some() { "flow_id = $3" } else { "ended_at IS NULL" }
+    );
+    spi::execute("cancelling a flow", &statement, &[uuid(tenant).into(), queue.into(), flow_id.map(uuid).into()]) > 0
+}
+
+/// Returns those of the messages that will be stored later: timers, and the last jobs of flows.
+pub fn not_stored_yet(ids: impl Iterator<Item = u128>) -> HashSet<u128> {
+    let statement = "SELECT string_agg(id::text, ',') FROM unnest(string_to_array($1, ',')::uuid[]) id \
+          WHERE (SELECT true FROM queen.timer WHERE message_id = id AND cron IS NULL LIMIT 1) \
+             OR (SELECT payload IS NOT NULL FROM queen.flow WHERE flow_id = id)";
+    let ids = ids.map(id::format).collect::<Vec<_>>().join(",");
+    let [found] = spi::first_row_now("looking for scheduled members", statement, &[&ids]).unwrap_or_default();
+    found.unwrap_or_default().split(',').filter_map(id::parse_canonical).collect()
+}
+
+/// Keeps others from adding members. Returns `false` if an open transaction has added some.
+pub fn exclude_new_members(flow_id: u128) -> bool {
+    let statement = "SELECT FROM queen.flow WHERE flow_id = $1 FOR UPDATE SKIP LOCKED";
+    spi::execute("locking a flow", statement, &[uuid(flow_id).into()]) > 0
+}
+
+/// Ends a flow after [`exclude_new_members`]. Returns its last job, unless that is cancelled.
+pub fn end(flow_id: u128) -> Option<LastJob> {
+    let statement = "WITH ended AS (UPDATE queen.flow SET ended_at = clock_timestamp(), payload = NULL, headers = NULL \
+                                     WHERE flow_id = $1) \
+         SELECT queue, partition, payload, is_encrypted, headers FROM queen.flow WHERE flow_id = $1 AND payload IS NOT NULL";
+    spi::query("ending a flow", statement, &[uuid(flow_id).into()], |row| {
+        let text = |column: usize| row[column].value().map(Option::unwrap_or_default);
+        let (is_encrypted, headers) = (row[4].value()? == Some(true), row[5].value()?);
+        Ok(LastJob { queue: text(1)?, partition: text(2)?, payload: text(3)?, is_encrypted, headers })
+    })
+    .pop()
+}
+
+/// Returns the sealed flows whose last job is for this queue, and does not wait for a replay that nobody has made.
+pub fn awaited_by(tenant: u128, queue: &str) -> Vec<u128> {
+    let statement = "SELECT flow_id FROM queen.flow f WHERE ended_at IS NULL AND tenant = $1 AND queue = $2 AND sealed_at IS NOT NULL \
+        AND payload IS NOT NULL AND (NOT stops_on_failure OR dead + expired = 0 \
+            OR EXISTS (SELECT FROM queen.flow_member m WHERE m.flow_id = f.flow_id AND m.kind = 2 OFFSET 0)) ORDER BY changed_at DESC";
+    spi::select("looking for flows", statement, &[uuid(tenant).into(), queue.into()], |row| {
+        Ok(spi::read_id(&row[1])?.unwrap_or_default())
+    })
+}
+
+/// Returns up to `limit` sealed flows in which nothing has ended since the time `since`, those first that were stalled at their last count.
+pub fn quiet(tenant: u128, since: i64, limit: i64) -> Vec<(u128, Option<String>)> {
+    let statement = "SELECT flow_id, name FROM queen.flow WHERE ended_at IS NULL AND changed_at < $2 AND tenant = $1 \
+        AND sealed_at IS NOT NULL AND cancelled_at IS NULL ORDER BY is_stalled DESC, changed_at LIMIT $3";
+    spi::select("looking for flows", statement, &[uuid(tenant).into(), spi::time(since), limit.into()], |row| {
+        Ok((spi::read_id(&row[1])?.unwrap_or_default(), row[2].value()?))
+    })
+}

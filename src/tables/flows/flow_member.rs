@@ -1,0 +1,137 @@
+//! Lists the members of the flows that keep them, and their replays. A replay only inserts, so it waits for no flow.
+
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
+use crate::tables::flows::flow_wait;
+use queen_core::jobs::outcome::Outcome;
+use std::ops::RangeInclusive;
+
+const BY_FLOW: usize = 0;
+const BY_QUEUE: usize = 1;
+
+/// The numbers are stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// It is unfinished, or counted as completed.
+    Member = 0,
+    /// A member that is counted otherwise.
+    Failed = 1,
+    /// A replay that the flow has not noticed.
+    NewReplay = 2,
+    Replay = 3,
+}
+
+#[derive(Clone)]
+pub struct Listed {
+    pub flow_id: u128,
+    /// This and `added_at` are the same for a member and its replays.
+    pub member_id: u128,
+    pub message_id: u128,
+    pub tenant: u128,
+    pub added_at: i64,
+    pub kind: Kind,
+    pub queue: String,
+    pub outcome: Option<Outcome>,
+    pub is_duplicate: bool,
+}
+
+impl Listed {
+    fn values(&self) -> [Value<'_>; 9] {
+        let [flow_id, member_id, message_id, tenant] =
+            [self.flow_id, self.member_id, self.message_id, self.tenant].map(Value::Uuid);
+        let (kind, outcome) = (Value::Int8(self.kind as i64), Value::opt_text(self.outcome.map(Outcome::as_str)));
+        [
+            flow_id,
+            member_id,
+            message_id,
+            tenant,
+            Value::Time(self.added_at),
+            kind,
+            Value::Text(&self.queue),
+            outcome,
+            Value::Bool(self.is_duplicate),
+        ]
+    }
+
+    fn read(row: &Row<'_>) -> Self {
+        let [flow_id, member_id, message_id, tenant] = [0, 1, 2, 3].map(|n| row.uuid(n));
+        let kind = [Kind::Member, Kind::Failed, Kind::NewReplay].into_iter().find(|&kind| kind as i64 == row.int8(5));
+        let (kind, outcome) = (kind.unwrap_or(Kind::Replay), row.opt_text(7).map(Outcome::from_stored));
+        Self {
+            flow_id,
+            member_id,
+            message_id,
+            tenant,
+            added_at: row.int8(4),
+            kind,
+            queue: row.text(6).to_owned(),
+            outcome,
+            is_duplicate: row.bool(8),
+        }
+    }
+}
+
+pub fn insert(tables: &Tables, listed: &Listed) {
+    tables.flow_member().borrow().insert(&listed.values());
+}
+
+pub fn update(tables: &Tables, tid: Tid, listed: &Listed) {
+    let table = tables.flow_member().borrow();
+    if table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held {
+        table.update(tid, &listed.values());
+    }
+}
+
+pub fn delete(tables: &Tables, tid: Tid) {
+    tables.flow_member().borrow().delete_unless_locked(tid);
+}
+
+fn read(tables: &Tables, index: usize, keys: &[Key<'_>], limit: usize) -> Vec<(Tid, Listed)> {
+    let table = tables.flow_member().borrow();
+    let mut scan = table.scan(index, keys, Visibility::LatestSnapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| (row.tid, Listed::read(&row)))).take(limit).collect()
+}
+
+pub fn of_flow(tables: &Tables, flow_id: u128, kinds: RangeInclusive<Kind>, limit: usize) -> Vec<(Tid, Listed)> {
+    let from = cmp(2, Compare::GreaterOrEqual, Value::Int8(*kinds.start() as i64));
+    let upto = cmp(2, Compare::LessOrEqual, Value::Int8(*kinds.end() as i64));
+    read(tables, BY_FLOW, &[eq(1, Value::Uuid(flow_id)), from, upto], limit)
+}
+
+/// Returns the member of a replay, if it is counted as failed.
+pub fn failed_member(tables: &Tables, replay: &Listed) -> Option<(Tid, Listed)> {
+    let keys = [
+        eq(1, Value::Uuid(replay.flow_id)),
+        eq(2, Value::Int8(Kind::Failed as i64)),
+        eq(3, Value::Time(replay.added_at)),
+    ];
+    read(tables, BY_FLOW, &keys, usize::MAX).into_iter().find(|(_, member)| member.member_id == replay.member_id)
+}
+
+pub fn of_queue(
+    tables: &Tables,
+    tenant: u128,
+    queue: &str,
+    ids: RangeInclusive<u128>,
+    limit: usize,
+) -> Vec<(Tid, Listed)> {
+    let from = cmp(3, Compare::GreaterOrEqual, Value::Uuid(*ids.start()));
+    let upto = cmp(3, Compare::LessOrEqual, Value::Uuid(*ids.end()));
+    read(tables, BY_QUEUE, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), from, upto], limit)
+}
+
+pub fn any_in(tables: &Tables, tenant: u128, queue: &str) -> bool {
+    !of_queue(tables, tenant, queue, 0..=u128::MAX, 1).is_empty()
+}
+
+pub fn of_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, Listed)> {
+    of_queue(tables, tenant, queue, message_id..=message_id, usize::MAX)
+}
+
+/// Tells a flow of the replay of a message that it lists.
+pub fn add_replay(tables: &Tables, dead: &Listed, queue: &str, message_id: u128) {
+    insert(tables, &Listed { message_id, kind: Kind::NewReplay, queue: queue.to_owned(), outcome: None, ..*dead });
+    flow_wait::wake(tables, dead.flow_id);
+}

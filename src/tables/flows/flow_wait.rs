@@ -1,0 +1,78 @@
+//! Stores what flows wait for. Whoever wakes a flow only inserts a row, and so waits for nobody.
+
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
+use crate::tables::flows::watched_job::{self, SCHEDULES};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+/// A partition and a group, which is empty for all. The default has the flows that are woken.
+#[derive(Clone, Default)]
+pub struct Line {
+    pub pid: i64,
+    pub group: String,
+}
+
+impl Line {
+    fn keys(&self) -> [Key<'_>; 2] {
+        [eq(1, Value::Int8(self.pid)), eq(2, Value::Text(&self.group))]
+    }
+
+    fn insert(&self, tables: &Tables, offset: i64, flow_id: u128) {
+        let row = [Value::Int8(self.pid), Value::Int8(offset), Value::Uuid(flow_id), Value::Text(&self.group)];
+        tables.flow_wait().borrow().insert(&row);
+    }
+
+    pub fn join(&self, tables: &Tables, offset: i64, flow_id: u128) {
+        let (table, [pid, group]) = (tables.flow_wait().borrow(), self.keys());
+        let mut scan = table.scan(0, &[pid, group, eq(3, Value::Int8(offset))], Visibility::CommittedNow);
+        if !std::iter::from_fn(|| scan.forward().map(|row| row.uuid(2))).any(|other| other == flow_id) {
+            self.insert(tables, offset, flow_id);
+        }
+    }
+
+    /// Returns the first rows with their flows, as long as their offsets are reached.
+    pub fn reached(&self, tables: &Tables, limit: usize, is_reached: impl Fn(i64) -> bool) -> Vec<(Tid, u128)> {
+        let table = tables.flow_wait().borrow();
+        let mut scan = table.scan(0, &self.keys(), Visibility::CommittedNow);
+        let next = || scan.forward().filter(|row| is_reached(row.int8(1))).map(|row| (row.tid, row.uuid(2)));
+        std::iter::from_fn(next).take(limit).collect()
+    }
+
+    pub fn next(&self, tables: &Tables) -> Option<Line> {
+        let (table, pid) = (tables.flow_wait().borrow(), Value::Int8(self.pid));
+        let first = |keys: &[Key<'_>]| {
+            table
+                .scan(0, keys, Visibility::CommittedNow)
+                .forward()
+                .map(|row| Line { pid: row.int8(0), group: row.text(3).to_owned() })
+        };
+        first(&[eq(1, pid), cmp(2, Compare::Greater, Value::Text(&self.group))])
+            .or_else(|| first(&[cmp(1, Compare::Greater, pid)]))
+    }
+}
+
+pub fn delete(tables: &Tables, tid: Tid, flow_id: u128) {
+    tables.flow_wait().borrow().delete_if(tid, |row| row.uuid(2) == flow_id);
+}
+
+/// Lets a flow be counted after this transaction's commit.
+pub fn wake(tables: &Tables, flow_id: u128) {
+    Line::default().insert(tables, 0, flow_id);
+    transaction::wake_worker_at(clock::now());
+}
+
+/// Wakes the flows that wait for these messages.
+pub fn wake_for(tenant: u128, queue: &str, ids: impl IntoIterator<Item = u128>) {
+    let tables = Tables::default();
+    let watched = |ids: RangeInclusive<u128>| watched_job::of_queue(&tables, tenant, queue, ids, 1);
+    if !watched(0..=u128::MAX).is_empty() {
+        let flows: BTreeSet<u128> =
+            ids.into_iter().flat_map(|id| watched(id..=id)).map(|(_, job)| job.watcher).collect();
+        flows.into_iter().filter(|&flow_id| flow_id != SCHEDULES).for_each(|flow_id| wake(&tables, flow_id));
+    }
+}

@@ -1,0 +1,37 @@
+//! Stores the types of events that the subscribers of a group have declared.
+
+use crate::pg::commit::transaction;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
+use crate::tables::groups::subscription;
+use std::collections::BTreeSet;
+
+fn rows(tables: &Tables, gid: i64) -> Vec<(Tid, String)> {
+    let table = tables.event_type().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow);
+    std::iter::from_fn(|| scan.forward().map(|row| (row.tid, row.text(1).to_owned()))).collect()
+}
+
+pub fn of_group(tables: &Tables, gid: i64) -> BTreeSet<String> {
+    rows(tables, gid).into_iter().map(|(_, name)| name).collect()
+}
+
+/// The caller has locked the group.
+pub fn set(tables: &Tables, gid: i64, mut names: BTreeSet<String>) {
+    let table = tables.event_type().borrow();
+    for (tid, name) in rows(tables, gid) {
+        if !names.remove(&name) {
+            table.delete(tid);
+        }
+    }
+    for name in names {
+        table.insert(&[Value::Int8(gid), Value::Text(&name)]);
+    }
+    transaction::require_durable();
+}
+
+pub fn remove_orphans() {
+    subscription::delete_rows_without_group("event_type");
+}

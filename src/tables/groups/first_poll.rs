@@ -1,0 +1,108 @@
+//! Stores since when a group pops by namespace or task, and in which queues it has been dropped since.
+
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Key, Visibility, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
+use crate::tables::queues::queue::Queue;
+use queen_core::rights;
+
+/// The values that the options of a queue must have. `None` stands for any.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct QueueFilter {
+    pub namespace: Option<String>,
+    pub task: Option<String>,
+    /// For a service, the patterns of the queues that it may consume, one in each line.
+    pub names: Option<String>,
+}
+
+impl QueueFilter {
+    pub fn matches(&self, Queue { name, options, .. }: &Queue) -> bool {
+        let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);
+        fits(&self.namespace, &options.namespace)
+            && fits(&self.task, &options.task)
+            && self.names.as_ref().is_none_or(|patterns| patterns.lines().any(|pattern| rights::matches(pattern, name)))
+    }
+}
+
+pub struct Poll {
+    pub filter: QueueFilter,
+    pub at: i64,
+    /// Queues with a higher id did not exist yet.
+    pub newest_qid: i64,
+}
+
+fn position_of_names(table: &Table) -> Option<usize> {
+    table.position_of("queue_names", pgrx::pg_sys::TEXTOID)
+}
+
+fn keys(tenant: u128, group: &str, dropped_qid: i64) -> [Key<'_>; 3] {
+    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(group)), eq(3, Value::Int8(dropped_qid))]
+}
+
+/// Consumers that begin at the same time may each insert a row for one filter.
+pub fn of_group(tables: &Tables, tenant: u128, group: &str) -> Vec<Poll> {
+    let table = tables.first_poll().borrow();
+    let mut scan = table.scan(0, &keys(tenant, group, 0), Visibility::CommittedNow);
+    let next = || {
+        let row = scan.forward()?;
+        let [namespace, task] = [3, 4].map(|column| row.opt_text(column).map(str::to_owned));
+        let names = position_of_names(&table).and_then(|column| row.opt_text(column)).map(str::to_owned);
+        Some(Poll { filter: QueueFilter { namespace, task, names }, at: row.int8(5), newest_qid: row.int8(6) })
+    };
+    std::iter::from_fn(next).collect()
+}
+
+pub fn insert(tables: &Tables, tenant: u128, group: &str, poll: &Poll) {
+    insert_row(tables, keys(tenant, group, 0), poll);
+}
+
+fn insert_row(tables: &Tables, keys: [Key<'_>; 3], Poll { filter, at, newest_qid }: &Poll) {
+    let [tenant, group, dropped] = keys.map(|key| key.value);
+    let [namespace, task] = [&filter.namespace, &filter.task].map(|text| Value::opt_text(text.as_deref()));
+    let mut row = vec![tenant, group, dropped, namespace, task, Value::Time(*at), Value::Int8(*newest_qid)];
+    let table = tables.first_poll().borrow();
+    if let Some((names, column)) = filter.names.as_deref().zip(position_of_names(&table)) {
+        row.resize(column, Value::Null);
+        row.push(Value::Text(names));
+    }
+    table.insert(&row);
+}
+
+pub fn note_drop(tables: &Tables, tenant: u128, group: &str, qid: i64) {
+    if !was_dropped(tables, tenant, group, qid) {
+        let filter = QueueFilter { namespace: None, task: None, names: None };
+        insert_row(tables, keys(tenant, group, qid), &Poll { filter, at: clock::now(), newest_qid: 0 });
+    }
+}
+
+pub fn was_dropped(tables: &Tables, tenant: u128, group: &str, qid: i64) -> bool {
+    tables.first_poll().borrow().scan(0, &keys(tenant, group, qid), Visibility::CommittedNow).forward().is_some()
+}
+
+pub fn remove(tables: &Tables, tenant: u128, group: &str) {
+    let table = tables.first_poll().borrow();
+    let mut scan = table.scan(0, &keys(tenant, group, 0)[..2], Visibility::CommittedNow);
+    let rows: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
+    rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
+}
+
+/// Deletes the rows that name a dropped queue.
+pub fn remove_orphans() {
+    let statement = "DELETE FROM queen.first_poll WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.first_poll p \
+        WHERE dropped_qid > 0 AND NOT EXISTS (SELECT FROM queen.queue q WHERE q.qid = p.dropped_qid) FOR UPDATE SKIP LOCKED))";
+    spi::execute("forgetting dropped queues", statement, &[]);
+}
+
+/// Moves the times of first pops and waits back with the clock, by the negative `step`.
+pub fn date_back(step: i64, now: i64) {
+    for table in ["first_poll", "first_wait"] {
+        let statement = format!(
+            "UPDATE queen.{table} SET at = least(at + $1 * interval '1 us', $2) \
+              WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.{table} WHERE at > $2 FOR UPDATE SKIP LOCKED))"
+        );
+        spi::execute("following the clock", &statement, &[step.into(), spi::time(now)]);
+    }
+}

@@ -1,0 +1,70 @@
+//! Stores when consumer groups were last active. Consumers only insert rows, so that they never wait for each other.
+
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{Resource, share};
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::rollback_times;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Tid};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+thread_local! {
+    /// The groups that the running transaction has used.
+    static USED: RefCell<BTreeSet<i64>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+/// Returns the group's last activity. Transactions that are open or have rolled back count, too.
+pub fn last(tables: &Tables, gid: i64) -> Option<i64> {
+    let table = tables.group_activity().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
+    let stored = scan.backward()?.int8(1);
+    Some(rollback_times::get(gid).map_or(stored, |at| at.max(stored)))
+}
+
+pub fn insert(tables: &Tables, gid: i64, at: i64) {
+    USED.with_borrow_mut(|used| used.insert(gid));
+    tables.group_activity().borrow().insert(&[Value::Int8(gid), Value::Time(at)]);
+}
+
+/// Records that no message has waited for the group before this time. That puts off its drop, but is no activity.
+pub fn insert_excuse(tables: &Tables, gid: i64, at: i64) {
+    tables.group_activity().borrow().insert(&[Value::Int8(-gid), Value::Time(at)]);
+}
+
+pub fn last_excuse(tables: &Tables, gid: i64) -> Option<i64> {
+    let table = tables.group_activity().borrow();
+    table.scan(0, &[eq(1, Value::Int8(-gid))], Visibility::CommittedNow).backward().map(|row| row.int8(1))
+}
+
+/// Shows until the transaction ends that it uses the group. Never waits.
+pub fn mark_in_use(gid: i64) {
+    USED.with_borrow_mut(|used| used.insert(gid));
+    share(Resource::GroupInUse(gid), IfLocked::Skip);
+}
+
+pub(in crate::tables) fn rolled_back() {
+    USED.with_borrow(|used| used.iter().copied().for_each(rollback_times::set));
+}
+
+pub fn forget_transaction() {
+    USED.with_borrow_mut(BTreeSet::clear);
+}
+
+/// Deletes the group's activity and excuses, except the `kept` newest rows of each.
+pub fn remove(tables: &Tables, gid: i64, kept: usize) {
+    let table = tables.group_activity().borrow();
+    for key in [gid, -gid] {
+        let mut scan = table.scan(0, &[eq(1, Value::Int8(key))], Visibility::CommittedNow);
+        let rows: Vec<Tid> = std::iter::from_fn(|| scan.backward().map(|row| row.tid)).skip(kept).collect();
+        rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
+    }
+}
+
+/// A group that is not committed yet may lose a row here, so that its idle time starts later.
+pub fn remove_orphans() -> i64 {
+    let statement = "DELETE FROM queen.group_activity WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.group_activity a \
+        WHERE NOT EXISTS (SELECT FROM queen.subscription s WHERE s.gid = abs(a.gid)) FOR UPDATE SKIP LOCKED))";
+    spi::execute("forgetting the activity of dropped groups", statement, &[])
+}

@@ -1,0 +1,76 @@
+//! Remembers the groups of a queue for appends, which of them are behind, and the horizon of its summaries.
+
+use crate::pg::process::clock;
+use crate::pg::rows::invalidation::queue_generation;
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::group_changes;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::storage::queue_summary;
+use foldhash::HashMap;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+const MAX_QUEUES: usize = 1000;
+const MAX_POSITIONS: usize = 1000;
+/// In microseconds. A restore and logical replication write rows without counting them.
+const MAX_AGE: i64 = 1_000_000;
+
+pub struct Groups {
+    pub all: Vec<Subscription>,
+    /// See [`queue_summary::horizon`].
+    pub horizon: Option<i64>,
+    /// The [`queue_generation`] and the count of changes from before they were read.
+    version: (u64, Option<u64>),
+    read_at: i64,
+    /// By group and partition: the count of moves during an append that has found the group behind, and that append's end.
+    behind: RefCell<HashMap<(i64, i64), (u64, i64)>>,
+}
+
+thread_local! {
+    static CACHE: RefCell<HashMap<i64, Rc<Groups>>> = RefCell::default();
+}
+
+/// Returns [`subscription::for_hints`], after the caller has written its segments.
+pub fn for_hints(tables: &Tables, qid: i64) -> Rc<Groups> {
+    let (version, now) = ((queue_generation(), group_changes::of_queue(qid)), clock::steady());
+    let known = CACHE.with_borrow(|cache| cache.get(&qid).cloned());
+    if let Some(groups) = known.filter(|groups| groups.version == version && now - groups.read_at < MAX_AGE) {
+        return groups;
+    }
+    let lasting = version.1.and_then(|_| subscription::unless_changing(tables, qid));
+    let may_keep = lasting.is_some();
+    let all = lasting.unwrap_or_else(|| subscription::for_hints(tables, qid));
+    let horizon = queue_summary::horizon(tables, qid);
+    let groups = Rc::new(Groups { all, horizon, version, read_at: now, behind: RefCell::default() });
+    if may_keep {
+        CACHE.with_borrow_mut(|cache| {
+            if cache.len() >= MAX_QUEUES {
+                cache.clear();
+            }
+            cache.insert(qid, groups.clone());
+        });
+    }
+    groups
+}
+
+impl Groups {
+    /// Returns whether a group may have reached `tail`, for an open append behind it that ends at `end`. No position has
+    /// reached that end yet. So a later append needs `look` only if one has moved since, and perhaps far enough.
+    pub fn may_have_reached(&self, (gid, pid): (i64, i64), tail: i64, end: i64, look: impl FnOnce() -> bool) -> bool {
+        let Some((moves, furthest)) = group_changes::moves(gid, pid) else { return look() };
+        let known = self.behind.borrow().get(&(gid, pid)).copied();
+        if known.is_some_and(|(seen, unread)| unread <= tail && (seen == moves || furthest < tail)) {
+            return false;
+        }
+        let (may_have, mut behind) = (look(), self.behind.borrow_mut());
+        if !may_have && (known.is_some() || behind.len() < MAX_POSITIONS) {
+            behind.insert((gid, pid), (moves, end));
+        }
+        may_have
+    }
+}
+
+/// A rollback changes rows without counting that.
+pub fn clear() {
+    CACHE.take();
+}

@@ -1,0 +1,89 @@
+//! The column `bookmarks` of `queen.maintenance_progress`: where the searches of housekeeping go on. Losing it only repeats work.
+
+use crate::tables::common::group_rows::{GroupRows, Place};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Bookmarks {
+    /// In the queue at which the round stands.
+    pub groups: GroupCheck,
+    pub pass: Pass,
+    /// By queue.
+    pub shortcuts: BTreeMap<i64, Shortcut>,
+    pub leftovers: LeftoverSearch,
+}
+
+/// The search for unused groups goes on with this group, behind this partition.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct GroupCheck {
+    pub is_done: bool,
+    pub gid: i64,
+    pub pid: i64,
+    /// Since when messages have waited in the partitions up to there.
+    pub waiting_since: Option<i64>,
+}
+
+/// The times before which messages expire by each option, if that is on.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct Limits {
+    /// `retentionSeconds`
+    pub age: Option<i64>,
+    /// `completedRetentionSeconds`
+    pub completed: Option<i64>,
+    /// `maxWaitTimeSeconds`
+    pub evict: Option<i64>,
+}
+
+impl Limits {
+    pub fn all(self) -> [Option<i64>; 3] {
+        [self.age, self.completed, self.evict]
+    }
+}
+
+/// The kinds of partitions that retention visits, in its order. All but the first are idle.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub enum Stage {
+    #[default]
+    Active,
+    Empty,
+    Old,
+    DatedAhead,
+    /// Those in which the first group from this id on may pause before a retry.
+    Pausing(i64),
+}
+
+/// How far retention has come in a queue.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct Pass {
+    pub stage: Stage,
+    pub after: Place,
+    /// As of the start of the pass.
+    pub limits: Limits,
+    /// The idle partitions in which it could delete nothing.
+    pub kept: i64,
+    pub kept_in_stage: i64,
+    pub has_skipped: bool,
+}
+
+/// Lets passes skip the many partitions of a queue that an earlier pass had to keep.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Shortcut {
+    pub ends_at: i64,
+    /// The partitions with older messages were visited.
+    pub limits: Limits,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct LeftoverSearch {
+    /// It goes on in this table of [`GroupRows::ALL`], with this group.
+    pub table: usize,
+    pub gid: i64,
+    /// How many needed places of that group it has passed, and whether it has been at their start.
+    pub passed: i64,
+    pub has_seen_start: bool,
+    /// Where the next slice begins, for the groups that have more than one.
+    pub places: BTreeMap<i64, BTreeMap<GroupRows, Place>>,
+    /// How many partitions retention has removed since the last search.
+    pub removed_partitions: i64,
+}

@@ -1,0 +1,4 @@
+//! What is stored only for people to read.
+
+pub mod group_pace;
+pub mod trace;

@@ -1,0 +1,123 @@
+//! Stores the result and the progress of a job, each in a row of its own. A new row replaces the old one without waiting
+//! for it, so a consumer can report progress beside its own open transaction. The newest row counts. It is the last
+//! in the index, so no scan passes the dead ones that an open transaction keeps.
+
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Row;
+use std::ops::RangeInclusive;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Result,
+    Progress,
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub struct JobValue {
+    pub at: i64,
+    pub started_at: Option<i64>,
+    pub attempts: i32,
+    pub is_encrypted: bool,
+    pub json: Option<String>,
+    pub problem: Option<String>,
+    pub outlasts_seek: bool,
+}
+
+fn position_of_outlasts_seek(table: &Table) -> Option<usize> {
+    table.position_of("outlasts_seek", pgrx::pg_sys::BOOLOID)
+}
+
+pub(in crate::tables) fn outlasts_seek(table: &Table, row: &Row<'_>) -> bool {
+    position_of_outlasts_seek(table).is_some_and(|column| row.opt_bool(column) == Some(true))
+}
+
+fn keys(gid: i64, pid: i64, offset: i64, kind: Kind) -> [Key<'static>; 4] {
+    let is_result = Value::Bool(kind == Kind::Result);
+    [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(offset)), eq(4, is_result)]
+}
+
+pub fn put(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind, value: &JobValue) {
+    let table = tables.job_value().borrow();
+    let mut at = value.at;
+    // A second result is too rare to search for the first, which has outlasted a seek and is older.
+    if kind == Kind::Progress
+        && let Some(newest) = table.scan(0, &keys(gid, pid, offset, kind), Visibility::CommittedNow).backward()
+    {
+        at = at.max(newest.int8(3) + 1);
+        table.delete_unless_locked(newest.tid);
+    }
+    let mut row = vec![
+        Value::Int8(gid),
+        Value::Int8(pid),
+        Value::Int8(offset),
+        Value::Time(at),
+        Value::opt_time(value.started_at),
+        Value::Int4(value.attempts),
+        Value::Bool(kind == Kind::Result),
+        Value::Bool(value.is_encrypted),
+        Value::opt_text(value.json.as_deref()),
+        Value::opt_text(value.problem.as_deref()),
+    ];
+    if value.outlasts_seek
+        && let Some(column) = position_of_outlasts_seek(&table)
+    {
+        row.resize(column, Value::Null);
+        row.push(Value::Bool(true));
+    }
+    table.insert_next_state(&row);
+}
+
+pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) -> Option<JobValue> {
+    let table = tables.job_value().borrow();
+    let mut scan = table.scan(0, &keys(gid, pid, offset, kind), Visibility::LatestSnapshot);
+    scan.backward().map(|row| JobValue {
+        at: row.int8(3),
+        started_at: row.opt_int8(4),
+        attempts: row.int4(5),
+        is_encrypted: row.bool(7),
+        json: row.opt_text(8).map(str::to_owned),
+        problem: row.opt_text(9).map(str::to_owned),
+        outlasts_seek: outlasts_seek(&table, &row),
+    })
+}
+
+/// Returns when the job has stored a result, without reading that.
+pub fn completed_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
+    let table = tables.job_value().borrow();
+    table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).backward().map(|row| row.int8(3))
+}
+
+pub fn last_progress_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
+    let table = tables.job_value().borrow();
+    table.scan(0, &keys(gid, pid, offset, Kind::Progress), Visibility::LatestSnapshot).backward().map(|row| row.int8(3))
+}
+
+/// Returns the first offset in `offsets` with a result that was stored at or after `since`.
+pub fn first_result_since(
+    tables: &Tables,
+    (gid, pid): (i64, i64),
+    offsets: RangeInclusive<i64>,
+    since: i64,
+) -> Option<i64> {
+    let table = tables.job_value().borrow();
+    let keys = [
+        eq(1, Value::Int8(gid)),
+        eq(2, Value::Int8(pid)),
+        cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start())),
+        cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
+        eq(4, Value::Bool(true)),
+    ];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let mut results = std::iter::from_fn(|| scan.forward().map(|row| (row.int8(2), row.int8(3))));
+    results.find(|&(_, at)| at >= since).map(|(offset, _)| offset)
+}
+
+/// Lets the age of results begin now if the clock was set back since they were stored.
+pub fn date_back(now: i64) {
+    let statement = "UPDATE queen.job_value SET at = $1, started_at = started_at - (at - $1) \
+        WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.job_value WHERE is_result AND at > $1 FOR UPDATE SKIP LOCKED))";
+    spi::execute("dating results", statement, &[spi::time(now)]);
+}

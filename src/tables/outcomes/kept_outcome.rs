@@ -1,0 +1,86 @@
+//! Stores the outcomes and results of [listed](crate::tables::flows::flow_member) messages that retention, a seek or a drop has deleted.
+
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Key, Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
+use crate::tables::outcomes::job_value::JobValue;
+use crate::tables::queues::queue::Queue;
+use queen_core::jobs::lifecycle::{Ending, Kept};
+use queen_core::jobs::outcome::Outcome;
+use std::collections::BTreeMap;
+
+pub type KeptOutcome = Kept<JobValue>;
+
+fn keys(tenant: u128, queue: &str, message_id: u128) -> [Key<'_>; 3] {
+    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Uuid(message_id))]
+}
+
+/// Replaces the record of a group, without waiting.
+pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, group: &str, kept: KeptOutcome) {
+    for (tid, ..) in read(tables, queue.tenant, &queue.name, message_id).iter().filter(|(_, name, _)| name == group) {
+        tables.kept_outcome().borrow().delete_unless_locked(*tid);
+    }
+    // The key is stored only so that its erasure finds the result.
+    let partition = if kept.result.is_some() { partition } else { "" };
+    let result = kept.result.unwrap_or_default();
+    tables.kept_outcome().borrow().insert(&[
+        Value::Uuid(queue.tenant),
+        Value::Uuid(message_id),
+        Value::opt_time(kept.ending.at),
+        Value::Bool(result.is_encrypted),
+        Value::Bool(kept.is_former),
+        Value::Text(&queue.name),
+        Value::Text(partition),
+        Value::Text(group),
+        Value::Text(kept.ending.outcome.as_str()),
+        Value::opt_text(kept.ending.by.as_deref()),
+        Value::opt_text(result.json.as_deref()),
+        Value::opt_text(result.problem.as_deref()),
+    ]);
+}
+
+/// Returns the record of each group. That has several rows if 0.4.0 wrote them, or a seek beside retention.
+pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> BTreeMap<String, KeptOutcome> {
+    let mut rows = read(tables, tenant, queue, message_id);
+    rows.sort_by_key(|(.., kept)| (!kept.is_former, kept.ending.at));
+    let mut records = BTreeMap::<String, KeptOutcome>::new();
+    for (_, group, mut kept) in rows {
+        if let Some(earlier) = records.remove(&group) {
+            kept = earlier.followed_by(kept);
+        }
+        records.insert(group, kept);
+    }
+    records
+}
+
+fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, String, KeptOutcome)> {
+    let table = tables.kept_outcome().borrow();
+    let mut scan = table.scan(0, &keys(tenant, queue, message_id), Visibility::LatestSnapshot);
+    let next = || {
+        let row = scan.forward()?;
+        let [by, json, problem] = [9, 10, 11].map(|n| row.opt_text(n).map(str::to_owned));
+        let result = row.has_value_from(10).then(|| JobValue {
+            is_encrypted: row.bool(3),
+            json,
+            problem,
+            ..JobValue::default()
+        });
+        let ending = Ending { outcome: Outcome::from_stored(row.text(8)), by, at: row.opt_int8(2) };
+        Some((row.tid, row.text(7).to_owned(), Kept { ending, result, is_former: row.bool(4) }))
+    };
+    std::iter::from_fn(next).collect()
+}
+
+pub fn delete(tables: &Tables, tenant: u128, queue: &str, message_id: u128) {
+    super::group_offsets::delete_matching(&tables.kept_outcome().borrow(), &keys(tenant, queue, message_id));
+}
+
+/// Deletes the results of a queue, or of one partition. The outcomes stay, because flows may not have counted them.
+pub fn erase_results(tenant: u128, queue: &str, partition: Option<&str>) {
+    let statement = "UPDATE queen.kept_outcome SET value = NULL, is_encrypted = false, partition = '', \
+        problem = CASE WHEN coalesce(value, problem) IS NOT NULL THEN 'the result was deleted with its message' END \
+        WHERE tenant = $1 AND queue = $2 AND ($3 IS NULL OR partition = $3)";
+    spi::execute("deleting kept results", statement, &[spi::uuid(tenant).into(), queue.into(), partition.into()]);
+}

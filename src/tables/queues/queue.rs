@@ -1,0 +1,293 @@
+//! Reads, creates and locks queues and their options. A queue is identified by its tenant and name.
+
+use crate::error::Result;
+use crate::pg::calls::spi;
+use crate::pg::commit::advisory_lock::{Resource, lock, unlock};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::rows::invalidation::{list_changed, queue_generation, queues_changed};
+use crate::pg::rows::table::Tables;
+use crate::pg::rows::table_layout::next_value;
+use crate::pg::rows::unique_row::KeyColumn;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
+use crate::tables::common::new_name;
+use crate::tables::database::compatible_release;
+use foldhash::HashMap;
+use queen_core::defaults::{Defaults, Rule};
+use queen_core::jobs::job_queue::Setup;
+use queen_core::options::{Interface, QueueOptions};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+#[derive(Clone)]
+pub struct Queue {
+    pub qid: i64,
+    pub tenant: u128,
+    pub name: String,
+    pub options: Rc<QueueOptions>,
+    /// Who has set them.
+    pub setup: Rc<Setup>,
+}
+
+/// Maximum age of a cached result that [`find_recent`] returns, in microseconds.
+const MAX_AGE: i64 = 1_000_000;
+
+type Parsed = (Rc<QueueOptions>, Rc<Setup>);
+
+struct CachedLookup {
+    tenant: u128,
+    name: String,
+    read_at: i64,
+    /// The count of cache invalidations ([`queue_generation`]) just before this backend read the queue. A cached queue
+    /// may be outdated if this backend has received a cache invalidation since reading it.
+    generation: u64,
+    /// The queue that was found, or `None` if it did not exist.
+    queue: Option<Queue>,
+}
+
+thread_local! {
+    static LAST_LOOKUP: RefCell<Option<CachedLookup>> = const { RefCell::new(None) };
+    // Maps the JSON text of queue options to the parsed options.
+    static PARSED: RefCell<HashMap<String, Parsed>> = RefCell::default();
+}
+
+fn parse(text: &str) -> Result<Parsed> {
+    PARSED.with_borrow_mut(|parsed| {
+        if let Some(options) = parsed.get(text) {
+            return Ok(options.clone());
+        }
+        if parsed.len() >= 1000 {
+            parsed.clear();
+        }
+        let options = Rc::new(QueueOptions::from_stored(text)?);
+        let setup = Rc::new(Setup::from_stored(text, &options));
+        parsed.insert(text.to_owned(), (options.clone(), setup.clone()));
+        Ok((options, setup))
+    })
+}
+
+fn from_row(row: &Row<'_>) -> Result<Queue> {
+    let (options, setup) = parse(row.text(4))?;
+    Ok(Queue { qid: row.int8(0), tenant: row.uuid(1), name: row.text(2).to_owned(), options, setup })
+}
+
+/// Returns the queue with this name, or `None` if it does not exist.
+pub fn find(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> {
+    let table = tables.queue().borrow();
+    table.find_unique(0, &[KeyColumn::Uuid(1, tenant), KeyColumn::Text(2, name)], from_row).transpose()
+}
+
+/// Returns the queue with this name, from a cache if possible. May return `None` for a queue that another session has
+/// created within the last second, so callers must look the queue up again before they append messages.
+pub fn find_recent(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> {
+    let (now, generation) = (clock::now(), queue_generation());
+    let known = LAST_LOOKUP.with_borrow(|last| {
+        let last = last.as_ref().filter(|last| last.tenant == tenant && last.name == name)?;
+        let fits = last.generation == generation && (0..MAX_AGE).contains(&(now - last.read_at));
+        fits.then(|| last.queue.clone())
+    });
+    if let Some(queue) = known {
+        return Ok(queue);
+    }
+    let queue = find(tables, tenant, name)?;
+    LAST_LOOKUP.set(Some(CachedLookup {
+        tenant,
+        name: name.to_owned(),
+        read_at: now,
+        generation,
+        queue: queue.clone(),
+    }));
+    Ok(queue)
+}
+
+pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
+    let table = tables.queue().borrow();
+    table.find_unique(1, &[KeyColumn::Int8(0, qid)], from_row).transpose()
+}
+
+/// Returns whether another transaction is changing the queue, or has changed its options since `queue` was read.
+pub fn may_be_outdated(tables: &Tables, queue: &Queue) -> bool {
+    let table = tables.queue().borrow();
+    let mut scan = table.scan(1, &[eq(1, Value::Int8(queue.qid))], Visibility::IncludingUncommitted);
+    let options = scan.forward().and_then(|row| Some(parse(row.text(4)).ok()?.0));
+    options.as_ref() != Some(&queue.options) || scan.in_progress().is_some()
+}
+
+/// Returns the lowest queue id that is equal to or greater than `qid`, among the queues of all tenants.
+pub fn next_qid(tables: &Tables, qid: i64) -> Option<i64> {
+    let table = tables.queue().borrow();
+    table.find(1, &[cmp(1, Compare::GreaterOrEqual, Value::Int8(qid))], |row| row.int8(0))
+}
+
+/// Returns the highest id among the committed queues of all tenants, or 0 if there is no queue.
+pub fn newest(tables: &Tables) -> i64 {
+    let table = tables.queue().borrow();
+    table.scan(1, &[], Visibility::CommittedNow).backward().map_or(0, |row| row.int8(0))
+}
+
+pub fn name_of(tables: &Tables, qid: i64) -> Option<(u128, String)> {
+    let table = tables.queue().borrow();
+    table.find(1, &[eq(1, Value::Int8(qid))], |row| (row.uuid(1), row.text(2).to_owned()))
+}
+
+fn name_lock(tenant: u128, name: &str) -> Resource {
+    Resource::Queue(queen_core::segment::transaction_hash(name) ^ (tenant as u64) ^ ((tenant >> 64) as u64))
+}
+
+/// Prevents other transactions from creating or dropping a queue with this name until this transaction ends. If another
+/// transaction has created or dropped the queue and is still running, waits until it ends.
+pub fn lock_name(tables: &Tables, tenant: u128, name: &str) {
+    loop {
+        lock(name_lock(tenant, name), IfLocked::Wait);
+        let Some(other) = in_progress(tables, tenant, name) else { return };
+        // Unlock the queue's name before waiting for the transaction that is changing the queue, because that
+        // transaction may need to lock the name again.
+        unlock(name_lock(tenant, name));
+        other.wait();
+    }
+}
+
+/// Locks the name of a queue like [`lock_name`], but does not wait. Returns `false` if another transaction has locked
+/// the queue's name, or is creating or dropping the queue.
+pub fn try_lock_name(tables: &Tables, tenant: u128, name: &str) -> bool {
+    if !lock(name_lock(tenant, name), IfLocked::Skip) {
+        return false;
+    }
+    let free = in_progress(tables, tenant, name).is_none();
+    if !free {
+        unlock(name_lock(tenant, name));
+    }
+    free
+}
+
+/// If a running transaction has created, changed or dropped the queue with this name, returns that transaction.
+fn in_progress(tables: &Tables, tenant: u128, name: &str) -> Option<InProgress> {
+    let table = tables.queue().borrow();
+    let mut scan =
+        table.scan(0, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name))], Visibility::IncludingUncommitted);
+    while scan.forward().is_some() {
+        if let Some(other) = scan.in_progress() {
+            return Some(other);
+        }
+    }
+    None
+}
+
+/// Returns the queue with this name. If the queue does not exist, creates it with the default options of the API that
+/// the client uses (`interface`).
+///
+/// Releases the advisory lock on the queue's name right after creating the queue, so that creating thousands of queues
+/// does not fill PostgreSQL's lock table.
+pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Interface) -> Result<Queue> {
+    if let Some(queue) = find(tables, tenant, name)? {
+        return Ok(queue);
+    }
+    lock_name(tables, tenant, name);
+    let queue = match find(tables, tenant, name)? {
+        Some(queue) => queue,
+        None => {
+            let defaults = compatible_release::defaults();
+            let options = if Rule::PushCreatesLikeConfigure.holds_with(defaults) {
+                default_options(tables, tenant, name, interface, defaults)?
+            } else {
+                compatible_release::pushed_queue_defaults(name, interface, defaults)?
+            };
+            create(tables, tenant, name, options, Setup::new(defaults))?
+        }
+    };
+    unlock(name_lock(tenant, name));
+    Ok(queue)
+}
+
+/// Returns the default options of a queue. If a suffix in `deadLetterTo` leads to it, it gets no namespace and no task,
+/// because their readers would take the copies of their own dead letters for new work.
+pub fn default_options(
+    tables: &Tables,
+    tenant: u128,
+    name: &str,
+    interface: Interface,
+    defaults: Option<Defaults>,
+) -> Result<QueueOptions> {
+    let mut options = compatible_release::queue_defaults(name, interface, defaults)?;
+    let mut sources = name.match_indices('.').filter_map(|(end, _)| find(tables, tenant, &name[..end]).ok()?);
+    if Rule::CopiesHaveNoNamespace.holds_with(defaults)
+        && sources.any(|one| one.options.dead_letter_destination(&one.name).as_deref() == Some(name))
+    {
+        (options.namespace, options.task) = Default::default();
+    }
+    Ok(options)
+}
+
+/// Prevents other transactions from dropping the queue until this transaction ends, by locking the queue's row.
+pub fn keep(tables: &Tables, qid: i64) {
+    let table = tables.queue().borrow();
+    // Retry locking the queue's row if another transaction has replaced the row to change the queue's options.
+    while let Some(tid) = table.find(1, &[eq(1, Value::Int8(qid))], |row| row.tid)
+        && table.lock(tid, Strength::Keep, IfLocked::Wait) != Lock::Held
+    {}
+}
+
+/// Creates a queue. The caller has locked the queue's name ([`lock_name`]), and checked that the name is unused.
+pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions, setup: Setup) -> Result<Queue> {
+    transaction::require_durable();
+    list_changed();
+    new_name::of_queue(name);
+    let qid = next_value(c"queue_qid_seq");
+    tables.queue().borrow().insert(&[
+        Value::Int8(qid),
+        Value::Uuid(tenant),
+        Value::Text(name),
+        Value::Time(clock::now()),
+        Value::Text(&setup.store_with(&options)),
+    ]);
+    Ok(Queue { qid, tenant, name: name.to_owned(), options: Rc::new(options), setup: Rc::new(setup) })
+}
+
+pub fn set_options(qid: i64, options: &QueueOptions, setup: &Setup) {
+    queues_changed();
+    let text = setup.store_with(options);
+    let statement = "UPDATE queen.queue SET options = $2 WHERE qid = $1";
+    let updated = spi::execute("updating queue options", statement, &[qid.into(), text.as_str().into()]);
+    if updated == 0 && transaction::old_snapshot() {
+        transaction::fail_to_serialize("the queue was created after this transaction began");
+    }
+}
+
+/// Adds to the queue's count of duplicate messages that were detected only at commit, after their pushes had returned.
+pub fn count_duplicates(tables: &Tables, tenant: u128, name: &str, pushes: i64) -> Result<()> {
+    if let Some(queue) = find(tables, tenant, name)? {
+        tables.dropped_duplicate().borrow().insert(&[Value::Int8(queue.qid), Value::Int8(pushes)]);
+    }
+    Ok(())
+}
+
+/// Returns the names of at most `limit` queues of a tenant, sorted.
+pub fn names(tables: &Tables, tenant: u128, limit: usize) -> Vec<String> {
+    let table = tables.queue().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::CommittedNow);
+    std::iter::from_fn(|| scan.forward().map(|row| row.text(2).to_owned())).take(limit).collect()
+}
+
+/// Returns all queues of a tenant, ordered by name.
+pub fn of_tenant(tables: &Tables, tenant: u128) -> Result<Vec<Queue>> {
+    let table = tables.queue().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    let mut found = Vec::new();
+    while let Some(row) = scan.forward() {
+        found.push(from_row(&row)?);
+    }
+    Ok(found)
+}
+
+/// Returns the lowest id among the queues that other transactions are creating.
+pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<i64> {
+    let table = tables.queue().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::IncludingUncommitted);
+    let mut written = Vec::new();
+    while let Some(qid) = scan.forward().map(|row| row.int8(0)) {
+        written.extend(scan.open_writer().map(|_| qid));
+    }
+    written.into_iter().filter(|&qid| name_of(tables, qid).is_none()).min()
+}

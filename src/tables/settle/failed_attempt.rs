@@ -1,0 +1,73 @@
+//! Stores the last error of each message that is retried. `queen.received_jobs` reads it.
+
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
+use crate::tables::position::delivery::Delivery;
+
+pub struct FailedAttempt {
+    pub gid: i64,
+    pub pid: i64,
+    pub offset: i64,
+    pub failed_at: i64,
+    /// How often the message has failed, including this attempt.
+    pub failures: i64,
+    pub job: Option<String>,
+    pub error: Option<String>,
+    pub traceback: Option<String>,
+}
+
+/// Returns the last failure of the delivery's message at `offset`.
+pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<FailedAttempt> {
+    let (since, gid, pid, failures) = (delivery.failing_since?, delivery.gid, delivery.pid, delivery.failures.into());
+    let table = tables.failed_attempt().borrow();
+    let keys = [(1, gid), (2, pid), (3, offset), (4, failures)].map(|(column, key)| eq(column, Value::Int8(key)));
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let next = || {
+        let row = scan.forward()?;
+        let [job, error, traceback] = [5, 6, 7].map(|column| row.opt_text(column).map(str::to_owned));
+        Some(FailedAttempt { gid, pid, offset, failed_at: row.int8(3), failures, job, error, traceback })
+    };
+    std::iter::from_fn(next).filter(|attempt| attempt.failed_at >= since).max_by_key(|attempt| attempt.failed_at)
+}
+
+/// Stores a failure in place of the one before it. Never waits.
+pub fn replace(tables: &Tables, attempt: &FailedAttempt) {
+    let table = tables.failed_attempt().borrow();
+    let [gid, pid, offset] = [attempt.gid, attempt.pid, attempt.offset].map(Value::Int8);
+    if attempt.failures > 1 {
+        // The count is part of the key, so that the scan meets no dead rows of earlier failures.
+        let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, Value::Int8(attempt.failures - 1))];
+        let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+        let rows: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
+        rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
+    }
+    let [job, error, traceback] =
+        [&attempt.job, &attempt.error, &attempt.traceback].map(|text| Value::opt_text(text.as_deref()));
+    table.insert(&[
+        gid,
+        pid,
+        offset,
+        Value::Time(attempt.failed_at),
+        Value::Int8(attempt.failures),
+        job,
+        error,
+        traceback,
+    ]);
+}
+
+/// Deletes the rows that are not valid any more, usually because their message is settled.
+pub fn remove_outdated() {
+    // `OFFSET 0` keeps the planner from reading all cursors.
+    let statement = "DELETE FROM queen.failed_attempt WHERE ctid = ANY (ARRAY( \
+         SELECT f.ctid FROM queen.failed_attempt f \
+          WHERE NOT EXISTS (SELECT FROM (SELECT gid, pid, generate_series(first_offset, last_offset) AS at_offset, failures \
+                                           FROM queen.delivery WHERE failures > 0) d \
+                             WHERE (d.gid, d.pid, d.at_offset, d.failures) = (f.gid, f.pid, f.at_offset, f.failures)) \
+            AND NOT EXISTS (SELECT FROM queen.cursor c \
+                             WHERE (c.gid, c.pid, c.retries) = (f.gid, f.pid, f.failures) AND c.committed < f.at_offset OFFSET 0) \
+            FOR UPDATE OF f SKIP LOCKED))";
+    spi::execute("deleting the errors of settled messages", statement, &[]);
+}

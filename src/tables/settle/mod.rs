@@ -1,0 +1,5 @@
+//! What an attempt leaves behind: its error, its refusal or its mark.
+
+pub mod failed_attempt;
+pub mod processed_mark;
+pub mod refused_job;

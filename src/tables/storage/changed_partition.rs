@@ -1,0 +1,73 @@
+//! The partitions whose summary is missing or outdated (`docs/internals/summaries.md`). Anybody inserts rows, and only
+//! housekeeping deletes them.
+
+use crate::pg::rows::index_scan::{Compare, LatestSnapshot, Scan, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::Tid;
+use crate::tables::storage::queue_summary;
+use crate::tables::storage::segment::Size;
+use std::collections::BTreeSet;
+
+pub fn insert(tables: &Tables, qid: i64, pid: i64, deleted: Size) {
+    tables.changed_partition().borrow().insert(&[qid, pid, deleted.segments, deleted.bytes].map(Value::Int8));
+}
+
+/// Must follow each deletion of segments or of a partition. The caller holds housekeeping's lock.
+pub fn note_deletion(tables: &Tables, qid: i64, pid: i64, deleted: Size) {
+    if queue_summary::find(tables, qid).is_some_and(|(summary, _)| pid <= summary.upto_pid) {
+        insert(tables, qid, pid, deleted);
+    }
+}
+
+fn pids(mut scan: Scan<'_>) -> BTreeSet<i64> {
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).collect()
+}
+
+pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: i64) -> BTreeSet<i64> {
+    pids(tables.changed_partition().borrow().scan_in(0, &[eq(1, Value::Int8(qid))], snapshot))
+}
+
+pub fn with_uncommitted(tables: &Tables, qid: i64) -> BTreeSet<i64> {
+    pids(tables.changed_partition().borrow().scan(0, &[eq(1, Value::Int8(qid))], Visibility::IncludingUncommitted))
+}
+
+/// The committed rows of one partition.
+pub struct Changes {
+    qid: i64,
+    pub pid: i64,
+    pub deleted: Size,
+    rows: Vec<Tid>,
+}
+
+/// Returns the changes of the first partition above `after` that has some.
+pub fn next(tables: &Tables, qid: i64, after: i64) -> Option<Changes> {
+    let table = tables.changed_partition().borrow();
+    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Int8(after))];
+    let (mut scan, mut found) = (table.scan(0, &keys, Visibility::CommittedNow), None);
+    while let Some(row) = scan.forward() {
+        let pid = row.int8(1);
+        let changes = found.get_or_insert_with(|| Changes { qid, pid, deleted: Size::default(), rows: Vec::new() });
+        if changes.pid != pid {
+            break;
+        }
+        changes.deleted += Size { segments: row.int8(2), bytes: row.int8(3) };
+        changes.rows.push(row.tid);
+    }
+    found
+}
+
+impl Changes {
+    pub fn delete(self, tables: &Tables) {
+        let table = tables.changed_partition().borrow();
+        self.rows.into_iter().for_each(|tid| table.delete(tid));
+    }
+
+    /// Leaves a single row, for a partition that stays active.
+    pub fn merge(self, tables: &Tables) {
+        if self.rows.len() > 1 {
+            insert(tables, self.qid, self.pid, self.deleted);
+            self.delete(tables);
+        }
+    }
+}

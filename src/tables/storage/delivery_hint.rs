@@ -1,0 +1,463 @@
+//! Stores delivery hints, the rows of the table `ready`, which tell pops in which partitions a consumer group may find
+//! messages, and from which time on. Only `broker/storage/delivery_hints.rs` writes to the table `ready`,
+//! except that the hint of a blocked key is stored with its cursor.
+
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::shared::hint_times;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Row, Tid, block_of};
+use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, HashMap};
+
+/// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
+const SLOW_SCAN: i64 = 500;
+/// Approximate duration of an index lookup for one consumer group, in microseconds.
+const LOOKUP_TIME: i64 = 5;
+/// How many microseconds ahead [`earliest_of_all`] searches for a group's next messages if an unlimited search is too
+/// slow.
+const SHORT_RANGE: i64 = 1_000_000;
+
+/// The time (`infinity`) of a hint that waits for an acknowledgment, because its partition is at its limit.
+pub const PARKED: i64 = i64::MAX;
+/// The time (9999-12-31 00:00 UTC) of the hint of a blocked key. It leads counts there, and no pop.
+pub const BLOCKED: i64 = 252_455_529_600_000_000;
+
+/// The `pid` of a review: a visit to each partition that has a hint. As a sweep, it would begin behind all partitions.
+pub const REVIEW: i64 = i64::MIN + 1;
+/// The `pid` of a review that begins only when no transaction is changing the queue's options.
+pub const REVIEW_AFTER_CHANGE: i64 = i64::MIN;
+
+thread_local! {
+    /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
+    /// messages that are due within a second.
+    static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
+    /// The time at which [`next_group`] may scan the index for groups with messages again after slow scans, and whether
+    /// its last scan was slow.
+    static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
+    /// Hints that this backend has lately followed or written, by [`slot_of`] their partition. [`find`] looks there first, and
+    /// checks the row, so nothing invalidates them.
+    static RECENT: RefCell<[Option<Hint>; RECENT_SLOTS]> = const { RefCell::new([None; RECENT_SLOTS]) };
+}
+
+const RECENT_SLOTS: usize = 512;
+
+fn slot_of(pid: i64) -> usize {
+    pid as usize % RECENT_SLOTS
+}
+
+fn remember(hint: Hint) {
+    RECENT.with_borrow_mut(|recent| recent[slot_of(hint.pid)] = Some(hint));
+}
+
+/// A row that tells a consumer group that the partition `pid` may have messages for it from the time `due_at` on.
+#[derive(Clone, Copy)]
+pub struct Hint {
+    pub tid: Tid,
+    pub due_at: i64,
+    /// The id of the partition that may have messages, or a negative number if pops must search many partitions (see
+    /// [`Hint::sweep_after`]).
+    pub pid: i64,
+}
+
+fn from_row(row: Row<'_>) -> Hint {
+    Hint { tid: row.tid, due_at: row.int8(1), pid: row.int8(2) }
+}
+
+impl Hint {
+    pub fn is_review(&self) -> bool {
+        self.pid <= REVIEW
+    }
+
+    pub fn is_same_row(&self, other: &Hint) -> bool {
+        block_of(self.tid) == block_of(other.tid) && self.tid.ip_posid == other.tid.ip_posid
+    }
+
+    /// If this hint tells pops to check all partitions with an id above N for messages, returns N.
+    pub fn sweep_after(&self) -> Option<i64> {
+        swept_after(self.pid)
+    }
+}
+
+/// Like [`Hint::sweep_after`], for the `pid` of a hint.
+pub fn swept_after(pid: i64) -> Option<i64> {
+    (pid < 0).then(|| -1 - pid)
+}
+
+/// Writes a delivery hint, a row that makes the group's pops read the partition from the time `due_at` on.
+pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
+    let table = tables.ready().borrow();
+    let mut due_at = due_at;
+    loop {
+        let tid = table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
+        remember(Hint { tid, due_at, pid });
+        // If the new delivery hint's `due_at` is already well in the past, insert the hint again with the current time,
+        // because the index scans of other backends start at a recent `due_at` and may miss the first row.
+        let now = clock::now();
+        if now <= due_at.saturating_add(MAX_WRITE_DELAY / 2) {
+            break;
+        }
+        due_at = now;
+    }
+    hint_times::set(gid);
+}
+
+/// Makes the group's pops look for messages in all partitions with an id greater than the argument `after`.
+pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
+    insert(tables, gid, clock::now(), -1 - after);
+}
+
+/// Returns the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
+/// transaction is changing it.
+pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
+    let table = tables.ready().borrow();
+    if let Some(hint) = RECENT.with_borrow(|recent| recent[slot_of(pid)])
+        && (hint.due_at, hint.pid) == (due_at, pid)
+        && table.has_untouched_row(hint.tid, |row| [row.int8(0), row.int8(1), row.int8(2)] == [gid, due_at, pid])
+    {
+        return Some(hint);
+    }
+    let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
+    while let Some(tid) = scan.forward().map(|row| row.tid) {
+        if scan.in_progress().is_none() {
+            return Some(Hint { tid, due_at, pid });
+        }
+    }
+    None
+}
+
+/// Deletes the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
+/// transaction is changing it.
+pub fn delete_exact(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
+    let table = tables.ready().borrow();
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
+    let mut found = Vec::new();
+    {
+        let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
+        while let Some(tid) = scan.forward().map(|row| row.tid) {
+            if scan.in_progress().is_none() {
+                found.push(tid);
+            }
+        }
+    }
+    for tid in found {
+        table.delete_unless_locked(tid);
+    }
+}
+
+/// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted the hint's row.
+pub fn delete(tables: &Tables, hint: &Hint) -> bool {
+    tables.ready().borrow().delete_unless_locked(hint.tid)
+}
+
+pub fn delete_of_group(gid: i64) {
+    delete_where("gid = $1", gid);
+}
+
+pub fn delete_of_queue(qid: i64) {
+    delete_where("gid IN (SELECT gid FROM queen.subscription WHERE qid = $1)", qid);
+}
+
+/// Leaves locked hints to housekeeping, because the pop that holds one may be waiting for the caller.
+fn delete_where(condition: &str, key: i64) {
+    let statement = format!(
+        "DELETE FROM queen.ready \
+          WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.ready WHERE {condition} FOR UPDATE SKIP LOCKED))"
+    );
+    spi::execute("deleting delivery hints", &statement, &[key.into()]);
+}
+
+/// A delivery hint that is due: a row that tells a group where it may find messages now.
+pub struct DueHint {
+    pub hint: Hint,
+    /// The other transaction that is inserting or deleting this table row, if any. The caller must not delete a row of
+    /// the table `ready` that another transaction is changing, but may pop from the partition that the row names.
+    pub in_progress: Option<InProgress>,
+    /// Whether the group may have more partitions to check for messages now.
+    pub others_wait: bool,
+    /// Whether this delivery hint has the earliest `due_at` of all the consumer group's hints.
+    pub is_oldest: bool,
+    /// [`each_due`] ignores delivery hints whose `due_at` is after this time.
+    pub visited_until: i64,
+}
+
+/// Calls `visit` with each due delivery hint (a row that tells the group where it may find messages now), oldest first,
+/// until `visit` returns `false`.
+pub fn each_due<E>(
+    tables: &Tables,
+    gid: i64,
+    now: i64,
+    visit: impl FnMut(&DueHint) -> Result<bool, E>,
+) -> Result<(), E> {
+    each_due_expecting(tables, gid, now, 0, visit)
+}
+
+/// Like [`each_due`], for a caller that will probably need `further` hints after the first. It reads them with one scan.
+pub fn each_due_expecting<E>(
+    tables: &Tables,
+    gid: i64,
+    now: i64,
+    further: usize,
+    mut visit: impl FnMut(&DueHint) -> Result<bool, E>,
+) -> Result<(), E> {
+    let mut limit = 8 + further.min(120);
+    let mut scan = BoundedScan::begin(Scanned::Hints { gid });
+    let mut from = (scan.from(), i64::MIN, 0, 0);
+    // The index sorts equal hints by their place in the table.
+    let place = |hint: &Hint| (hint.due_at, hint.pid, block_of(hint.tid), hint.tid.ip_posid);
+    let mut enough = false;
+    let mut is_oldest = true;
+    while !enough {
+        let mut page: Vec<(Hint, Option<InProgress>)> = Vec::with_capacity(limit);
+        {
+            let table = tables.ready().borrow();
+            let keys = [
+                eq(1, Value::Int8(gid)),
+                cmp(2, Compare::GreaterOrEqual, Value::Time(from.0)),
+                cmp(2, Compare::LessOrEqual, Value::Time(now)),
+            ];
+            let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
+            while page.len() < limit {
+                let Some(hint) = scan.forward().map(from_row) else {
+                    break;
+                };
+                if place(&hint) > from {
+                    page.push((hint, scan.in_progress()));
+                }
+            }
+        }
+        let Some((last, _)) = page.last() else { break };
+        from = place(last);
+        scan.saw(page[0].0.due_at);
+        let short = page.len() < limit;
+        // Each page passes the earlier hints of its first time again, so pages grow.
+        limit = (limit * 2).max(64);
+        let read = page.len();
+        for (n, (hint, in_progress)) in page.into_iter().enumerate() {
+            remember(hint);
+            let others_wait = n + 1 < read || !short;
+            if !visit(&DueHint { hint, in_progress, others_wait, is_oldest, visited_until: now })? {
+                enough = true;
+                break;
+            }
+            is_oldest = false;
+        }
+        if short {
+            break;
+        }
+    }
+    scan.end();
+    Ok(())
+}
+
+/// Returns the partition's hints that have become due since this backend last asked, and now and then all due ones.
+/// Leaves out those that another transaction is changing.
+pub fn recent_of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<DueHint> {
+    let (scan, now) = (BoundedScan::begin(Scanned::HintsOfPartition { gid, pid }), clock::now());
+    let found = between(tables, gid, (scan.from(), now), Some(pid), usize::MAX);
+    scan.end();
+    let due = |hint| DueHint { hint, in_progress: None, others_wait: false, is_oldest: true, visited_until: now };
+    found.into_iter().filter(|(_, is_changing)| !is_changing).map(|(hint, _)| due(hint)).collect()
+}
+
+/// Returns the lowest group id from `gid` on that may have messages now or later, or `i64::MAX` if there is none, so
+/// that the caller can skip groups without messages. The argument `candidates` is the number of index lookups, one per
+/// consumer group, that the caller would need without this function.
+///
+/// Scanning the index of the table `ready` can be slow while an old snapshot blocks VACUUM. After two consecutive slow
+/// index scans, this function stops scanning for some time, and returns `gid`, as if every group had messages.
+pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
+    let begun = clock::steady();
+    let (ask_each_until, was_slow) = NEXT_GROUP.get();
+    if begun < ask_each_until {
+        return gid;
+    }
+    let table = tables.ready().borrow();
+    let key = cmp(1, Compare::GreaterOrEqual, Value::Int8(gid));
+    let found = table.scan(0, &[key], Visibility::IncludingUncommitted).forward().map_or(i64::MAX, |row| row.int8(0));
+    let took = clock::steady() - begun;
+    let is_slow = took > SLOW_SCAN.max(candidates as i64 * LOOKUP_TIME);
+    let pause = if is_slow && was_slow { took * 20 } else { 0 };
+    NEXT_GROUP.set((begun + pause, is_slow));
+    found
+}
+
+/// Returns the earliest time at which the consumer group may find messages, or `None` if it has no delivery hints.
+///
+/// After two consecutive slow index scans, this function temporarily looks only for messages that are due within a
+/// second ([`SHORT_RANGE`]) and, if it finds nothing, returns the current time plus one second, so that the caller
+/// checks again then.
+pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
+    let begun = clock::steady();
+    if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
+        let upto = clock::now() + SHORT_RANGE;
+        return earliest(tables, gid, upto).or(Some(upto));
+    }
+    let found = earliest(tables, gid, i64::MAX);
+    let ended = clock::steady();
+    SHORT_RANGE_UNTIL.with_borrow_mut(|f| {
+        if ended - begun <= SLOW_SCAN {
+            f.remove(&gid);
+        } else if let Some(until) = f.get_mut(&gid) {
+            *until = ended + (ended - begun) * 20;
+        } else {
+            // A single slow index scan does not prove that the index is bloated, because the operating system may have
+            // suspended this process during it.
+            f.insert(gid, ended);
+        }
+    });
+    found
+}
+
+/// Returns the first time in `(after, upto]` at which the group should check a partition for messages, if there is one.
+pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Option<i64> {
+    let table = tables.ready().borrow();
+    let keys = [
+        eq(1, Value::Int8(gid)),
+        cmp(2, Compare::Greater, Value::Time(after)),
+        cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
+    ];
+    table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
+}
+
+/// Returns the earliest time at which the consumer group may find messages, or `None` if none of its delivery hints is
+/// due by the time `upto`.
+///
+/// The argument `upto` limits the index scan, so that it reads fewer deleted rows, which pile up while VACUUM is
+/// blocked.
+pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
+    let mut hint_scan = BoundedScan::begin(Scanned::Hints { gid });
+    let mut found = None;
+    {
+        let table = tables.ready().borrow();
+        let keys = [
+            eq(1, Value::Int8(gid)),
+            cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from())),
+            cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
+        ];
+        let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
+        while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
+            hint_scan.saw(due_at);
+            // Ignore rows that another transaction has not committed yet, because that transaction wakes the waiting
+            // consumers when it commits.
+            if !matches!(scan.in_progress(), Some(InProgress::Insert(_))) {
+                found = Some(due_at);
+                break;
+            }
+        }
+    }
+    hint_scan.end();
+    found
+}
+
+/// Returns the first `limit` hints, committed or not, with a time in `from..=upto`, of one partition or of all. Each comes
+/// with whether another transaction is changing it.
+pub fn between(
+    tables: &Tables,
+    gid: i64,
+    (from, upto): (i64, i64),
+    pid: Option<i64>,
+    limit: usize,
+) -> Vec<(Hint, bool)> {
+    let table = tables.ready().borrow();
+    let mut keys = vec![eq(1, Value::Int8(gid))];
+    if from == upto {
+        keys.push(eq(2, Value::Time(from)));
+    } else {
+        keys.extend([
+            cmp(2, Compare::GreaterOrEqual, Value::Time(from)),
+            cmp(2, Compare::LessOrEqual, Value::Time(upto)),
+        ]);
+    }
+    keys.extend(pid.map(|pid| eq(3, Value::Int8(pid))));
+    let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
+    let next = || {
+        let hint = scan.forward().map(from_row)?;
+        Some((hint, scan.in_progress().is_some()))
+    };
+    std::iter::from_fn(next).take(limit).collect()
+}
+
+/// Calls `visit` at least once with each hint, committed or not, whose `pid` is at most `last`, and with whether another
+/// transaction was seen changing it.
+pub fn each_upto_pid(tables: &Tables, gid: i64, last: i64, mut visit: impl FnMut(Hint, bool)) {
+    let table = tables.ready().borrow();
+    let keys = [eq(1, Value::Int8(gid)), cmp(3, Compare::LessOrEqual, Value::Int8(last))];
+    // Only a scan with a snapshot is sure to find a hint that is being replaced.
+    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
+        let mut scan = table.scan(0, &keys, visibility);
+        while let Some(hint) = scan.forward().map(from_row) {
+            visit(hint, scan.in_progress().is_some());
+        }
+    }
+}
+
+/// Removes the partitions from the sorted `pids` to which a hint or a sweep, committed or not, leads by the time `upto`.
+pub fn keep_unhinted(tables: &Tables, gid: i64, upto: i64, pids: &mut Vec<i64>) {
+    let mut has_review = false;
+    if !pids.is_empty() {
+        each_upto_pid(tables, gid, REVIEW, |review, _| has_review |= review.due_at <= upto);
+    }
+    let upto = if has_review { PARKED } else { upto };
+    let table = tables.ready().borrow();
+    // Only a scan with a snapshot is sure to find a hint that is being replaced.
+    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
+        let (Some(&first), Some(&last)) = (pids.first(), pids.last()) else { return };
+        for (lowest, highest) in [(first, last), (i64::MIN, -1)] {
+            let keys = [
+                eq(1, Value::Int8(gid)),
+                cmp(2, Compare::LessOrEqual, Value::Time(upto)),
+                cmp(3, Compare::GreaterOrEqual, Value::Int8(lowest)),
+                cmp(3, Compare::LessOrEqual, Value::Int8(highest)),
+            ];
+            let mut scan = table.scan(0, &keys, visibility);
+            while let Some(hint) = scan.forward().map(from_row) {
+                match (hint.sweep_after(), pids.binary_search(&hint.pid)) {
+                    (Some(after), _) => pids.retain(|&pid| pid <= after),
+                    (None, Ok(at)) => _ = pids.remove(at),
+                    (None, Err(_)) => {}
+                }
+                if pids.is_empty() {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+/// Returns the `pid` of each committed hint of a group.
+pub fn partitions(tables: &Tables, gid: i64) -> BTreeSet<i64> {
+    let table = tables.ready().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::LatestSnapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)).collect()
+}
+
+pub(in crate::tables) fn mark_blocked(tables: &Tables, gid: i64, pid: i64) {
+    tables.ready().borrow().insert(&[Value::Int8(gid), Value::Time(BLOCKED), Value::Int8(pid)]);
+}
+
+pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: i64, pid: i64) {
+    delete_exact(tables, gid, BLOCKED, pid);
+}
+
+/// Returns the sorted ids of the partitions whose cursor has `blocked_by`.
+pub fn blocked_partitions(tables: &Tables, gid: i64) -> Vec<i64> {
+    let table = tables.ready().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).collect()
+}
+
+/// Like [`partitions`], without reading the hints at [`BLOCKED`].
+pub fn unblocked_partitions(tables: &Tables, gid: i64) -> BTreeSet<i64> {
+    let (table, snapshot) = (tables.ready().borrow(), LatestSnapshot::take());
+    let mut pids = BTreeSet::new();
+    for (side, time) in [(Compare::LessOrEqual, BLOCKED - 1), (Compare::Greater, BLOCKED)] {
+        let mut scan = table.scan_in(0, &[eq(1, Value::Int8(gid)), cmp(2, side, Value::Time(time))], &snapshot);
+        pids.extend(std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)));
+    }
+    pids
+}

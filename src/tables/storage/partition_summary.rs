@@ -1,0 +1,193 @@
+//! What a partition held when housekeeping last summarized it (`docs/internals/summaries.md`). Only the holder of
+//! housekeeping's lock writes these rows.
+
+use crate::pg::process::xact;
+use crate::pg::rows::index_scan::{Compare, Key, LatestSnapshot, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{Row, Tid};
+use crate::tables::common::group_rows::Place;
+use std::ops::{AddAssign, SubAssign};
+
+const BY_PID: usize = 0;
+const BY_NEXT_XID: usize = 3;
+const BY_SPAN: usize = 4;
+
+/// What one or several partitions hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub partitions: i64,
+    pub partitions_with_messages: i64,
+    pub messages: i64,
+    /// Also counts the messages that are deleted.
+    pub appended: i64,
+    pub segments: i64,
+    pub bytes: i64,
+}
+
+impl Totals {
+    pub fn of_partition(messages: i64, appended: i64, segments: i64, bytes: i64) -> Totals {
+        Totals { partitions: 1, partitions_with_messages: i64::from(messages > 0), messages, appended, segments, bytes }
+    }
+
+    fn add_times(&mut self, factor: i64, other: Totals) {
+        self.partitions += factor * other.partitions;
+        self.partitions_with_messages += factor * other.partitions_with_messages;
+        self.messages += factor * other.messages;
+        self.appended += factor * other.appended;
+        self.segments += factor * other.segments;
+        self.bytes += factor * other.bytes;
+    }
+}
+
+impl AddAssign for Totals {
+    fn add_assign(&mut self, other: Totals) {
+        self.add_times(1, other);
+    }
+}
+
+impl SubAssign for Totals {
+    fn sub_assign(&mut self, other: Totals) {
+        self.add_times(-1, other);
+    }
+}
+
+/// The times are those of the first and the last segment, or `i64::MIN` if there is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    pub pid: i64,
+    pub oldest_at: i64,
+    pub newest_at: i64,
+    pub totals: Totals,
+}
+
+fn from_row(row: &Row<'_>) -> Summary {
+    let totals = Totals::of_partition(row.int8(4), row.int8(5), row.int8(6), row.int8(7));
+    Summary { pid: row.int8(1), oldest_at: row.int8(2), newest_at: row.int8(3), totals }
+}
+
+pub fn find(tables: &Tables, qid: i64, pid: i64) -> Option<(Summary, Tid)> {
+    let table = tables.partition_summary().borrow();
+    let mut scan = table.scan(BY_PID, &[eq(1, Value::Int8(qid)), eq(2, Value::Int8(pid))], Visibility::CommittedNow);
+    scan.forward().map(|row| (from_row(&row), row.tid))
+}
+
+pub fn write(tables: &Tables, qid: i64, summary: &Summary, replaced: Option<Tid>) {
+    let Totals { messages, appended, segments, bytes, .. } = summary.totals;
+    let span_bits = u64::BITS - summary.newest_at.abs_diff(summary.oldest_at).leading_zeros();
+    let row = [
+        Value::Int8(qid),
+        Value::Int8(summary.pid),
+        Value::Time(summary.oldest_at),
+        Value::Time(summary.newest_at),
+        Value::Int8(messages),
+        Value::Int8(appended),
+        Value::Int8(segments),
+        Value::Int8(bytes),
+        Value::Int8(xact::next_xid()),
+        Value::Int8(span_bits.into()),
+    ];
+    let table = tables.partition_summary().borrow();
+    match replaced {
+        Some(tid) => table.update(tid, &row),
+        None => _ = table.insert(&row),
+    }
+}
+
+pub fn delete(tables: &Tables, tid: Tid) {
+    tables.partition_summary().borrow().delete(tid);
+}
+
+/// Adds up the summaries of the partitions `first` to `last`.
+pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, first: i64, last: i64) -> Totals {
+    let table = tables.partition_summary().borrow();
+    let keys = [
+        eq(1, Value::Int8(qid)),
+        cmp(2, Compare::GreaterOrEqual, Value::Int8(first)),
+        cmp(2, Compare::LessOrEqual, Value::Int8(last)),
+    ];
+    let (mut scan, mut sum) = (table.scan_in(BY_PID, &keys, snapshot), Totals::default());
+    while let Some(row) = scan.forward() {
+        sum += from_row(&row).totals;
+    }
+    sum
+}
+
+/// Returns at most `limit` partitions that were summarized after the transaction `xid` had begun to write.
+pub fn written_after(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, xid: u32, limit: usize) -> Vec<i64> {
+    let table = tables.partition_summary().borrow();
+    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Int8(xact::with_epoch(xid)))];
+    let mut scan = table.scan_in(BY_NEXT_XID, &keys, snapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).take(limit).collect()
+}
+
+/// Returns the partitions whose first segment precedes a time and a pid, and whose last one does not. Such a partition
+/// ends within its own span after that time, so each value of `span_bits` needs only a short range of the index.
+pub fn spanning(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, bound @ (time, _): (i64, i64)) -> Vec<i64> {
+    let table = tables.partition_summary().borrow();
+    let queue = eq(1, Value::Int8(qid));
+    let next_bits = |&bits: &i64| {
+        let keys = [queue, cmp(2, Compare::Greater, Value::Int8(bits))];
+        table.scan_in(BY_SPAN, &keys, snapshot).forward().map(|row| row.int8(9))
+    };
+    let mut pids = Vec::new();
+    for bits in std::iter::successors(next_bits(&0), next_bits) {
+        let latest = time.saturating_add(2_i64.saturating_pow(bits as u32));
+        let keys = [
+            queue,
+            eq(2, Value::Int8(bits)),
+            cmp(3, Compare::GreaterOrEqual, Value::Time(time)),
+            cmp(3, Compare::LessOrEqual, Value::Time(latest)),
+        ];
+        let mut scan = table.scan_in(BY_SPAN, &keys, snapshot);
+        while let Some(Summary { pid, oldest_at, newest_at, .. }) = scan.forward().map(|row| from_row(&row)) {
+            if (oldest_at, pid) < bound && bound <= (newest_at, pid) {
+                pids.push(pid);
+            }
+        }
+    }
+    pids
+}
+
+/// The values are the numbers of the indexes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    OldestFirst = 1,
+    NewestFirst = 2,
+}
+
+impl Order {
+    pub fn place_of(self, summary: &Summary) -> (i64, i64) {
+        (if self == Order::OldestFirst { summary.oldest_at } else { summary.newest_at }, summary.pid)
+    }
+}
+
+/// Returns the next `limit` summaries that follow a time and a partition in this order.
+pub fn page(
+    tables: &Tables,
+    snapshot: &LatestSnapshot,
+    qid: i64,
+    order: Order,
+    (time, pid): (i64, i64),
+    limit: usize,
+) -> Vec<Summary> {
+    let (table, mut found) = (tables.partition_summary().borrow(), Vec::new());
+    let is_forward = order == Order::OldestFirst;
+    let mut read = |keys: &[Key<'_>]| {
+        let mut scan = table.scan_in(order as usize, keys, snapshot);
+        while found.len() < limit
+            && let Some(row) = if is_forward { scan.forward() } else { scan.backward() }
+        {
+            found.push(from_row(&row));
+        }
+    };
+    let (queue, beyond) = (eq(1, Value::Int8(qid)), if is_forward { Compare::Greater } else { Compare::Less });
+    read(&[queue, eq(2, Value::Time(time)), cmp(3, beyond, Value::Int8(pid))]);
+    read(&[queue, cmp(2, beyond, Value::Time(time))]);
+    found
+}
+
+/// Returns the place of the next summary, oldest first. For the holder of housekeeping's lock, who needs no snapshot.
+pub fn next_by_oldest(tables: &Tables, qid: i64, after: Place) -> Option<Place> {
+    after.next_in(&tables.partition_summary().borrow(), Order::OldestFirst as usize, qid, [2, 1])
+}

@@ -1,0 +1,122 @@
+//! The sum of a queue's summaries, and how far they reach (`docs/internals/summaries.md`).
+
+use crate::pg::rows::index_scan::{Compare, LatestSnapshot, Visibility, cmp, eq};
+use crate::pg::rows::table::{Table, Tables};
+use crate::pg::shared::group_changes;
+use crate::pg::values::datum::Value;
+use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
+use crate::tables::storage::partition_summary::Totals;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueSummary {
+    /// Later partitions have no summary.
+    pub upto_pid: i64,
+    /// No idle partition was created or written after this time. It never falls.
+    pub horizon: i64,
+    pub totals: Totals,
+}
+
+fn from_row(row: &Row<'_>) -> QueueSummary {
+    let totals = Totals {
+        partitions: row.int8(3),
+        partitions_with_messages: row.int8(4),
+        messages: row.int8(5),
+        appended: row.int8(6),
+        segments: row.int8(7),
+        bytes: row.int8(8),
+    };
+    QueueSummary { upto_pid: row.int8(1), horizon: row.int8(2), totals }
+}
+
+pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: i64) -> Option<QueueSummary> {
+    let table = tables.queue_summary().borrow();
+    table.scan_in(0, &[eq(1, Value::Int8(qid))], snapshot).forward().map(|row| from_row(&row))
+}
+
+/// For the holder of housekeeping's lock, beside whom nobody replaces the row.
+pub fn find(tables: &Tables, qid: i64) -> Option<(QueueSummary, Tid)> {
+    let table = tables.queue_summary().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+    scan.forward().map(|row| (from_row(&row), row.tid))
+}
+
+/// Returns the latest horizon, committed or not.
+pub fn horizon(tables: &Tables, qid: i64) -> Option<i64> {
+    let (table, mut latest) = (tables.queue_summary().borrow(), None);
+    // The first scan misses both versions of the row if their writer ends between them.
+    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
+        let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], visibility);
+        while let Some(row) = scan.forward() {
+            latest = latest.max(Some(from_row(&row).horizon));
+        }
+    }
+    latest
+}
+
+/// Returns `false` if another transaction is deleting the row.
+pub fn try_lock(tables: &Tables, tid: Tid) -> bool {
+    tables.queue_summary().borrow().lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held
+}
+
+/// Appends see the horizon at once. The caller has locked the row, if there is one.
+pub fn write(tables: &Tables, qid: i64, summary: &QueueSummary) {
+    let totals = summary.totals;
+    let row = [
+        Value::Int8(qid),
+        Value::Int8(summary.upto_pid),
+        Value::Time(summary.horizon),
+        Value::Int8(totals.partitions),
+        Value::Int8(totals.partitions_with_messages),
+        Value::Int8(totals.messages),
+        Value::Int8(totals.appended),
+        Value::Int8(totals.segments),
+        Value::Int8(totals.bytes),
+    ];
+    let table = tables.queue_summary().borrow();
+    match find(tables, qid) {
+        Some((stored, _)) if stored == *summary => return,
+        Some((_, tid)) => table.update(tid, &row),
+        None => _ = table.insert(&row),
+    }
+    group_changes::note_group(qid);
+}
+
+/// Makes all partitions of the queue active. Does nothing while another transaction changes the row.
+pub fn forget(tables: &Tables, qid: i64) {
+    if let Some((_, tid)) = find(tables, qid) {
+        tables.queue_summary().borrow().delete_unless_locked(tid);
+    }
+}
+
+fn tables_of_summaries(tables: &Tables) -> [&RefCell<Table>; 3] {
+    [tables.queue_summary(), tables.partition_summary(), tables.changed_partition()]
+}
+
+/// Returns the queues, dropped or not, that have a row in any table of summaries.
+pub fn queues_with_rows(tables: &Tables) -> BTreeSet<i64> {
+    let mut qids = BTreeSet::new();
+    for table in tables_of_summaries(tables).map(RefCell::borrow) {
+        let next = |&after: &i64| {
+            let mut scan = table.scan(0, &[cmp(1, Compare::Greater, Value::Int8(after))], Visibility::CommittedNow);
+            scan.forward().map(|row| row.int8(0))
+        };
+        qids.extend(std::iter::successors(next(&0), next));
+    }
+    qids
+}
+
+/// Deletes a queue's rows in all these tables. Returns `false` if `must_stop` has ended that.
+pub fn delete_rows(tables: &Tables, qid: i64, must_stop: impl Fn() -> bool) -> bool {
+    for table in tables_of_summaries(tables).map(RefCell::borrow) {
+        let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+        while let Some(tid) = scan.forward().map(|row| row.tid) {
+            table.delete(tid);
+            if must_stop() {
+                return false;
+            }
+        }
+    }
+    true
+}

@@ -1,0 +1,52 @@
+//! Tells the age of messages that are **dated ahead**. Times rise with offsets, so after the clock was set back, a
+//! partition goes on from its last time until the clock has caught up.
+
+use crate::pg::calls::spi;
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::tables::storage::overlap;
+
+pub fn is_ahead(created_at: i64, now: i64) -> bool {
+    created_at >= now + clock::MIN_STEP
+}
+
+/// Returns the time from which delays, retention and the window for duplicates count. It is never too early.
+pub fn of(tables: &Tables, pid: i64, offset: i64, created_at: i64, now: i64) -> i64 {
+    if !is_ahead(created_at, now) {
+        return created_at;
+    }
+    let table = tables.stored_time().borrow();
+    let keys = [eq(1, Value::Int8(pid)), cmp(2, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    // The clock may have been set back again.
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).find(|&at| !is_ahead(at, now)).unwrap_or(created_at)
+}
+
+/// Returns the last offset that is dated ahead, but was stored by this time.
+pub fn last_by(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
+    let table = tables.stored_time().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
+    let mut rows = std::iter::from_fn(|| scan.backward().map(|row| (row.int8(1), row.int8(2))));
+    rows.find(|&(_, at)| at <= time).map(|(upto, _)| upto)
+}
+
+pub fn insert(tables: &Tables, pid: i64, upto: i64, now: i64) {
+    tables.stored_time().borrow().insert(&[Value::Int8(pid), Value::Int8(upto), Value::Time(now)]);
+}
+
+/// Lets the age of the messages begin now that were stored before the clock was set back.
+pub fn note_if_ahead(tables: &Tables, pid: i64) {
+    let (tail, now) = (overlap::settled_tail(tables, pid), clock::now());
+    if tail.written_at.is_some_and(|at| is_ahead(of(tables, pid, tail.offset, at, now), now)) {
+        insert(tables, pid, tail.offset, now);
+    }
+}
+
+/// Deletes the rows whose messages are gone, or are not dated ahead any more.
+pub fn remove_unused() {
+    let statement = "DELETE FROM queen.stored_time t WHERE ((SELECT s.created_at FROM queen.segment s \
+        WHERE s.pid = t.pid AND s.base <= t.upto ORDER BY s.base DESC LIMIT 1) > $1) IS NOT TRUE";
+    spi::execute("forgetting the times of messages", statement, &[spi::time(clock::now())]);
+}

@@ -1,0 +1,18 @@
+//! What holds for all SQL functions, and what the sidecar expects of them.
+
+mod arguments;
+mod cancelled_statements;
+mod help;
+mod hostile;
+mod hostile_arguments;
+mod hostile_payloads;
+mod jsonb;
+mod limits;
+mod postgresql_casts;
+mod session_defaults;
+mod sidecar_functions;
+pub mod sidecar_queries;
+mod tenancy;
+mod typed_input;
+mod vectors;
+mod vectors_operate;

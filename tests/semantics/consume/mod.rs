@@ -1,0 +1,17 @@
+//! Pops, and what limits or delays them.
+
+mod conflation;
+mod discovery;
+mod due_retries;
+mod next_delivery;
+mod parallel;
+mod parallel_options;
+mod poison;
+mod pop;
+mod pop_bytes;
+mod pop_each;
+mod priorities;
+mod rate_limit;
+mod repeated_ids;
+mod undeliverable;
+mod visibility;

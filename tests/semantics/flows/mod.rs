@@ -1,0 +1,4 @@
+//! Flows.
+
+mod kept_flows;
+mod members;

@@ -1,0 +1,16 @@
+//! Pushes, duplicates, timers and schedules.
+
+mod dedup;
+mod large_transactions;
+mod late_ids;
+mod push;
+mod push_checks;
+mod push_items;
+mod push_order;
+mod push_refused;
+mod schedules;
+mod short_batches;
+mod timer_order_and_repeats;
+mod timers;
+mod transaction;
+mod unique;

@@ -1,0 +1,19 @@
+//! Acknowledgments, retries, cancels and exactly-once marks.
+
+mod ack;
+mod ack_budget;
+mod ack_functions;
+mod ack_leases;
+mod cancel;
+mod cancel_by_id;
+mod cancel_default_group;
+mod job_filter;
+mod lease;
+mod once;
+mod own_lease;
+mod process_once;
+mod release;
+mod repeated_acks;
+mod replaced_messages;
+mod retry;
+mod run_now;
