@@ -1,14 +1,14 @@
 // What a function can learn and do about its job.
 
-import { type Database, fetchText, type Query, queryOf } from "./database.js";
+import { isObject, isUuid } from "./common/input.js";
+import { type Database, fetchText, type Query, queryOf } from "./drivers/database.js";
+import type { Transactions } from "./drivers/transactions.js";
 import { LeaseLostError } from "./errors.js";
-import type { FirstTimes } from "./first-time.js";
-import type { FlowCounts } from "./flow-state.js";
-import { isObject, isUuid } from "./input.js";
-import { partsOf } from "./json-text.js";
-import { ALL_TYPES, type BatchEvent, type Envelope, type Message, marksOf, scheduledTimeOf } from "./message.js";
-import { encodeWithinLimit, type Returned, returnedOf } from "./returned.js";
-import type { Transactions } from "./transactions.js";
+import type { FirstTimes } from "./once/first-time.js";
+import type { FlowCounts } from "./producer/flow-state.js";
+import { partsOf } from "./values/decode.js";
+import { encodeWithinLimit, type Returned, returnedOf } from "./values/returned.js";
+import { ALL_TYPES, type BatchEvent, type Envelope, marksOf, type Message, scheduledTimeOf } from "./worker/message.js";
 
 /** An attempt to run a job. Programs build such objects in their tests, so it gets no more members. */
 export interface Context {

@@ -1,7 +1,7 @@
 // What a function throws to choose its result. Anything else that it throws is a failed attempt.
 
-import { type Duration, knownOptions, optional, seconds } from "./input.js";
-import { shareClass } from "./shared.js";
+import { type Duration, knownOptions, optional, seconds } from "./common/input.js";
+import { shareClass } from "./common/shared.js";
 
 /** The attempt has failed. `delay` is the pause before the next one, instead of that of the job's `retry`. */
 export class JobError extends Error {

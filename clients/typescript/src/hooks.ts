@@ -1,8 +1,8 @@
 // The three hooks, which apply to all producers and workers of the process.
 
+import { isThenable } from "./common/input.js";
+import { shared } from "./common/shared.js";
 import type { Context } from "./context.js";
-import { isThenable } from "./input.js";
-import { shared } from "./shared.js";
 
 /** A job that is about to be stored. */
 export interface NewJob {

@@ -1,30 +1,27 @@
 // Job types: their names, their payloads and their functions.
 
-import type { Context, JobContext, RunningJob } from "./context.js";
-import type { Database } from "./database.js";
+import type { Duration, Key, KeyParameter, WithKey } from "./common/input.js";
 import {
-  type Batch,
-  body,
-  type Cancelled,
-  type EnqueueOptions,
-  type JobState,
-  jobId,
-  type Priority,
-  partitionOf,
-  priority,
-  pushArguments,
-  type Store,
-  storeOf,
-  withHooks,
-} from "./enqueue.js";
-import type { FlowOptions } from "./flow.js";
-import type { Duration, Key, KeyParameter, WithKey } from "./input.js";
-import { count, isPlainFunction, keyText, knownOptions, oneOf, optional, seconds, text, wholeSeconds } from "./input.js";
-import { encode } from "./json.js";
-import { type JobResult, resultOf, untilEnded } from "./result.js";
+  count,
+  isPlainFunction,
+  keyText,
+  knownOptions,
+  oneOf,
+  optional,
+  seconds,
+  text,
+  wholeSeconds,
+} from "./common/input.js";
+import { shareClass } from "./common/shared.js";
+import type { Context, JobContext, RunningJob } from "./context.js";
+import type { Database } from "./drivers/database.js";
+import type { Batch, Cancelled, EnqueueOptions, JobState, Priority, Store } from "./producer/enqueue.js";
+import { body, jobId, partitionOf, priority, pushArguments, storeOf, withHooks } from "./producer/enqueue.js";
+import type { FlowOptions } from "./producer/flow.js";
+import { type JobResult, resultOf, untilEnded } from "./producer/result.js";
 import { Retry, type RetryOptions } from "./retry.js";
-import { type Schema, standardSchema, validateAtOnce } from "./schema.js";
-import { shareClass } from "./shared.js";
+import { encode } from "./values/encode.js";
+import { type Schema, standardSchema, validateAtOnce } from "./values/schema.js";
 
 /** The function of a job. */
 export type JobHandler<Payload, Result = unknown> = (

@@ -14,18 +14,8 @@ import {
   trace,
 } from "@opentelemetry/api";
 import type { RunningBatch } from "./context.js";
-import {
-  type AttemptContext,
-  afterAttempt,
-  aroundAttempt,
-  beforeEnqueue,
-  delayedJobs,
-  type EndedAttempt,
-  integrate,
-  type NewJob,
-  ownStatements,
-  sendings,
-} from "./hooks.js";
+import type { AttemptContext, EndedAttempt, NewJob } from "./hooks.js";
+import { afterAttempt, aroundAttempt, beforeEnqueue, delayedJobs, integrate, ownStatements, sendings } from "./hooks.js";
 
 /** Later versions may have more fields. */
 const TRACEPARENT = /^(?!ff|00.{53}-)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(?:-|$)/;

@@ -9,13 +9,13 @@ export type {
   RunningEvent,
   RunningJob,
 } from "./context.js";
-export type { Database, Query } from "./database.js";
-export type { Cancelled, EnqueueOptions, JobState, Priority } from "./enqueue.js";
+export type { Database, Query } from "./drivers/database.js";
+export type { Cancelled, EnqueueOptions, JobState, Priority } from "./producer/enqueue.js";
 export { Deferred, Fatal, JobError, LeaseLostError } from "./errors.js";
-export { cancelFlow, type FlowMember, type FlowOptions, flowMembers, flowState, sealFlow } from "./flow.js";
-export type { CancelledFlow, FlowCounts, FlowState } from "./flow-state.js";
+export { cancelFlow, type FlowMember, type FlowOptions, flowMembers, flowState, sealFlow } from "./producer/flow.js";
+export type { CancelledFlow, FlowCounts, FlowState } from "./producer/flow-state.js";
 export { type BeforeEnqueue, beforeEnqueue, type NewJob } from "./hooks.js";
-export type { Duration, Key } from "./input.js";
+export type { Duration, Key } from "./common/input.js";
 export type {
   AnyJob,
   CronOptions,
@@ -29,10 +29,10 @@ export type {
   WaitOptions,
 } from "./job.js";
 export { job } from "./job.js";
-export type { BatchEvent } from "./message.js";
-export { once } from "./once.js";
-export { type PublishOptions, publish } from "./publish.js";
-export { type JobOutcome, type JobResult, NoResultError, type ResultState, WaitTimeoutError } from "./result.js";
+export type { BatchEvent } from "./worker/message.js";
+export { once } from "./once/handler.js";
+export { type PublishOptions, publish } from "./events/publish.js";
+export { type JobOutcome, type JobResult, NoResultError, type ResultState, WaitTimeoutError } from "./producer/result.js";
 export type { RetryOptions } from "./retry.js";
-export { PayloadError, type Schema } from "./schema.js";
-export type { Transactional, TransactionOf, TransactionSource } from "./transactions.js";
+export { PayloadError, type Schema } from "./values/schema.js";
+export type { Transactional, TransactionOf, TransactionSource } from "./drivers/transactions.js";

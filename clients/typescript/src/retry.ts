@@ -1,4 +1,4 @@
-import { count, type Duration, knownOptions, seconds } from "./input.js";
+import { count, type Duration, knownOptions, seconds } from "./common/input.js";
 
 /** The default pauses are 1, 2, 4, 8 seconds and so on, at most 5 minutes or `firstPause`, whichever is longer. */
 export interface RetryOptions {

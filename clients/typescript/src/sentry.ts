@@ -1,6 +1,6 @@
 // Gives each job a scope of its own in Sentry, and reports its final failure.
 
-import { type AttemptContext, afterAttempt, aroundAttempt, integrate } from "./hooks.js";
+import { afterAttempt, aroundAttempt, type AttemptContext, integrate } from "./hooks.js";
 
 interface Description {
   fingerprint: string[];

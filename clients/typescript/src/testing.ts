@@ -1,21 +1,21 @@
 // Tests without a worker.
 
 import { randomUUID } from "node:crypto";
+import { count, isObject, type Key, type KeyParameter, knownOptions } from "./common/input.js";
 import { Attempt, Control } from "./context.js";
-import type { Database } from "./database.js";
-import { type EnqueueOptions, recorders, type Store } from "./enqueue.js";
-import type { FlowCounts } from "./flow-state.js";
-import { count, isObject, type Key, type KeyParameter, knownOptions } from "./input.js";
+import type { Database } from "./drivers/database.js";
+import { savepointsOf } from "./drivers/transactions.js";
+import type { Subscriber } from "./events/subscriber.js";
 import { type AnyJob, encodePayload, type Job } from "./job.js";
-import { ALL_TYPES, type Envelope } from "./message.js";
-import { runWithoutBroker } from "./once.js";
-import { type CapturedEvent, type Entry, isPending, Recorder } from "./recorder.js";
-import { type JobResult, resultOf } from "./result.js";
-import { returnedOf } from "./returned.js";
-import { validate } from "./schema.js";
-import type { Subscriber } from "./subscriber.js";
-import { savepointsOf } from "./transactions.js";
-import { DEFAULT_PARTITION } from "./unique.js";
+import { runWithoutBroker } from "./once/handler.js";
+import { type EnqueueOptions, recorders, type Store } from "./producer/enqueue.js";
+import type { FlowCounts } from "./producer/flow-state.js";
+import { type JobResult, resultOf } from "./producer/result.js";
+import { DEFAULT_PARTITION } from "./producer/unique.js";
+import { type CapturedEvent, type Entry, isPending, Recorder } from "./testing/recorder.js";
+import { returnedOf } from "./values/returned.js";
+import { validate } from "./values/schema.js";
+import { ALL_TYPES, type Envelope } from "./worker/message.js";
 
 export type { CapturedEvent };
 

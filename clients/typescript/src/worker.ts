@@ -1,18 +1,18 @@
-// Starts and stops a worker. The module `loop` takes its jobs.
+// Starts and stops a worker. The module `main-loop` takes its jobs.
 
-import { Connection } from "./connection.js";
-import { declareAtStart, declareOnce } from "./declare.js";
-import { prepareHealth } from "./health.js";
+import { knownOptions } from "./common/input.js";
+import { aborted, within } from "./common/waiting.js";
+import { warnOfRivals } from "./events/duplicate-subscribers.js";
 import { delayedJobs } from "./hooks.js";
-import { knownOptions } from "./input.js";
-import { Keeper } from "./keeper.js";
-import { Loop } from "./loop.js";
-import { newWorkerName, reportPresence } from "./presence.js";
-import { warnOfRivals } from "./rivals.js";
-import { Servers } from "./servers.js";
-import { type ConnectionOptions, graceOf, readSettings, type Settings, type WorkerOptions } from "./settings.js";
-import { untilSignal } from "./signals.js";
-import { aborted, within } from "./waiting.js";
+import { Connection } from "./worker/connection/connection.js";
+import { Servers } from "./worker/connection/servers.js";
+import { newWorkerName, reportPresence } from "./worker/heartbeat.js";
+import { Loop } from "./worker/main-loop.js";
+import { prepareHealth } from "./worker/probe.js";
+import { Keeper } from "./worker/schedules-and-rates.js";
+import { type ConnectionOptions, graceOf, readSettings, type Settings, type WorkerOptions } from "./worker/settings.js";
+import { declareAtStart, declareOnce } from "./worker/setup.js";
+import { untilSignal } from "./worker/signals.js";
 
 /** The seconds that a stopped worker waits for a database that hangs: for the errors of its start, or its last report. */
 const LAST_STATEMENT_TIME = 2;

@@ -5,9 +5,9 @@ import { runInNewContext } from "node:vm";
 import pg from "pg";
 import { Deferred, job, PayloadError, Worker } from "queen-jobs";
 import { z } from "zod";
-import { VERSION } from "../dist/presence.js";
 import { Retry } from "../dist/retry.js";
-import { Servers } from "../dist/servers.js";
+import { Servers } from "../dist/worker/connection/servers.js";
+import { VERSION } from "../dist/worker/heartbeat.js";
 import { PACKAGE, pool } from "./support.js";
 
 const unreached = () => assert.fail("the database was asked");

@@ -10,7 +10,7 @@ import type pg from "pg";
 import postgres from "postgres";
 import { type Database, Deferred, job, once, type RunningJob, type Transactional, type TransactionOf } from "queen-jobs";
 import { runJob } from "queen-jobs/testing";
-import { queryOf } from "../dist/database.js";
+import { queryOf } from "../dist/drivers/database.js";
 import { BOOK, booked, deadCodes, options, outcomesOf } from "./ledger.js";
 import { pool, settled, until, withWorker } from "./support.js";
 import { wired } from "./wire.js";

@@ -7,7 +7,7 @@ import type { ReadableSpan } from "@opentelemetry/sdk-trace-node";
 import pg from "pg";
 import { type Context, Deferred, type Duration, Fatal, job, Worker } from "queen-jobs";
 import { z } from "zod";
-import { Servers } from "../dist/servers.js";
+import { Servers } from "../dist/worker/connection/servers.js";
 
 const settings: {
   database: string;

@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { flowMembers, job, type Key, publish, type RunningAttempt, Subscriber } from "queen-jobs";
 import { capture } from "queen-jobs/testing";
-import { JsonReader } from "../dist/json-reader.js";
-import { partsOf } from "../dist/json-text.js";
-import { Warnings } from "../dist/log.js";
-import { scheduledTimeOf } from "../dist/message.js";
+import { Warnings } from "../dist/common/log.js";
+import { partsOf } from "../dist/values/decode.js";
+import { JsonReader } from "../dist/values/json-reader.js";
+import { scheduledTimeOf } from "../dist/worker/message.js";
 import { column, newQueue, pool, settled, subscribeUntil, vectors, withWorker } from "./support.js";
 
 type Value = { title: string; payload: string; path: string[]; digits: string; safe?: boolean };

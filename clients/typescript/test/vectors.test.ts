@@ -6,9 +6,9 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { type Context, Deferred, Fatal, JobError, job, type Priority } from "queen-jobs";
 import { z } from "zod";
-import { readJob } from "../dist/message.js";
-import { type Call, Outages } from "../dist/outages.js";
-import { sha256 } from "../dist/sha256.js";
+import { sha256 } from "../dist/common/sha256.js";
+import { type Call, Outages } from "../dist/events/outages.js";
+import { readJob } from "../dist/worker/message.js";
 import { column, newQueue, pool, settled, vectors, withWorker } from "./support.js";
 
 interface EnvelopeVector {

@@ -1,0 +1,72 @@
+// Wraps a handler, so that its work commits together with the completion of its job or event.
+
+import { isPlainFunction } from "../common/input.js";
+import { shared } from "../common/shared.js";
+import { type Context, type OnceCall, RUN_ONCE, type RunningAttempt, type RunOnce } from "../context.js";
+import { fetchText } from "../drivers/database.js";
+import { type TransactionOf, transactionsOf, type TransactionSource } from "../drivers/transactions.js";
+import { Fatal } from "../errors.js";
+import { COMMITTED_EARLY, explainAborted } from "../worker/settlement.js";
+import { refuseForgottenAwait } from "./forgotten-await.js";
+
+const ASSIGN_ID = "SELECT pg_current_xact_id()::text AS result";
+const STATUS = "SELECT pg_xact_status($1::text::xid8) AS result";
+
+/** The results of `once`. */
+export const onceHandlers = shared("once-handlers", () => new WeakSet<object>());
+
+/**
+ * Returns a handler for a job, an event or a batch whose work in `tx` is committed exactly once. It takes a transaction
+ * from `source`, skips what was done before, calls `handler`, stores its result, completes the job and commits. An
+ * error, a deferral, a timeout or a lost lease rolls everything back. The handler must not end `tx` itself.
+ */
+export function once<
+  Source extends TransactionSource,
+  Payload = void,
+  Result = unknown,
+  Given extends Context = RunningAttempt,
+>(
+  source: Source,
+  handler: (payload: Payload, tx: TransactionOf<Source>, context: Given) => Result | PromiseLike<Result>,
+): (payload: Payload, context: Given) => Promise<Result> {
+  const transactions = transactionsOf(source);
+  if (handler === undefined && transactions.needsCheck) {
+    throw new TypeError("the source of connections is missing: write `once(pool, handler)`");
+  }
+  if (!isPlainFunction(handler)) {
+    throw new TypeError("`once` needs a function (payload, tx, context) that is no generator");
+  }
+  const wrapped = (payload: Payload, context: Given) => {
+    // The context leads to the worker, so other wrappers may stand between the two.
+    const run: RunOnce = Object(context)[RUN_ONCE] ?? runWithoutBroker;
+    const handle = (part: unknown, tx: unknown) =>
+      refuseForgottenAwait(tx, () => handler(part as Payload, tx as TransactionOf<Source>, context));
+    return run({ transactions, payload, handle }) as Promise<Result>;
+  };
+  onceHandlers.add(wrapped);
+  return wrapped;
+}
+
+/** Runs a handler in a transaction, for a test or a direct call. */
+export async function runWithoutBroker({ transactions, payload, handle }: OnceCall): Promise<unknown> {
+  let value: unknown;
+  await transactions.run(async ({ tx, query, beginWith }) => {
+    const id = await fetchText(beginWith ?? query, ASSIGN_ID, []);
+    const status = () => fetchText(query, STATUS, [id]);
+    try {
+      value = await handle(payload, tx);
+    } catch (cause) {
+      if ((await status().catch(() => undefined)) !== "committed") throw cause;
+      throw Object.assign(committedEarly(), { cause });
+    }
+    try {
+      // Knex refuses statements after its own `commit` or `rollback`.
+      if (Object(tx).isCompleted?.() || (await status()) !== "in progress") throw committedEarly();
+    } catch (error) {
+      throw explainAborted(error);
+    }
+  });
+  return value;
+}
+
+const committedEarly = () => new Fatal(COMMITTED_EARLY.error as string);

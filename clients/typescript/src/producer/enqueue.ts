@@ -1,0 +1,320 @@
+// Stores, cancels and finds jobs on a connection of the library's user.
+
+import type { Duration, WithKey } from "../common/input.js";
+import { isObject, isUuid, keyText, knownOptions, oneOf, optional, seconds, text, time } from "../common/input.js";
+import { shared } from "../common/shared.js";
+import { type Database, fetchJson, fetchText, type Query, queryOf } from "../drivers/database.js";
+import { isPlainPool } from "../drivers/pg-pool.js";
+import { callBeforeEnqueue, hooks, type Sending, sendings } from "../hooks.js";
+import { encode } from "../values/encode.js";
+import type { CancelledFlow, FlowRow, FlowSettings, MemberRow } from "./flow-state.js";
+import { pushGathered } from "./gather.js";
+import { pushItems } from "./push.js";
+import { READ_RESULT, type ResultRow } from "./result.js";
+import { prepareIntegers } from "./result-integers.js";
+import { DEFAULT_PARTITION, isTransactionId, keyPerJob, timerKey, warnOfOtherType } from "./unique.js";
+
+export type Priority = "urgent" | "normal" | "low";
+export type JobState = "scheduled" | "waiting" | "running" | "done" | "dead" | "unknown";
+export type Cancelled = "cancelled" | "running" | "done" | "unknown";
+
+export interface EnqueueOptions {
+  /** Run the job after this time. */
+  delay?: Duration | undefined;
+  /** Run the job at this time. */
+  at?: Date | undefined;
+  /** The partition, for example that of a customer. An ordered worker runs its jobs one after the other. */
+  key?: string | undefined;
+  /** Urgent jobs start before all others, and low ones only if no other can. Not with `key`. */
+  priority?: Priority | undefined;
+  /**
+   * Store no job while one of this type with the same text, `key` and `priority` waits or runs, and return the id of that
+   * one. With `delay` or `at`, replace the scheduled job instead.
+   */
+  uniquePerJob?: string | undefined;
+  /** Like `uniquePerJob`, but all job types of the queue share the text. */
+  unique?: string | undefined;
+  /** With `"started"`, another job can wait while a unique one runs. */
+  uniqueUntil?: "settled" | "started" | undefined;
+  /**
+   * Store the job only if the queue has had none with this id and `key` in the last hour (queue option
+   * `dedupWindowSeconds`). So a program can enqueue again after a lost connection.
+   */
+  transactionId?: string | undefined;
+  /** After this time, the job becomes a dead letter instead of starting. */
+  deadline?: Date | undefined;
+  /** An id that connects the job with other work. The library does not interpret it. */
+  correlationId?: string | undefined;
+  /** A JSON object that the function finds in its context. */
+  headers?: Record<string, unknown> | undefined;
+  /** Makes the job a member of a flow that has not finished: an id from `openFlow`, or the `flowId` of a context. */
+  flow?: string | undefined;
+}
+
+const OPTIONS = [
+  ...(["delay", "at", "key", "priority", "unique", "uniquePerJob", "uniqueUntil"] as const),
+  ...(["transactionId", "deadline", "correlationId", "headers", "flow"] as const),
+];
+
+/** The keys of an item of `queen.push_items`, without its queue and payload. */
+export interface PushArguments {
+  partition: string;
+  transactionId?: string | undefined;
+  /** This is JSON already. */
+  headers?: string | undefined;
+  delaySeconds?: number | undefined;
+  deliverAt?: string | undefined;
+  timerKey?: string | undefined;
+  uniqueUntil?: string | undefined;
+  checkJobType?: true | undefined;
+  flowId?: string | undefined;
+}
+
+const PUSH_WITH_STATUS = "SELECT message_id || ' ' || status AS result FROM queen.push_items($1::text)";
+
+const OPEN_FLOW = `queen.open_flow($1::text, $2::text::jsonb, $3::text, nullif($4::text, '')::jsonb, $5::text,
+  nullif($6::text, '')::uuid, nullif($7::text, ''))`;
+
+const FLOW_MEMBERS = `SELECT 'json:' || coalesce(json_agg(json_strip_nulls(json_build_object(
+    'id', message_id, 'queue', queue, 'state', state, 'outcome', outcome, 'valueJson', result_text,
+    'resultError', result_error, 'error', error)) ORDER BY ordinality), '[]')::text AS result
+  FROM queen.flow_members($1::text::uuid) WITH ORDINALITY`;
+
+const CANCEL_FLOW = "SELECT 'json:' || queen.cancel_flow($1::text::uuid)::text AS result";
+
+const SEAL_FLOW = "SELECT queen.seal_flow($1::text::uuid)::text AS result";
+
+const FLOW_STATE = `SELECT 'json:' || coalesce((SELECT json_strip_nulls(json_build_object(
+    'state', state, 'name', name, 'queue', queue, 'parentId', parent_id, 'unfinished', unfinished,
+    'counts', json_build_object('total', total, 'completed', completed, 'dead', dead, 'cancelled', cancelled,
+                                'skipped', skipped, 'expired', expired, 'settled', settled),
+    'createdAt', created_at, 'sealedAt', sealed_at, 'endedAt', ended_at))::text
+  FROM queen.flow_state($1::text::uuid)), 'null') AS result`;
+
+const PARTITION_OF_PRIORITY = { urgent: "__URGENT__", normal: DEFAULT_PARTITION, low: "__LOW__" };
+
+/** What a producer needs to know of a `Job`. */
+export interface JobType {
+  readonly queue: string;
+  readonly name: string;
+  readonly priority: Priority;
+}
+
+/** What a call of `enqueue` or `enqueueMany` stores. The recorder of a test gets the whole `Job`, to run it. */
+export interface Batch<Type extends JobType = JobType> {
+  job: Type;
+  bodies: string[];
+  named: PushArguments;
+  options: EnqueueOptions;
+  /** The partition of each job, instead of the one in `named`. */
+  ownKeys?: string[] | undefined;
+  /** If there are hooks, each job has its own headers instead of those in `named`. */
+  ownHeaders: (string | undefined)[] | undefined;
+}
+
+/** Where jobs go: a database, or the recorder of a test. */
+export interface Store {
+  push(batch: Batch): Promise<string[]>;
+  publish(event: Batch): Promise<string>;
+  cancel(job: JobType, id: string, group: string | undefined): Promise<Cancelled>;
+  state(job: JobType, id: string, group: string | undefined): Promise<JobState>;
+  result(job: JobType, id: string, group: string | undefined): Promise<ResultRow>;
+  openFlow(last: Batch, settings: FlowSettings): Promise<string>;
+  flowMembers(id: string): Promise<MemberRow[]>;
+  cancelFlow(id: string): Promise<CancelledFlow>;
+  sealFlow(id: string): Promise<boolean>;
+  flowState(id: string): Promise<FlowRow | undefined>;
+}
+
+/** The running calls of `capture`. They apply to the whole process, because a test's requests reach it by a socket. */
+export const recorders = shared<Store[]>("recorders", () => []);
+
+export function storeOf(database: Database): Store {
+  const query = queryOf(database);
+  return recorders.at(-1) ?? new DatabaseStore(database, query);
+}
+
+class DatabaseStore implements Store {
+  constructor(
+    private readonly database: Database,
+    private readonly query: Query,
+  ) {}
+
+  async push({ job, bodies, named, ownKeys, ownHeaders }: Batch): Promise<string[]> {
+    const { headers, partition, ...others } = named;
+    const common = JSON.stringify({ queue: job.queue, ...others }).slice(0, -1);
+    const items = bodies.map((message, index) => {
+      const key = JSON.stringify(ownKeys?.[index] ?? partition);
+      const json = ownHeaders ? ownHeaders[index] : headers;
+      return `${common},"partition":${key}${json ? `,"headers":${json}` : ""},"payload":${message}}`;
+    });
+    if (items.length === 1 && isIndependent(named) && isPlainPool(this.database)) {
+      return [await pushGathered(this.database, job.queue, ownKeys?.[0] ?? partition, items[0] as string)];
+    }
+    if (!named.checkJobType) return pushItems(this.query, items);
+    const [id = "", status] = (await fetchText(this.query, PUSH_WITH_STATUS, [`[${items.join()}]`])).split(" ");
+    if (status === "duplicate_of_other_type" || status === "replaced_other_type") warnOfOtherType(job.name, status);
+    return [id];
+  }
+
+  async publish(event: Batch): Promise<string> {
+    return (await this.push(event))[0] as string;
+  }
+
+  cancel(job: JobType, id: string, group: string | undefined): Promise<Cancelled> {
+    return this.callWithId("cancel", job, id, group) as Promise<Cancelled>;
+  }
+
+  state(job: JobType, id: string, group: string | undefined): Promise<JobState> {
+    return this.callWithId("job_state", job, id, group) as Promise<JobState>;
+  }
+
+  async result(job: JobType, id: string, group: string | undefined): Promise<ResultRow> {
+    const row = await fetchJson<ResultRow>(this.query, READ_RESULT, [job.queue, id, group ?? ""]);
+    await prepareIntegers(this.query, [row]);
+    return row;
+  }
+
+  openFlow({ job, bodies, named, ownHeaders }: Batch, settings: FlowSettings): Promise<string> {
+    const { name, group, keepsMembers, stopsOnFailure } = settings;
+    const headers = ownHeaders ? ownHeaders[0] : named.headers;
+    const values = [job.queue, bodies[0], named.partition, headers, name, named.flowId, group];
+    const texts = values.map((value) => value ?? "");
+    const call = keepsMembers ? `queen.configure_flow(${OPEN_FLOW}, true, ${stopsOnFailure})` : OPEN_FLOW;
+    return fetchText(this.query, `SELECT ${call}::text AS result`, texts);
+  }
+
+  async flowMembers(id: string): Promise<MemberRow[]> {
+    const rows = await fetchJson<MemberRow[]>(this.query, FLOW_MEMBERS, [id]);
+    await prepareIntegers(this.query, rows);
+    return rows;
+  }
+
+  cancelFlow(id: string): Promise<CancelledFlow> {
+    return fetchJson(this.query, CANCEL_FLOW, [id]);
+  }
+
+  async sealFlow(id: string): Promise<boolean> {
+    return (await fetchText(this.query, SEAL_FLOW, [id])) === "true";
+  }
+
+  async flowState(id: string): Promise<FlowRow | undefined> {
+    return (await fetchJson<FlowRow | null>(this.query, FLOW_STATE, [id])) ?? undefined;
+  }
+
+  private callWithId(name: string, job: JobType, id: string, group: string | undefined): Promise<string> {
+    const statement = `SELECT queen.${name}($1::text, $2::text::uuid, nullif($3::text, '')) AS result`;
+    return fetchText(this.query, statement, [job.queue, id, group ?? ""]);
+  }
+}
+
+/** Returns whether a job can be no duplicate, and locks nothing but its partition: neither a timer nor a flow. */
+function isIndependent({ transactionId, delaySeconds, deliverAt, flowId }: PushArguments): boolean {
+  return transactionId === undefined && delaySeconds === undefined && deliverAt === undefined && flowId === undefined;
+}
+
+export function jobId(value: unknown): string {
+  if (isUuid(value)) return value;
+  throw new TypeError("`id` must be the UUID that `enqueue` has returned");
+}
+
+export function flowId(name: string, value: unknown): string {
+  if (isUuid(value)) return value;
+  throw new TypeError(`\`${name}\` must be the UUID that \`openFlow\` has returned`);
+}
+
+export function priority(name: string, value: unknown): Priority {
+  return oneOf(name, value, ["urgent", "normal", "low"]);
+}
+
+/** Returns the message of a job, whose payload is JSON already. */
+export function body(job: JobType, payload: string, { correlationId }: WithKey<EnqueueOptions>): string {
+  const id = optional("correlationId", correlationId, text);
+  const correlation = id === undefined ? "" : `,"correlation_id":${JSON.stringify(id)}`;
+  return `{"job_type":${JSON.stringify(job.name)},"payload":${payload}${correlation}}`;
+}
+
+export function pushArguments(job: JobType, options: WithKey<EnqueueOptions>): PushArguments {
+  knownOptions("enqueue", options, OPTIONS);
+  const named: PushArguments = {
+    partition: partitionOf(job, options),
+    transactionId: optional("transactionId", options.transactionId, text),
+    headers: headersOf(options),
+    delaySeconds: optional("delay", options.delay, seconds),
+    deliverAt: optional("at", options.at, time),
+    flowId: optional("flow", options.flow, flowId),
+  };
+  const hasDelay = named.delaySeconds !== undefined;
+  if (hasDelay && named.deliverAt) throw new TypeError("a job can have only one of `delay` and `at`");
+  const unique = uniqueKeyOf(job, options);
+  const until = oneOf("uniqueUntil", options.uniqueUntil ?? "settled", ["settled", "started"]);
+  if (unique === undefined) {
+    if (options.uniqueUntil) throw new TypeError("`uniqueUntil` needs `uniquePerJob` or `unique`");
+    return named;
+  }
+  if (options.unique !== undefined) named.checkJobType = true;
+  if (hasDelay || named.deliverAt) {
+    named.timerKey = timerKey(named.partition, unique);
+    // Once it is due, the job holds its key as a transaction id. A timer accepts more keys than that.
+    if (named.transactionId || !isTransactionId(unique)) return named;
+  } else if (named.transactionId) {
+    const option = named.checkJobType ? "unique" : "uniquePerJob";
+    throw new TypeError(`\`${option}\` and \`transactionId\` can be combined only with \`delay\` or \`at\``);
+  }
+  return { ...named, transactionId: unique, uniqueUntil: until };
+}
+
+function uniqueKeyOf(job: JobType, { unique, uniquePerJob }: WithKey<EnqueueOptions>): string | undefined {
+  if (uniquePerJob === undefined) return optional("unique", unique, text);
+  if (unique !== undefined) throw new TypeError("a job can have only one of `unique` and `uniquePerJob`");
+  return keyPerJob(job.name, uniquePerJob);
+}
+
+/** Shows each job to the hooks, sends the jobs with the headers that these have left, and tells how that has ended. */
+export function withHooks<Ids extends string | string[]>(
+  batch: Omit<Batch, "ownHeaders">,
+  send: (batch: Batch) => Promise<Ids>,
+): Promise<Ids> {
+  return hooks.before.length === 0 ? send({ ...batch, ownHeaders: undefined }) : announce(batch, send);
+}
+
+async function announce<Ids extends string | string[]>(
+  batch: Omit<Batch, "ownHeaders">,
+  send: (batch: Batch) => Promise<Ids>,
+): Promise<Ids> {
+  const { job, named } = batch;
+  const isDelayed = Boolean(named.delaySeconds || named.deliverAt);
+  const watched: Sending[] = [];
+  try {
+    const ownHeaders = batch.bodies.map(() => {
+      const one = Object.freeze({ name: job.name, queue: job.queue, headers: JSON.parse(named.headers ?? "{}") });
+      const sending = { isDelayed };
+      sendings.set(one, sending);
+      watched.push(sending);
+      callBeforeEnqueue(one);
+      const json = encode("headers", one.headers);
+      return json === "{}" ? undefined : json;
+    });
+    const ids = await send({ ...batch, ownHeaders });
+    for (const [n, sending] of watched.entries()) sending.onEnd?.(typeof ids === "string" ? ids : ids[n]);
+    return ids;
+  } catch (error) {
+    for (const sending of watched) sending.onEnd?.(undefined, error);
+    throw error;
+  }
+}
+
+export function partitionOf(job: JobType, options: WithKey<EnqueueOptions>): string {
+  const chosen = optional("priority", options.priority, priority) ?? job.priority;
+  const key = optional("key", options.key, keyText);
+  if (key !== undefined && chosen !== "normal") {
+    throw new TypeError(`a job with a \`key\` cannot have the priority "${chosen}", only "normal"`);
+  }
+  return key ?? PARTITION_OF_PRIORITY[chosen];
+}
+
+function headersOf({ headers, deadline }: WithKey<EnqueueOptions>): string | undefined {
+  if (headers !== undefined && !isObject(headers)) throw new TypeError("`headers` must be an object");
+  const own = optional("headers", headers, encode);
+  return deadline === undefined ? own : JSON.stringify({ ...headers, "x-deadline": time("deadline", deadline) });
+}

@@ -1,0 +1,220 @@
+// Keeps the jobs and flows of `capture` in memory.
+
+import { randomUUID } from "node:crypto";
+import type { AnyJob } from "../job.js";
+import type { Batch, Cancelled, EnqueueOptions, JobState, PushArguments, Store } from "../producer/enqueue.js";
+import type { CancelledFlow, FlowRow, FlowSettings, MemberRow } from "../producer/flow-state.js";
+import type { ResultRow } from "../producer/result.js";
+import { warnOfOtherType } from "../producer/unique.js";
+
+export interface Entry {
+  readonly id: string;
+  readonly job: AnyJob;
+  readonly payload: unknown;
+  readonly options: EnqueueOptions;
+  readonly named: PushArguments;
+  /** A cancelled job is `unknown`. */
+  state: JobState;
+  /** What its runs have left. */
+  readonly row: Partial<ResultRow>;
+  /** The flow whose last job it is. A duplicate makes its original a member once more. */
+  flow?: FlowSettings & { isSealed: boolean; members: Entry[] };
+  replacedBy?: Entry | undefined;
+}
+
+/** An event that `capture` has kept from the database. */
+export interface CapturedEvent {
+  readonly id: string;
+  readonly queue: string;
+  readonly payload: object;
+  readonly key: string;
+  readonly headers: Record<string, unknown>;
+  readonly transactionId: string | undefined;
+}
+
+export const isPending = ({ state }: Entry) => state === "waiting" || state === "scheduled";
+
+/** Returns whether a new job replaces this one, or is its duplicate. A scheduled job is due when `run` reaches it. */
+function isTwin(entry: Entry, { partition, timerKey, transactionId, uniqueUntil }: PushArguments): boolean {
+  const { named, state } = entry;
+  if (named.partition !== partition) return false;
+  if (timerKey) return named.timerKey === timerKey && state === "scheduled";
+  if (!transactionId || named.transactionId !== transactionId) return false;
+  if (named.timerKey && (state === "scheduled" || state === "unknown")) return false;
+  return isPending(entry) || !uniqueUntil || (uniqueUntil === "settled" && state === "running");
+}
+
+export class Recorder implements Store {
+  readonly entries: Entry[] = [];
+  readonly events: CapturedEvent[] = [];
+
+  async publish({ job: { queue }, bodies, named, ownHeaders }: Batch): Promise<string> {
+    const { partition: key, transactionId } = named;
+    const isSame = (one: CapturedEvent) =>
+      one.queue === queue && one.key === key && one.transactionId === transactionId;
+    const twin = transactionId && this.events.find(isSame);
+    if (twin) return twin.id;
+    const id = randomUUID();
+    const headers = JSON.parse((ownHeaders ? ownHeaders[0] : named.headers) ?? "{}");
+    this.events.push({ id, queue, payload: JSON.parse(bodies.join()), key, headers, transactionId });
+    return id;
+  }
+
+  async push(batch: Batch<AnyJob>): Promise<string[]> {
+    const { job, named } = batch;
+    this.#checkFlow(named.flowId);
+    const hasKey = named.timerKey ?? named.transactionId;
+    const twin = hasKey && this.entries.find((entry) => entry.job.queue === job.queue && isTwin(entry, named));
+    if (twin && named.checkJobType && twin.job.name !== job.name) {
+      warnOfOtherType(job.name, named.timerKey ? "replaced_other_type" : "duplicate_of_other_type");
+    }
+    if (twin && !named.timerKey) {
+      this.#lastJob(named.flowId)?.flow?.members.push(twin);
+      return [twin.id];
+    }
+    const ids = this.#add(batch);
+    if (twin) {
+      twin.state = "unknown";
+      twin.replacedBy = this.entries.at(-1);
+      this.#giveUpFailedFlows();
+    }
+    return ids;
+  }
+
+  async cancel(job: AnyJob, id: string): Promise<Cancelled> {
+    const entry = this.#find(job, id);
+    if (!entry || entry.state === "unknown") return "unknown";
+    if (!isPending(entry)) return entry.state === "running" ? "running" : "done";
+    entry.state = "unknown";
+    this.#giveUpFailedFlows();
+    return "cancelled";
+  }
+
+  async state(job: AnyJob, id: string): Promise<JobState> {
+    return this.#resolve(job, id)?.state ?? "unknown";
+  }
+
+  async result(job: AnyJob, id: string): Promise<ResultRow> {
+    return this.resultRow(job, id);
+  }
+
+  resultRow(job: AnyJob, id: string): ResultRow {
+    const entry = this.#resolve(job, id);
+    return entry ? this.#rowOf(entry) : { state: "unknown" };
+  }
+
+  #rowOf({ state, row }: Entry): ResultRow {
+    if (state === "scheduled" || state === "waiting" || state === "running") return { ...row, state };
+    return { ...row, state: "ended", outcome: state === "done" ? "completed" : "cancelled" };
+  }
+
+  async openFlow(last: Batch<AnyJob>, settings: FlowSettings): Promise<string> {
+    this.#checkFlow(last.named.flowId);
+    return this.#add(last, { ...settings, isSealed: false, members: [] })[0] as string;
+  }
+
+  #flow(id: string): NonNullable<Entry["flow"]> {
+    const flow = this.#lastJob(id)?.flow;
+    if (!flow) throw new Error(`the flow ${id} was not opened inside of this \`capture\``);
+    return flow;
+  }
+
+  /** Children come after their parents. */
+  #giveUpFailedFlows(): void {
+    for (const last of [...this.entries].reverse()) {
+      if (last.flow?.stopsOnFailure && last.flow.members.some(({ state }) => state === "unknown"))
+        last.state = "unknown";
+    }
+  }
+
+  async flowMembers(id: string): Promise<MemberRow[]> {
+    const { keepsMembers, members } = this.#flow(id);
+    if (!keepsMembers) throw new Error(`the flow ${id} does not keep its members; open it with \`keepMembers\``);
+    return members.map((member) => ({ ...this.#rowOf(member), id: member.id, queue: member.job.queue }));
+  }
+
+  async cancelFlow(id: string): Promise<CancelledFlow> {
+    this.#flow(id).isSealed = true;
+    const whole = (entry: Entry): Entry[] => [entry, ...(entry.flow?.members.flatMap(whole) ?? [])];
+    const pending = new Set(whole(this.#lastJob(id) as Entry).filter(isPending));
+    for (const entry of pending) entry.state = "unknown";
+    this.#giveUpFailedFlows();
+    return { cancelled: pending.size, left: {} };
+  }
+
+  async sealFlow(id: string): Promise<boolean> {
+    const flow = this.#flow(id);
+    const wasOpen = !flow.isSealed;
+    flow.isSealed = true;
+    return wasOpen;
+  }
+
+  async flowState(id: string): Promise<FlowRow | undefined> {
+    return this.flowRow(id);
+  }
+
+  flowRow(id: string): FlowRow | undefined {
+    const last = this.#lastJob(id);
+    if (!last?.flow) return undefined;
+    const { members } = last.flow;
+    const count = (wanted: JobState) => members.filter(({ state }) => state === wanted).length;
+    const [total, completed, cancelled] = [members.length, count("done"), count("unknown")];
+    const unfinished = total - completed - cancelled;
+    let state: FlowRow["state"] = "open";
+    if (last.state === "unknown") state = "cancelled";
+    else if (last.flow.isSealed) state = unfinished === 0 ? "finished" : "sealed";
+    const counts = { total, completed, cancelled, dead: 0, skipped: 0, expired: 0, settled: 0 };
+    return { state, name: last.flow.name, queue: last.job.queue, parentId: last.named.flowId, unfinished, counts };
+  }
+
+  /** Yields the jobs that can run, including those that become ready meanwhile. */
+  *ready(): Generator<Entry> {
+    const isReady = (entry: Entry) => isPending(entry) && (!entry.flow || this.flowRow(entry.id)?.state === "finished");
+    while (this.entries.some(isReady)) for (const entry of this.entries) if (isReady(entry)) yield entry;
+  }
+
+  /** Returns the headers with which the broker would deliver a job. */
+  headersOf({ id, options, named, flow }: Entry): Record<string, unknown> {
+    return {
+      ...options.headers,
+      ...(named.flowId && { "x-queen-flow": named.flowId }),
+      ...(flow && { "x-queen-flow-counts": this.flowRow(id)?.counts }),
+    };
+  }
+
+  #lastJob(id: string | undefined): Entry | undefined {
+    return id === undefined ? undefined : this.entries.find((entry) => entry.id === id);
+  }
+
+  /** A flow from outside of `capture` is accepted, so that a test can run a single member. */
+  #checkFlow(id: string | undefined): void {
+    if (id && this.flowRow(id)?.state === "finished") throw new Error(`the flow ${id} has finished`);
+  }
+
+  #resolve(job: AnyJob, id: string): Entry | undefined {
+    let entry = this.#find(job, id);
+    while (entry?.replacedBy) entry = entry.replacedBy;
+    return entry;
+  }
+
+  #find(job: AnyJob, id: string): Entry | undefined {
+    return this.entries.find((entry) => entry.id === id && entry.job.queue === job.queue);
+  }
+
+  #add(batch: Batch<AnyJob>, flow?: Entry["flow"]): string[] {
+    const { job, bodies, ownKeys, ownHeaders } = batch;
+    return bodies.map((body, index) => {
+      const key = ownKeys?.[index];
+      const named = key ? { ...batch.named, partition: key } : batch.named;
+      const given = key ? { ...batch.options, key } : batch.options;
+      const state = flow || named.delaySeconds !== undefined || named.deliverAt ? "scheduled" : "waiting";
+      const id = randomUUID();
+      const headers = ownHeaders && (ownHeaders[index] ?? (given.headers && "{}"));
+      const options = headers ? { ...given, headers: JSON.parse(headers) } : given;
+      const entry: Entry = { id, job, payload: JSON.parse(body).payload, options, named, state, row: {}, flow };
+      this.entries.push(entry);
+      this.#lastJob(named.flowId)?.flow?.members.push(entry);
+      return id;
+    });
+  }
+}

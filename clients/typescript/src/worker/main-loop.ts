@@ -1,0 +1,372 @@
+// The loop of a worker. It takes as many jobs as can start at once. Whichever way a job ends, it gets one settlement,
+// unless the worker has lost its lease.
+
+import { Warnings } from "../common/log.js";
+import { aborted, after, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
+import { Control } from "../context.js";
+import { BlockedKeys } from "../events/blocked-keys.js";
+import { Outages } from "../events/outages.js";
+import { Pace } from "../events/pace.js";
+import { EventPops } from "../events/pops.js";
+import { FirstTimes } from "../once/first-time.js";
+import { onceHandlers } from "../once/handler.js";
+import { JsonReader } from "../values/json-reader.js";
+import { CLEANUP_TIME, Run } from "./attempt.js";
+import { explain, missingGrant } from "./connection/advice.js";
+import { Connection, isLasting, sqlState } from "./connection/connection.js";
+import type { Servers } from "./connection/servers.js";
+import { type Held, Leases } from "./leases.js";
+import { countByLease, mayBeReplay, type Message, readEvent, readJob } from "./message.js";
+import type { Health } from "./probe.js";
+import { Turns } from "./queue-order.js";
+import { findOriginals } from "./replays.js";
+import { graceOf, type Settings } from "./settings.js";
+import { GIVEN_BACK, summary } from "./settlement.js";
+import { Settler } from "./settler.js";
+import type { Declared } from "./setup.js";
+import { HAS_WORK, messageOf, TAKE, WAIT } from "./statements.js";
+import { Mismatches } from "./unknown-jobs.js";
+
+/** The seconds of one wait for messages. An idle worker notices a dead connection only after that. */
+const WAIT_TIME = 5;
+
+/** The same with `untilEmpty`, because nothing wakes the worker when the last job of another one ends. */
+const EMPTY_CHECK_INTERVAL = 0.25;
+
+/** An idle worker pops after so many seconds although no queue has messages: only a pop creates a missing queue or group. */
+const IDLE_POP_INTERVAL = 300;
+
+/** The seconds in which a stopping worker tries to settle its jobs after `grace`. */
+const SETTLE_TIME = 6;
+
+/** The worker takes no jobs while this many times its concurrency are not settled: they would run again after a crash. */
+const MAX_UNSETTLED = 16;
+
+/**
+ * A job that was lost with its worker more than `SUSPECT_LOSSES` times may kill this process, too. The worker then takes
+ * no other jobs for `SUSPECT_TIME` seconds, or until the job is settled. Otherwise the same jobs would be lost with it
+ * again and again, and become dead letters like it.
+ */
+const SUSPECT_LOSSES = 2;
+const SUSPECT_TIME = 5;
+
+const QUERY_CANCELED = "57014";
+
+export class Loop {
+  readonly leases: Leases;
+  readonly blockedKeys: BlockedKeys;
+  /** The jobs that take a place. A function does until it returns, even without a lease. */
+  readonly running = new Set<Run>();
+  /** When the database last answered a report of the worker. */
+  reportedAt = -Infinity;
+  readonly #taking: Connection;
+  readonly #settler: Settler;
+  readonly #pace: Pace;
+  readonly #eventPops: EventPops;
+  readonly #turns: Turns;
+  readonly #mismatches: Mismatches;
+  readonly #firstTimes: FirstTimes;
+  readonly #outages = new Outages();
+  readonly #warnings: Warnings;
+  readonly #reader: JsonReader;
+  private readonly stop: AbortSignal;
+  /** The queues whose last pop has failed, and when to ask them again. */
+  readonly #paused = new Map<string, number>();
+  /**
+   * Whether each message gets a lease of its own in all queues. This is needed once a function has completed its
+   * job, because the transaction of such a function makes the other messages of its lease wait.
+   */
+  #hasOwnLeases: boolean;
+  #isReady = false;
+  #isWaiting = false;
+  #suspect: string | undefined;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly declared: Declared,
+    servers: Servers,
+    name: string,
+    private readonly stopper: AbortController,
+    /** Is started after the first pop that succeeds, before its jobs start. */
+    private readonly health: Health,
+  ) {
+    this.stop = stopper.signal;
+    const settling = new Connection(servers, settings.lease, { renewsLeases: true });
+    this.#taking = new Connection(servers, settings.lease);
+    this.#taking.siblings = [settling];
+    settling.siblings = [this.#taking];
+    this.leases = new Leases(settling, settings.lease, settings.logger);
+    this.#settler = new Settler(this.leases, settings.group, settings.logger);
+    this.blockedKeys = new BlockedKeys(declared.orderedQueues, settings.group, settings.logger);
+    this.#pace = new Pace(settings.defaults.gatherEvents ?? false);
+    this.#eventPops = new EventPops(this.#taking, this.leases, this.#settler, this.#pace);
+    if (settings.events) this.#settler.offerToPop = (held, settlement) => this.#eventPops.offer(held, settlement);
+    this.#turns = new Turns(settings.queues, settings.rankedQueues, settings.concurrency);
+    this.#mismatches = new Mismatches(settling, settings, name);
+    this.#firstTimes = new FirstTimes(settings.group, settings.logger);
+    this.#warnings = new Warnings(settings.logger);
+    this.#reader = new JsonReader(settings.defaults, new Warnings(settings.logger));
+    this.#hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
+  }
+
+  /** Counts the functions that go on without their lease. One that exceeds its timeout loses its place. */
+  stuckPlaces(lostBefore = now()): number {
+    const isStuck = ({ held: { cancelledAt = Infinity, lostAt = Infinity } }: Run) =>
+      cancelledAt + CLEANUP_TIME <= now() || lostAt + CLEANUP_TIME <= lostBefore;
+    return [...this.running].filter(isStuck).length;
+  }
+
+  /** The probe must not restart all workers while an outage lasts. */
+  stuckPlacesForProbe(): number {
+    return this.stuckPlaces(this.settings.defaults.lostLeasesFailProbe ? this.reportedAt : -Infinity);
+  }
+
+  /** Runs jobs until the worker has stopped. */
+  async run(): Promise<void> {
+    const closing = new AbortController();
+    const { signal: closed } = closing;
+    const taker = this.#takeJobs();
+    const keepers = [
+      this.#settler.run(closed),
+      this.leases.renew(closed),
+      this.leases.watchClock(closed),
+      this.leases.watchCancels(closed),
+    ];
+    await aborted(this.stop);
+    await this.#end(taker);
+    closing.abort();
+    await Promise.all([this.#taking.close(), this.leases.connection.close()]);
+    await Promise.all([taker, ...keepers]);
+  }
+
+  /** Waits for the running jobs, gives back those that do not end in time, and settles all. */
+  async #end(taker: Promise<void>): Promise<void> {
+    const { changed, held, connection } = this.leases;
+    const graceEndsAt = now() + graceOf(this.settings);
+    const reason = new DOMException("the worker stops", "AbortError");
+    let isTaking = true;
+    void taker.then(() => {
+      isTaking = false;
+      changed.ring();
+    });
+    changed.ring();
+    for (const one of this.running) one.held.control.stopping.abort(reason);
+    await this.#stopTaking();
+    await changed.until(() => this.running.size === 0, graceEndsAt - now());
+    for (const one of this.running) one.held.control.end(reason);
+    await changed.until(() => this.running.size === 0, CLEANUP_TIME);
+    for (const one of this.running) {
+      one.abandon();
+      // The broker would wait for the transaction in which the function has completed its job.
+      if (one.held.control.isCompleted) this.leases.remove(one.held);
+      else this.#settler.add(one.held, GIVEN_BACK);
+    }
+    const goingOn = [...this.running].filter((one) => !one.held.control.isCompleted).length;
+    if (goingOn > 0) {
+      this.settings.logger.warn(`${goingOn} functions go on although their jobs are given back; end the process now`);
+    }
+    const limit = Math.max(SETTLE_TIME, Math.min(graceEndsAt - now(), this.settings.lease));
+    // This leaves time for a second connection.
+    connection.shortenDeadline(limit / 2);
+    await changed.until(() => !isTaking && held.size === 0, limit);
+    if (held.size > 0) {
+      this.settings.logger.warn(`${held.size} jobs are not settled; other workers get them when their leases end`);
+      for (const one of held.values()) one.onRemoved?.();
+    }
+  }
+
+  /** A running pop may finish, so that the worker can give its messages back. */
+  async #stopTaking(): Promise<void> {
+    this.#eventPops.release();
+    if (this.#isWaiting || !this.#taking.isBusy) {
+      await this.#taking.cancelStatement();
+      await this.#taking.close();
+    } else {
+      this.#taking.shortenDeadline(SETTLE_TIME / 2);
+    }
+  }
+
+  async #takeJobs(): Promise<void> {
+    while (!this.stop.aborted) {
+      let places = this.#freePlaces();
+      if (places <= 0) {
+        // With places free, only a settlement can make room.
+        if (this.running.size < this.settings.concurrency) this.#eventPops.release();
+        await this.leases.changed.wait();
+        continue;
+      }
+      const wasIdle = this.#isIdle();
+      for (const queue of this.#turns.order()) {
+        if ((this.#paused.get(queue) ?? 0) > now()) continue;
+        places = Math.min(places - (await this.#take(queue, places)), this.#freePlaces());
+        if (places <= 0 || this.stop.aborted) break;
+      }
+      if (this.settings.untilEmpty && wasIdle && this.#isIdle() && !this.stop.aborted) await this.#stopIfEmpty();
+      if (places > 0 && !this.stop.aborted) await this.#pauseOrWait();
+      // Jobs that end at once make room for one large pop, instead of a small and a large one.
+      else await new Promise(setImmediate);
+    }
+  }
+
+  async #pauseOrWait(): Promise<void> {
+    if (this.#paused.size === 0 && (await this.#pace.pause()) === "pop") return;
+    this.#eventPops.release();
+    await this.#wait();
+  }
+
+  /** Returns whether the worker holds no job, and no pop has failed. */
+  #isIdle(): boolean {
+    return this.running.size === 0 && this.leases.held.size === 0 && this.#paused.size === 0;
+  }
+
+  async #stopIfEmpty(): Promise<void> {
+    const { queues, group, logger } = this.settings;
+    try {
+      const { rows } = await this.#taking.fetch(HAS_WORK, [queues, group]);
+      if (rows.length > 0) return;
+      await this.blockedKeys.warnAtEnd(this.#taking);
+      this.stopper.abort();
+    } catch (error) {
+      if (!this.stop.aborted) logger.warn(`cannot tell whether the queues are empty: ${explain(error)}`);
+      await sleep(RETRY_PAUSE, this.stop);
+    }
+  }
+
+  #freePlaces(): number {
+    const { held } = this.leases;
+    const { concurrency } = this.settings;
+    // Jobs that wait for a shard or a lock may use up the usual limit.
+    const limit = MAX_UNSETTLED * concurrency * (this.#settler.isDivided ? 2 : 1);
+    if ((this.#suspect && held.has(this.#suspect)) || held.size >= limit) return 0;
+    return concurrency - this.running.size;
+  }
+
+  /** Starts at most this many jobs of a queue, and returns their number. */
+  async #take(queue: string, places: number): Promise<number> {
+    const { group, lease, queues, events, logger } = this.settings;
+    const wishes = this.declared.refusals.has(queue) ? null : this.declared.wishes;
+    const values = [queue, group, lease, places, ...(events ? [] : [String(this.#hasOwnLeases)]), wishes];
+    const popping = events ? this.#eventPops.pop(values, places) : this.#taking.fetch(TAKE, values);
+    const answer = await popping.catch((error) => {
+      if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${explain(error)}`);
+      const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
+      for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);
+      if (missingGrant(error)) this.health.forbid(queue);
+      return undefined;
+    });
+    if (answer) this.health.allow(queue);
+    if (answer && !this.#isReady) {
+      this.#isReady = true;
+      this.health.start(() => this.stuckPlacesForProbe());
+    }
+    const { rows, sentAt } = answer ?? { rows: [], sentAt: 0 };
+    this.#turns.record(queue, places, rows.length);
+    const messages = rows.map((row) => messageOf(queue, row, this.#reader));
+    if (events) this.#pace.noteTaken(messages);
+    const sizes = countByLease(messages);
+    const areIdentified = events || (await this.#identifyReplays(queue, messages));
+    for (const message of messages) {
+      const held = this.#hold(message, sentAt + lease, sizes.get(message.leaseId) ?? 0);
+      if (this.stop.aborted || (!areIdentified && mayBeReplay(message))) this.#settler.add(held, GIVEN_BACK);
+      else this.#start(held);
+    }
+    return rows.length;
+  }
+
+  /** Returns false after a failure. A guess could then skip a job, or repeat it. */
+  async #identifyReplays(queue: string, messages: Message[]): Promise<boolean> {
+    try {
+      await findOriginals(this.#taking, messages);
+      return true;
+    } catch (error) {
+      if (!this.stop.aborted) this.settings.logger.warn(`cannot tell which jobs are replays: ${explain(error)}`);
+      this.#paused.set(queue, now() + RETRY_PAUSE);
+      return false;
+    }
+  }
+
+  /** Waits until one of the queues may have a message, or the pause of one is over. */
+  async #wait(): Promise<void> {
+    const { group, untilEmpty, logger } = this.settings;
+    const begun = now();
+    for (const [queue, until] of this.#paused) if (until <= begun) this.#paused.delete(queue);
+    const queues = this.settings.queues.filter((queue) => !this.#paused.has(queue));
+    const limit = Math.min(begun + (untilEmpty ? EMPTY_CHECK_INTERVAL : WAIT_TIME), ...this.#paused.values()) - begun;
+    if (queues.length === 0) {
+      await sleep(limit, this.stop);
+      return;
+    }
+    this.#isWaiting = true;
+    try {
+      while (!this.stop.aborted) {
+        const [result] = await this.#taking.callWaiting(WAIT, [queues, group, Math.ceil(limit * 1000)], limit);
+        const mustPop = untilEmpty || this.#paused.size > 0 || this.health.forbidden.size > 0;
+        if (result?.[0] !== "{}" || mustPop || now() >= begun + IDLE_POP_INTERVAL) break;
+      }
+    } catch (error) {
+      // A `statement_timeout` only ends the wait early.
+      if (sqlState(error) !== QUERY_CANCELED && !this.stop.aborted) {
+        logger.warn(`cannot wait for messages: ${explain(error)}`);
+        await sleep(RETRY_PAUSE, this.stop);
+      }
+    } finally {
+      this.#isWaiting = false;
+    }
+  }
+
+  #hold(message: Message, expiresAt: number, leaseSize: number): Held {
+    const control = new Control(this.#useOwnLeases);
+    const envelope = message.event ? readEvent(message, message.event, this.#reader) : readJob(message, this.#reader);
+    const held: Held = {
+      message,
+      envelope,
+      control,
+      leaseSize,
+      expiresAt,
+      settlement: undefined,
+      cancelledAt: undefined,
+    };
+    this.leases.add(held);
+    return held;
+  }
+
+  #start(held: Held): void {
+    const { message } = held;
+    if (message.deliveries > message.failures + SUSPECT_LOSSES) {
+      this.#suspect = message.id;
+      after(SUSPECT_TIME, () => {
+        if (this.#suspect === message.id) this.#suspect = undefined;
+        this.leases.changed.ring();
+      }).unref();
+    }
+    const { settings, leases } = this;
+    const run = new Run(held, settings, this.#mismatches, this.#outages, this.#warnings, this.#firstTimes, leases.connection);
+    this.running.add(run);
+    void this.#runJob(run);
+  }
+
+  readonly #useOwnLeases = (): void => {
+    this.#hasOwnLeases = true;
+  };
+
+  async #runJob(run: Run): Promise<void> {
+    const { held } = run;
+    try {
+      const settlement = await run.perform();
+      // The broker accepts progress only while the job is leased.
+      if (run.progress) await run.progress.finish();
+      // In an ordered partition, a deferral would count towards `maxDeliveries`.
+      const isDeferred = settlement.status === "retry" && settlement.delay !== undefined && !settlement.ifUndone;
+      const isReleased = isDeferred && this.declared.orderedQueues.has(held.message.queue);
+      if (!this.leases.has(held)) held.onRemoved?.();
+      this.#settler.add(held, isReleased ? { ...settlement, status: "release" } : settlement);
+    } catch (error) {
+      // This counts as a delivery, so the job cannot come back for ever.
+      this.leases.remove(held);
+      this.settings.logger.error(`message ${held.message.id} is delivered again, because of ${summary(error)}`);
+    } finally {
+      this.running.delete(run);
+      this.leases.changed.ring();
+    }
+  }
+}

@@ -1,0 +1,168 @@
+// Sets up the queues and schedules of a worker.
+
+import { RETRY_PAUSE, sleep } from "../common/waiting.js";
+import { validate } from "../values/schema.js";
+import { explain, INSUFFICIENT_PRIVILEGE, isNotCallable, missingGrant, throwWithAdvice } from "./connection/advice.js";
+import { type Connection, isShardLost, sqlState, UnavailableError } from "./connection/connection.js";
+import { type Defaults, parseDefaults, retryOf, UNREADABLE_DEFAULTS } from "./defaults.js";
+import type { Keeper } from "./schedules-and-rates.js";
+import type { Settings } from "./settings.js";
+import { CONFIGURE, DECLARE, DECLARE_EVENTS, DEFAULTS, JOB_SETUP, SCHEDULE } from "./statements.js";
+
+/** How long new queues keep finished jobs: a week. */
+const KEEP_SECONDS = 604_800;
+
+/**
+ * After these errors, a starting worker tries again: read-only, serialization failure, deadlock, lock timeout, statement
+ * timeout, and a server that starts. Others, such as a wrong password, are its caller's.
+ */
+const PASSING_AT_START = ["25006", "40001", "40P01", "55P03", "57014", "57P03"];
+
+export interface Declared {
+  /** The errors of the queues that the login may not declare. */
+  refusals: ReadonlyMap<string, unknown>;
+  orderedQueues: Set<string>;
+  /** The settings with which a pop sets a dropped queue up again. */
+  wishes: string;
+}
+
+function wishesOf(settings: Settings): object {
+  const { ordered, events } = settings;
+  const attempts = Math.max(...[...settings.jobs.values()].map((job) => retryOf(job, settings.defaults).attempts));
+  return events
+    ? { ...events, attempts }
+    : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
+}
+
+async function readDefaults(connection: Connection): Promise<Defaults> {
+  try {
+    return parseDefaults((await connection.fetch(DEFAULTS, [])).rows[0]?.[0]);
+  } catch (error) {
+    if (isNotCallable(error)) return UNREADABLE_DEFAULTS;
+    throw error;
+  }
+}
+
+/** Also stores the database's defaults in `settings`, even if the login may declare nothing. */
+async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
+  const { group, ordered, events, logger } = settings;
+  settings.defaults = await readDefaults(connection);
+  const wishes = wishesOf(settings);
+  const orderedQueues = new Set(ordered ? settings.queues : []);
+  const refusals = new Map<string, unknown>();
+  // A role holds for all queues, and each refusal is an error in the server's log.
+  let missingRole: unknown;
+  for (const queue of settings.queues) {
+    if (missingRole) {
+      refusals.set(queue, missingRole);
+      continue;
+    }
+    const values = [queue, group, JSON.stringify(wishes)];
+    const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, values).catch((error) => {
+      if (events || sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+      refusals.set(queue, error);
+      if (!missingGrant(error)) missingRole = error;
+      return { rows: undefined };
+    });
+    if (!rows) continue;
+    const { mode, notes, changes }: { mode: string; notes: string[]; changes?: string } = JSON.parse(
+      rows[0]?.[0] ?? "",
+    );
+    if (changes) logger.info(changes);
+    if (mode === "ordered") orderedQueues.add(queue);
+    for (const note of notes) logger.warn(note);
+  }
+  return { refusals, orderedQueues, wishes: JSON.stringify(wishes) };
+}
+
+/** Sets up what a starting worker does, but tries only once, and throws if the login may not. */
+export async function declareOnce(connection: Connection, settings: Settings): Promise<void> {
+  await checkPayloads(settings);
+  const role = settings.events ? "queen_consumer" : "queen_admin";
+  const { refusals } = await declareQueues(connection, settings).catch((error) => throwWithAdvice(error, role));
+  for (const refusal of refusals.values()) throwWithAdvice(refusal, role);
+  for (const [queue, { limit, seconds }] of settings.rates) {
+    const options = JSON.stringify({ rateLimit: limit, ratePeriodSeconds: seconds });
+    await connection.fetch(CONFIGURE, [queue, options]).catch((error) => throwWithAdvice(error, "queen_admin"));
+  }
+  for (const { job, name, expression, body, partition, headers } of settings.schedules) {
+    const values = [job.queue, name, expression, body, partition, headers ?? null];
+    await connection.fetch(SCHEDULE, values).catch((error) => throwWithAdvice(error, "queen_producer"));
+  }
+}
+
+/** Returns `undefined` if the worker is stopped first. A service waits until it may consume. */
+export async function declareAtStart(
+  connection: Connection,
+  settings: Settings,
+  keeper: Keeper,
+  stop: AbortSignal,
+): Promise<Declared | undefined> {
+  await checkPayloads(settings);
+  const setUp = async (): Promise<[Declared, Set<string>]> => {
+    const declared = await declareQueues(connection, settings).catch((error) => {
+      if (missingGrant(error)) throw error;
+      return throwWithAdvice(error, settings.events ? "queen_consumer" : "queen_admin");
+    });
+    return [declared, await readSetup(declared, connection, settings)];
+  };
+  let hasWaited = false;
+  do {
+    try {
+      let [declared, lacking] = await setUp();
+      // The grant that has ended the wait may have come after the refusals.
+      if (hasWaited && declared.refusals.size > 0) [declared, lacking] = await setUp();
+      warnOfRefusals(lacking, declared, settings);
+      await keeper.start((queue) => !declared.refusals.has(queue));
+      return declared;
+    } catch (error) {
+      const isUnavailable = error instanceof UnavailableError || isShardLost(error);
+      if (!(isUnavailable || missingGrant(error) || PASSING_AT_START.includes(sqlState(error) ?? ""))) throw error;
+      if (missingGrant(error)) hasWaited = true;
+      settings.logger.warn(`cannot set up the queues, trying again: ${explain(error)}`);
+    }
+  } while (await sleep(RETRY_PAUSE, stop));
+  return undefined;
+}
+
+async function checkPayloads({ schedules }: Settings): Promise<void> {
+  for (const { job, body } of schedules) {
+    if (job.schema) await validate(job.name, job.schema, JSON.parse(body).payload);
+  }
+}
+
+/** Takes the queues that the login may not declare as they are, and returns those that lack something. */
+async function readSetup(declared: Declared, connection: Connection, settings: Settings): Promise<Set<string>> {
+  const { refusals, orderedQueues } = declared;
+  const { group, rates } = settings;
+  const others = new Set(refusals.keys());
+  try {
+    for (const queue of refusals.keys()) {
+      const { rows } = await connection.fetch(JOB_SETUP, [queue, group, JSON.stringify(wishesOf(settings))]);
+      const { mode, isDeclared, rateLimit, ratePeriodSeconds } = JSON.parse(rows[0]?.[0] ?? "");
+      const rate = rates.get(queue);
+      if (mode === "ordered") orderedQueues.add(queue);
+      if (isDeclared && (!rate || (rate.limit === rateLimit && rate.seconds === ratePeriodSeconds)))
+        others.delete(queue);
+    }
+  } catch (refusal) {
+    // If it lacks a role, its pops say which.
+    if (sqlState(refusal) !== INSUFFICIENT_PRIVILEGE || missingGrant(refusal)) throw refusal;
+  }
+  return others;
+}
+
+function warnOfRefusals(others: Set<string>, { refusals }: Declared, { logger }: Settings): void {
+  const grants = [...others].flatMap((queue) => missingGrant(refusals.get(queue)) ?? []);
+  if (grants.length > 0) {
+    const names = [...others].join(", ");
+    logger.warn(
+      `the worker may not set up its queues (${names}), which lack its rate limits or options. ${grants.join(" ")}`,
+    );
+  } else if (others.size > 0) {
+    logger.warn(
+      `this login lacks the role queen_admin, so it does not set the rate limit and other options of its queues ` +
+        `(${[...others].join(", ")}), which lack some. Let an administrator run \`worker.declare\` with the same jobs`,
+    );
+  }
+}

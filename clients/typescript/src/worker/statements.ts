@@ -1,0 +1,121 @@
+// The SQL statements of a worker. None relies on an earlier one, so PgBouncer works in transaction mode.
+
+import type { JsonReader } from "../values/json-reader.js";
+import type { Row } from "./connection/connection.js";
+import type { EventLease, Message } from "./message.js";
+
+/**
+ * The server gives up on a lock before the worker gives up on the connection. Otherwise each new connection would wait
+ * beside the abandoned ones. The subquery runs before the rest of its statement.
+ */
+const LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', $1, true)) IS NOT NULL";
+
+/** For renewals, and for settlements that have met a lock before. All jobs share their connection. */
+export const BRIEF_LOCK_TIMEOUT = "50ms";
+
+/** Ids and numbers share a column, because each column costs `pg` time in each row. */
+const MESSAGE = `SELECT transaction_id, payload_text, headers,
+  concat_ws(' ', message_id, partition_id, lease_id, "offset", failures, deferrals, delivery_attempt,
+            (date_part('epoch', created_at) * 1000)::bigint, (SELECT (date_part('epoch', clock_timestamp()) * 1000)::bigint))`;
+
+export const TAKE = `${MESSAGE} FROM queen.pop_jobs($2, $3, $5, $4, $6, $7) WHERE ${LOCK_TIMEOUT}`;
+
+export const TAKE_EVENTS = `${MESSAGE}, event FROM queen.pop_events($2, $3, $6, $5, $4) WHERE ${LOCK_TIMEOUT}`;
+
+/**
+ * The branches run in order, so the pop finds the next events of the completed keys. A lease that had ended gets a row
+ * with only its id.
+ */
+export const COMPLETE_AND_TAKE_EVENTS = `SELECT lease_id::text, NULL, NULL, NULL, NULL FROM queen.ack_leases($7::uuid[])
+  WHERE messages = 0 AND ${LOCK_TIMEOUT} UNION ALL ${TAKE_EVENTS}`;
+
+export function isMessage(row: Row): boolean {
+  return row[3] !== null;
+}
+
+export function partitionOf(row: Row): string {
+  return (row[3] as string).split(" ", 2)[1] as string;
+}
+
+export function messageOf(queue: string, row: Row, reader: JsonReader): Message {
+  const words = (row[3] as string).split(" ");
+  return {
+    queue,
+    transactionId: row[0] as string,
+    body: row[1] as string,
+    headers: row[2] ?? null,
+    id: words[0] as string,
+    partitionId: words[1] as string,
+    leaseId: words[2] as string,
+    offset: Number(words[3]),
+    failures: Number(words[4]),
+    deferrals: Number(words[5]),
+    deliveries: Number(words[6]),
+    storedAtMs: Number(words[7]),
+    poppedAtMs: Number(words[8]),
+    event: row[4] ? (reader.parse(row[4]) as EventLease) : undefined,
+  };
+}
+
+export const ORIGINALS = `SELECT queen.original_message(id, at)
+  FROM unnest($2::uuid[], $3::bigint[]) WITH ORDINALITY AS asked (id, at, n) WHERE ${LOCK_TIMEOUT} ORDER BY n`;
+
+/** It changes with a failover or a crash, after which another transaction can get the same id. */
+export const SERVER = `concat(extract(epoch FROM pg_postmaster_start_time()), ' ',
+  extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()))`;
+
+export const TRANSACTION_STATUS = `SELECT CASE WHEN $3 = ${SERVER} THEN pg_xact_status($2::xid8) END WHERE ${LOCK_TIMEOUT}`;
+
+const SESSION = `FROM pg_stat_activity WHERE backend_xid = $2::xid8::xid AND (${TRANSACTION_STATUS}) = 'in progress'`;
+
+const IS_SILENT = "wait_event_type = 'Client' AND state_change < now() - interval '10 s'";
+
+/** `heard` means that the connection works. A session that is hidden from the worker's login is `busy`. */
+export const SESSION_STATE = `SELECT CASE WHEN query_start > now() - interval '3 s' THEN 'heard'
+  WHEN ${IS_SILENT} THEN 'silent' ELSE 'busy' END ${SESSION}`;
+
+export const END_SILENT_SESSION = `SELECT pg_terminate_backend(pid) ${SESSION} AND ${IS_SILENT}`;
+
+export const SETTLE = `SELECT index FROM queen.ack_batch($2::json, $3) WHERE NOT success AND ${LOCK_TIMEOUT}`;
+
+export const FAIL_ONCE = `SELECT queen.fail_once($2, $3::uuid[], $4::json) WHERE ${LOCK_TIMEOUT}`;
+
+/** Returns the leases that had ended. */
+export const COMPLETE_LEASES = `SELECT id FROM unnest($2::uuid[]) id WHERE queen.ack_lease(id) = 0 AND ${LOCK_TIMEOUT}`;
+
+/** The same at a lower cost for each lease. It needs queen 0.5, and a router refuses it. */
+export const ACK_LEASES = `SELECT lease_id FROM queen.ack_leases($2::uuid[]) WHERE messages = 0 AND ${LOCK_TIMEOUT}`;
+
+export const RENEW = `SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases($2::uuid[], $3)
+  WHERE ${LOCK_TIMEOUT}`;
+
+export const SET_PROGRESS = `SELECT queen.set_progress($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+export const WAIT = "CALL queen.wait_any($1::text[], $2, $3)";
+
+export const DEFAULTS = `SELECT queen.defaults()::text WHERE ${LOCK_TIMEOUT}`;
+
+export const DECLARE = `SELECT queen.declare_jobs($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+export const DECLARE_EVENTS = `SELECT queen.declare_events($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+export const CONFIGURE = `SELECT queen.configure($2, $3::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+/** A schedule that no worker keeps ends after two runs. */
+export const SCHEDULE = `SELECT FROM queen.schedule($2, $3, $4, $5::jsonb, $6, $7::jsonb, runs => 2) WHERE ${LOCK_TIMEOUT}`;
+
+export const KEEP_SCHEDULE = `SELECT status, again_in FROM queen.keep_schedule($2, $3, $4, $5, $6, $7::jsonb, $8, $9::jsonb)
+  WHERE ${LOCK_TIMEOUT}`;
+
+export const KEEP_RATE = `SELECT status, again_in FROM queen.keep_rate($2, $3, $4, $5, $6) WHERE ${LOCK_TIMEOUT}`;
+
+export const REFUSE = `SELECT queen.refuse_job($2, $3, $4, $5, make_interval(secs => $6)) WHERE ${LOCK_TIMEOUT}`;
+
+export const JOB_SETUP = `SELECT queen.job_setup($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+/** Returns a row if one of the queues has work. */
+export const HAS_WORK = `SELECT FROM unnest($2::text[]) queue WHERE queen.has_work(queue, $3) AND ${LOCK_TIMEOUT} LIMIT 1`;
+
+export const COUNT_BLOCKED_KEYS = `SELECT queen.count_blocked_keys($2, $3) WHERE ${LOCK_TIMEOUT}`;
+
+export const REPORT = `SELECT queen.report_worker($2, $3, $4::text[], $5::jsonb) WHERE ${LOCK_TIMEOUT}`;
