@@ -1,26 +1,17 @@
 // Job types: their names, their payloads and their functions.
 
-import type { Duration, Key, KeyParameter, WithKey } from "./common/input.js";
-import {
-  count,
-  isPlainFunction,
-  keyText,
-  knownOptions,
-  oneOf,
-  optional,
-  seconds,
-  text,
-  wholeSeconds,
-} from "./common/input.js";
+import type { Duration } from "./common/input.js";
+import { count, isPlainFunction, knownOptions, oneOf, optional, seconds, text, wholeSeconds } from "./common/input.js";
 import { shareClass } from "./common/shared.js";
 import type { Context, JobContext, RunningJob } from "./context.js";
 import type { Database } from "./drivers/database.js";
-import type { Batch, Cancelled, EnqueueOptions, JobState, Priority, Store } from "./producer/enqueue.js";
+import type { Batch, Cancelled, EnqueueOptions, Priority, Store } from "./producer/enqueue.js";
 import { body, jobId, partitionOf, priority, pushArguments, storeOf, withHooks } from "./producer/enqueue.js";
 import type { FlowOptions } from "./producer/flow.js";
-import { type JobResult, resultOf, untilEnded } from "./producer/result.js";
+import { type JobResult, type JobState, resultOf, untilEnded } from "./producer/result.js";
 import { Retry, type RetryOptions } from "./retry.js";
 import { encode } from "./values/encode.js";
+import { type Key, type KeyParameter, keyText, type WithKey } from "./values/keys.js";
 import { type Schema, standardSchema, validateAtOnce } from "./values/schema.js";
 
 /** The function of a job. */

@@ -1,6 +1,7 @@
 // What a program needs to define and enqueue jobs. None of it imports a module of Node.js or a driver.
 
 export type {
+  BatchEvent,
   Context,
   EventContext,
   JobContext,
@@ -10,12 +11,12 @@ export type {
   RunningJob,
 } from "./context.js";
 export type { Database, Query } from "./drivers/database.js";
-export type { Cancelled, EnqueueOptions, JobState, Priority } from "./producer/enqueue.js";
+export type { Cancelled, EnqueueOptions, Priority } from "./producer/enqueue.js";
 export { Deferred, Fatal, JobError, LeaseLostError } from "./errors.js";
 export { cancelFlow, type FlowMember, type FlowOptions, flowMembers, flowState, sealFlow } from "./producer/flow.js";
-export type { CancelledFlow, FlowCounts, FlowState } from "./producer/flow-state.js";
+export type { CancelledFlow, FlowCounts, FlowState, JobState } from "./producer/result.js";
 export { type BeforeEnqueue, beforeEnqueue, type NewJob } from "./hooks.js";
-export type { Duration, Key } from "./common/input.js";
+export type { Duration } from "./common/input.js";
 export type {
   AnyJob,
   CronOptions,
@@ -29,10 +30,10 @@ export type {
   WaitOptions,
 } from "./job.js";
 export { job } from "./job.js";
-export type { BatchEvent } from "./worker/message.js";
 export { once } from "./once/handler.js";
 export { type PublishOptions, publish } from "./events/publish.js";
 export { type JobOutcome, type JobResult, NoResultError, type ResultState, WaitTimeoutError } from "./producer/result.js";
 export type { RetryOptions } from "./retry.js";
+export type { Key } from "./values/keys.js";
 export { PayloadError, type Schema } from "./values/schema.js";
 export type { Transactional, TransactionOf, TransactionSource } from "./drivers/transactions.js";

@@ -1,20 +1,19 @@
 // Tests without a worker.
 
 import { randomUUID } from "node:crypto";
-import { count, isObject, type Key, type KeyParameter, knownOptions } from "./common/input.js";
-import { Attempt, Control } from "./context.js";
+import { count, isObject, knownOptions } from "./common/input.js";
 import type { Database } from "./drivers/database.js";
 import { savepointsOf } from "./drivers/transactions.js";
 import type { Subscriber } from "./events/subscriber.js";
 import { type AnyJob, encodePayload, type Job } from "./job.js";
 import { runWithoutBroker } from "./once/handler.js";
 import { type EnqueueOptions, recorders, type Store } from "./producer/enqueue.js";
-import type { FlowCounts } from "./producer/flow-state.js";
-import { type JobResult, resultOf } from "./producer/result.js";
-import { DEFAULT_PARTITION } from "./producer/unique.js";
+import { type FlowCounts, type JobResult, resultOf } from "./producer/result.js";
 import { type CapturedEvent, type Entry, isPending, Recorder } from "./testing/recorder.js";
+import { DEFAULT_PARTITION, type Key, type KeyParameter } from "./values/keys.js";
 import { returnedOf } from "./values/returned.js";
 import { validate } from "./values/schema.js";
+import { Attempt, Control } from "./worker/attempt-context.js";
 import { ALL_TYPES, type Envelope } from "./worker/message.js";
 
 export type { CapturedEvent };
@@ -133,7 +132,7 @@ export async function runJob<Input, Output, Result = unknown>(
   return call(job, given, controlIn(transaction)) as Promise<Result>;
 }
 
-/** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is passed. */
+/** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is ignored. */
 export async function deliver<K = Key>(
   subscriber: Subscriber,
   event: object,

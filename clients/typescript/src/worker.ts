@@ -2,14 +2,14 @@
 
 import { knownOptions } from "./common/input.js";
 import { aborted, within } from "./common/waiting.js";
-import { warnOfRivals } from "./events/duplicate-subscribers.js";
+import { warnOfDuplicateSubscribers } from "./events/duplicate-subscribers.js";
 import { delayedJobs } from "./hooks.js";
 import { Connection } from "./worker/connection/connection.js";
 import { Servers } from "./worker/connection/servers.js";
-import { newWorkerName, reportPresence } from "./worker/heartbeat.js";
-import { Loop } from "./worker/main-loop.js";
-import { prepareHealth } from "./worker/probe.js";
-import { Keeper } from "./worker/schedules-and-rates.js";
+import { newWorkerName, sendHeartbeats } from "./worker/heartbeat.js";
+import { MainLoop } from "./worker/main-loop.js";
+import { prepareProbe } from "./worker/probe.js";
+import { SchedulesAndRates } from "./worker/schedules-and-rates.js";
 import { type ConnectionOptions, graceOf, readSettings, type Settings, type WorkerOptions } from "./worker/settings.js";
 import { declareAtStart, declareOnce } from "./worker/setup.js";
 import { untilSignal } from "./worker/signals.js";
@@ -51,7 +51,7 @@ export class Worker {
    */
   async declare(database: ConnectionOptions): Promise<void> {
     const servers = new Servers(database, this.#settings.logger);
-    servers.warnOfUnobeyedOptions();
+    servers.warnOfIgnoredOptions();
     const connection = new Connection(servers, this.#settings.lease);
     await declareOnce(connection, { ...this.#settings }).finally(() => connection.close());
   }
@@ -64,24 +64,24 @@ export class Worker {
     logger.info(
       `the worker serves the queues ${queues.join(", ")} for the group ${group}, ${concurrency} jobs at once: ${names}`,
     );
-    servers.warnOfUnobeyedOptions();
-    let loop: Loop | undefined;
-    const health = prepareHealth(settings);
+    servers.warnOfIgnoredOptions();
+    let loop: MainLoop | undefined;
+    const probe = prepareProbe(settings);
     // The loop aborts it, too, if the queues are empty.
     const stop = new AbortController();
     const onSignal = () => stop.abort();
     void aborted(stop.signal).then(() => {
-      logger.info(`the worker stops, and waits up to ${graceOf(settings)} s for ${loop?.running.size ?? 0} jobs`);
+      logger.info(`the worker stops, and waits up to ${graceOf(settings)} s for ${loop?.slots.running.size ?? 0} jobs`);
     });
     if (signal.aborted) onSignal();
     signal.addEventListener("abort", onSignal);
     // Reports and schedules have a connection of their own, so that they delay no job.
     const connection = new Connection(servers, settings.lease);
     const name = newWorkerName();
-    const keeper = new Keeper(connection, settings, name);
-    const leaveRivals = settings.events && warnOfRivals(settings);
+    const schedulesAndRates = new SchedulesAndRates(connection, settings, name);
+    const forgetSubscriber = settings.events && warnOfDuplicateSubscribers(settings);
     try {
-      const starting = declareAtStart(connection, settings, keeper, stop.signal);
+      const starting = declareAtStart(connection, settings, schedulesAndRates, stop.signal);
       const givingUp = aborted(stop.signal).then(async () =>
         (await within(LAST_STATEMENT_TIME, starting)) ? starting : undefined,
       );
@@ -90,21 +90,21 @@ export class Worker {
       if (declared) {
         logger.info(`the worker uses ${settings.defaults.description}`);
         if (settings.defaults.linkDelayedJobs) delayedJobs.areLinked = true;
-        loop = new Loop(settings, declared, servers, name, stop, health);
+        loop = new MainLoop(settings, declared, servers, name, stop, probe);
         const ending = new AbortController();
-        const reports = reportPresence(connection, settings, name, loop, ending.signal);
-        void keeper.run(ending.signal);
+        const reports = sendHeartbeats(connection, settings, name, loop, ending.signal);
+        void schedulesAndRates.run(ending.signal);
         await loop.run();
         ending.abort();
         await within(LAST_STATEMENT_TIME, reports);
       }
     } finally {
-      leaveRivals?.();
+      forgetSubscriber?.();
       signal.removeEventListener("abort", onSignal);
       await connection.close();
-      health.end();
+      probe.end();
     }
-    const left = loop?.running.size ?? 0;
+    const left = loop?.slots.running.size ?? 0;
     if (left > 0) logger.warn(`${left} jobs ignore their signal, and were given back`);
     logger.info("the worker has stopped");
     return left;

@@ -10,8 +10,8 @@ import pg from "pg";
 import postgres from "postgres";
 import { Fatal, job, once, publish, Subscriber, type Transactional } from "queen-jobs";
 import { z } from "zod";
+import { TRANSACTION_STATUS } from "../dist/once/statements.js";
 import { Connection } from "../dist/worker/connection/connection.js";
-import { TRANSACTION_STATUS } from "../dist/worker/statements.js";
 import { BOOK, booked, deadCodes, options, outcomesOf } from "./ledger.js";
 import { column, inTransaction, newQueue, pool, settled, subscribeUntil, until, url, withWorker } from "./support.js";
 

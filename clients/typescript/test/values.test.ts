@@ -5,8 +5,7 @@ import { test } from "node:test";
 import { flowMembers, job, type Key, publish, type RunningAttempt, Subscriber } from "queen-jobs";
 import { capture } from "queen-jobs/testing";
 import { Warnings } from "../dist/common/log.js";
-import { partsOf } from "../dist/values/decode.js";
-import { JsonReader } from "../dist/values/json-reader.js";
+import { JsonReader, partsOf } from "../dist/values/decode.js";
 import { scheduledTimeOf } from "../dist/worker/message.js";
 import { column, newQueue, pool, settled, subscribeUntil, vectors, withWorker } from "./support.js";
 

@@ -39,25 +39,6 @@ export function text(name: string, value: unknown): string {
   throw new TypeError(`\`${name}\` must be a string that is not empty, and has neither NUL nor half a surrogate pair`);
 }
 
-/** The key of a job or an event. An integer is the same key as its digits. */
-export type Key = string | number | bigint;
-
-/**
- * `Key` in a call, where `K` has its default. In a type from `Parameters`, `K` is unknown. Programs both read a string
- * from such a key and give it an integer.
- */
-// biome-ignore lint/suspicious/noExplicitAny: no other type allows both.
-export type KeyParameter<K> = unknown extends K ? any : Key;
-
-/** Options whose `key` may also be an integer. */
-export type WithKey<Options, Given = Key> = Omit<Options, "key"> & { key?: Given | undefined };
-
-export function keyText(name: string, value: unknown): string {
-  if (Number.isSafeInteger(value) || typeof value === "bigint") return String(value);
-  if (typeof value === "string") return text(name, value);
-  throw new TypeError(`\`${name}\` must be a string, a safe integer or a BigInt`);
-}
-
 /** The call of a generator would run none of its code. */
 export function isPlainFunction(value: unknown): boolean {
   return typeof value === "function" && !Object.prototype.toString.call(value).endsWith("GeneratorFunction]");

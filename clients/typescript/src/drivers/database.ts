@@ -29,9 +29,6 @@ export interface Session {
   cut(): void;
 }
 
-/** After a write, this returns `none` only outside a transaction. */
-export const CURRENT_TRANSACTION = "SELECT coalesce(pg_current_xact_id_if_assigned()::text, 'none') AS result";
-
 type Methods = Partial<Record<string, (...values: unknown[]) => PromiseLike<unknown>>>;
 
 type KnexRaw = { options(options: { values: string[] }): PromiseLike<unknown> };

@@ -9,7 +9,7 @@ type Subscription = Pick<Settings, "queues" | "group" | "jobs">;
 const running = shared("running-subscribers", () => new Set<Subscription>());
 
 /** Counts a subscriber as running until the returned function is called. */
-export function warnOfRivals(settings: Settings): () => void {
+export function warnOfDuplicateSubscribers(settings: Settings): () => void {
   const [type] = [...running].flatMap((other) => contestedTypes(settings, other));
   if (type !== undefined) {
     settings.logger.warn(

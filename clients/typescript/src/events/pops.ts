@@ -1,18 +1,12 @@
 // A subscriber's pops, which also complete the events that are done: see docs/internals/subscriber-loop.md.
 
-import { after, now } from "../common/waiting.js";
+import { after, Bell, now } from "../common/waiting.js";
 import { type Connection, type Row, sqlState, type Value } from "../worker/connection/connection.js";
 import type { Held, Leases } from "../worker/leases.js";
+import { isMessage, type Message, partitionOf } from "../worker/message.js";
 import { COMMITTED, DONE, type Settlement } from "../worker/settlement.js";
 import type { Settler } from "../worker/settler.js";
-import {
-  BRIEF_LOCK_TIMEOUT,
-  COMPLETE_AND_TAKE_EVENTS,
-  isMessage,
-  partitionOf,
-  TAKE_EVENTS,
-} from "../worker/statements.js";
-import type { Pace } from "./pace.js";
+import { BRIEF_LOCK_TIMEOUT, COMPLETE_AND_TAKE_EVENTS, TAKE_EVENTS } from "../worker/statements.js";
 
 /** How long a completion waits for the next pop while the one before it hangs, in seconds. */
 const MAX_KEEP_TIME = 0.1;
@@ -21,6 +15,61 @@ const MAX_KEEP_TIME = 0.1;
 const BACKLOG_POPS = 2;
 
 type Answer = { rows: Row[]; sentAt: number };
+
+/** The longest pause with the default `gatherEvents`, in seconds. */
+const GATHER_TIME = 0.01;
+
+/** Without that default, the seconds that a handler gets to end if its key has more events. */
+const HANDLER_TIME = 0.001;
+
+/** Older events are a backlog, of which some limit lets only a few through. A pause would slow it down. */
+const MAX_STREAM_AGE_MS = 100;
+
+/** The statement after a pause. */
+export type Next = "pop" | "wait";
+
+/** Saves the statement that waits for events, if more are about to come. */
+export class Pace {
+  #isStream = false;
+  #hasMore = false;
+  #afterHandler: Next | undefined;
+  readonly #ended = new Bell();
+
+  constructor(private readonly gathersEvents: boolean) {}
+
+  beginPop(): void {
+    this.#isStream = false;
+    this.#hasMore = false;
+    this.#afterHandler = undefined;
+  }
+
+  noteTaken(messages: Message[]): void {
+    const events = messages.reduce((sum, { event }) => sum + (event?.ids.length ?? 0), 0);
+    const areNew = messages.every((one) => one.poppedAtMs - one.storedAtMs < MAX_STREAM_AGE_MS);
+    this.#isStream = this.gathersEvents && areNew && events > 1;
+    this.#hasMore = messages.some(({ event }) => event?.more);
+  }
+
+  /** Notes the end of a handler whose key has more events. */
+  endPause(next: Next): void {
+    if (this.#afterHandler !== "pop") this.#afterHandler = next;
+    this.#ended.ring();
+  }
+
+  /** Returns at once unless more events are about to come. */
+  async pause(): Promise<Next> {
+    if (this.#isStream || this.#hasMore) {
+      // Handlers that end at once share the next pop.
+      await new Promise(setImmediate);
+      if (!this.#afterHandler) {
+        const timer = after(this.gathersEvents ? GATHER_TIME : HANDLER_TIME, () => this.#ended.ring());
+        await this.#ended.wait();
+        clearTimeout(timer);
+      }
+    }
+    return this.#afterHandler ?? (this.#isStream ? "pop" : "wait");
+  }
+}
 
 /** Keeps completions from the settler while a pop is about to be sent. */
 export class EventPops {
@@ -56,7 +105,7 @@ export class EventPops {
   }
 
   /** Takes the values of `TAKE_EVENTS`, and returns its rows. */
-  async pop(values: Value[], places: number): Promise<Answer> {
+  async pop(values: Value[], freeSlots: number): Promise<Answer> {
     this.pace.beginPop();
     this.#isPopNear = true;
     this.#failed = this.#failed.filter((held) => this.leases.has(held));
@@ -64,7 +113,7 @@ export class EventPops {
     const answer = await (done.length > 0 ? this.#completeAndPop(done, values) : this.#popAlone(values));
     // The next event of a key must wait for the completion's commit anyway.
     const freed = new Set(done.filter(({ message }) => message.event?.more).map(({ message }) => message.partitionId));
-    const isFull = answer.rows.length >= places && answer.rows.some((row) => !freed.has(partitionOf(row)));
+    const isFull = answer.rows.length >= freeSlots && answer.rows.some((row) => !freed.has(partitionOf(row)));
     this.#fullPops = isFull ? this.#fullPops + 1 : 0;
     return answer;
   }

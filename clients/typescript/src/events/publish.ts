@@ -1,9 +1,10 @@
 // Publishes events on a connection of the library's user.
 
-import { isObject, keyText, knownOptions, optional, text } from "../common/input.js";
+import { isObject, knownOptions, optional, text } from "../common/input.js";
 import type { Database } from "../drivers/database.js";
 import { type JobType, pushArguments, storeOf, withHooks } from "../producer/enqueue.js";
 import { encode } from "../values/encode.js";
+import { keyText } from "../values/keys.js";
 
 export interface PublishOptions {
   /** Events with the same key keep their order. All events without a key share one. */

@@ -39,7 +39,7 @@ export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OP
   keyConcurrency?: number | undefined;
   /** At most `limit` events in any period `per`, over all processes of the group. */
   rate?: { limit: number; per: Duration } | undefined;
-  /** Types to pass, although the group has had a handler for them, or has one for `*`. */
+  /** Types to ignore, although the group has had a handler for them, or has one for `*`. */
   ignore?: string | readonly string[] | undefined;
   /** Where the payload has the type, such as `"meta.kind"` or `["meta", "kind"]`. */
   typeAt?: string | readonly string[] | undefined;
@@ -63,7 +63,7 @@ export type EventHandler<Event, Given = EventContext> = (event: Event, context: 
  */
 type HandlerParameter<Event, Given> = EventHandler<Event, Given> & object;
 
-/** Handles the events of a queue for one consumer group, and passes those of other types. */
+/** Handles the events of a queue for one consumer group, and ignores those of other types. */
 export class Subscriber {
   /** @internal */
   readonly jobs = new Map<string, AnyJob>();

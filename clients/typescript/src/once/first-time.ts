@@ -1,9 +1,10 @@
 // Runs `firstTime` for a worker's functions, and warns of the uses that lose work.
 
 import { type Logger, Warnings } from "../common/log.js";
-import { CURRENT_TRANSACTION, fetchText, type Query } from "../drivers/database.js";
+import { fetchText, type Query } from "../drivers/database.js";
 import { JobError } from "../errors.js";
 import { type Envelope, marksOf, type Message } from "../worker/message.js";
+import { CURRENT_TRANSACTION } from "./statements.js";
 
 const COUNT_NEW = `SELECT
   (count(*) FILTER (WHERE queen.process_once($1::text, id::uuid, consumer_group => $3::text)))::text AS result

@@ -2,15 +2,26 @@
 
 import { isPlainFunction } from "../common/input.js";
 import { shared } from "../common/shared.js";
-import { type Context, type OnceCall, RUN_ONCE, type RunningAttempt, type RunOnce } from "../context.js";
+import type { Context, RunningAttempt } from "../context.js";
 import { fetchText } from "../drivers/database.js";
-import { type TransactionOf, transactionsOf, type TransactionSource } from "../drivers/transactions.js";
+import type { TransactionOf, Transactions, TransactionSource } from "../drivers/transactions.js";
+import { transactionsOf } from "../drivers/transactions.js";
 import { Fatal } from "../errors.js";
 import { COMMITTED_EARLY, explainAborted } from "../worker/settlement.js";
 import { refuseForgottenAwait } from "./forgotten-await.js";
+import { ASSIGN_ID, STATUS } from "./statements.js";
 
-const ASSIGN_ID = "SELECT pg_current_xact_id()::text AS result";
-const STATUS = "SELECT pg_xact_status($1::text::xid8) AS result";
+/** A call of a handler that `once` has wrapped. */
+export interface OnceCall {
+  readonly transactions: Transactions;
+  readonly payload: unknown;
+  readonly handle: (payload: unknown, tx: unknown) => unknown;
+}
+
+export type RunOnce = (call: OnceCall) => Promise<unknown>;
+
+/** The member of a context that is its `RunOnce`. It survives `{ ...context }`, and both builds find it. */
+export const RUN_ONCE = Symbol.for("queen-jobs.run-once");
 
 /** The results of `once`. */
 export const onceHandlers = shared("once-handlers", () => new WeakSet<object>());

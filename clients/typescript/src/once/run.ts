@@ -1,31 +1,20 @@
-// Runs a handler of `once` in a worker, and finds out what has become of its transaction.
+// Runs the transaction of a handler of `once` in a worker's attempt.
 
-import { setTimeout as pause } from "node:timers/promises";
 import type { Logger } from "../common/log.js";
-import { aborted, now, sleep, Stopwatch } from "../common/waiting.js";
-import type { Attempt, OnceCall } from "../context.js";
-import { codeOf, CURRENT_TRANSACTION, fetchJson, fetchText, type Session } from "../drivers/database.js";
+import { aborted, sleep, Stopwatch } from "../common/waiting.js";
+import { codeOf, fetchJson, fetchText, type Session } from "../drivers/database.js";
 import { isPoolTimeout, type Transactions } from "../drivers/transactions.js";
 import { LeaseLostError } from "../errors.js";
 import { type Returned, returnedOf } from "../values/returned.js";
-import { type Connection, isLasting } from "../worker/connection/connection.js";
+import type { Attempt } from "../worker/attempt-context.js";
+import type { Connection } from "../worker/connection/connection.js";
 import type { Held } from "../worker/leases.js";
 import { type Marks, marksOf } from "../worker/message.js";
-import { COMMITTED_EARLY, explainAborted, summary } from "../worker/settlement.js";
-import { BRIEF_LOCK_TIMEOUT, RENEW, SERVER, TRANSACTION_STATUS } from "../worker/statements.js";
+import { explainAborted, summary } from "../worker/settlement.js";
+import type { OnceCall } from "./handler.js";
+import { OnceOutcome } from "./outcome.js";
+import { BEGIN, type Begun, CURRENT_TRANSACTION, FINISH } from "./statements.js";
 import { type Step, Watchdog } from "./watchdog.js";
-
-/** It is planned for each job, where the operators of `jsonb` would cost a fifth more. */
-const BEGIN = `SELECT concat('json:[', queen.begin_once($1::text, $2::text::uuid[], $3::text), ',"', ${SERVER}, '"]') AS result`;
-
-type Begun = [{ transaction: string; isNew: boolean[] }, server: string];
-
-const FINISH = `SELECT queen.finish_once($1::text, $2::text, $3::text::uuid[], $4::text, $5::text::uuid, $6::text::int,
-  nullif($7::text, '')::json)::text AS result`;
-
-const OTHER_TRANSACTION = "QN032";
-const LEASE_ENDED = "QN033";
-const MARKED_MEANWHILE = "QN034";
 
 /** The schema or the function is missing, or a router refuses it. */
 const UNSUPPORTED = ["3F000", "42883", "0A000"];
@@ -33,17 +22,11 @@ const UNSUPPORTED = ["3F000", "42883", "0A000"];
 /** The SQLSTATE of a refused statement, as opposed to the code of a lost connection. */
 const REFUSAL = /^(?!08|57P|E)[\dA-Z]{5}$/;
 
-/** How long the worker waits for a commit whose answer is lost, and its pause before it asks again, in seconds. */
-const COMMIT_WAIT_TIME = 2;
-const POLL_PAUSE = 0.05;
-const OUTAGE_PAUSE = 0.25;
+/** The seconds before a pool without a free connection is asked again. */
+const POOL_RETRY_PAUSE = 0.05;
 
 const NO_OWN_TRANSACTION =
   "the function given to `once` must open a transaction on a connection of its own for each call; use a pool";
-
-const LEASE_NOT_FOUND =
-  "`once` cannot complete the job, although its lease lasts: its connection has another database or tenant than the " +
-  "worker, the handler has settled or erased its own message, or an event of its batch was cancelled or erased";
 
 /** The ends of the running transactions that functions of the user have opened, by their ids. */
 const openTransactions = new WeakMap<Connection, Map<string, Promise<unknown>>>();
@@ -52,17 +35,13 @@ const openTransactions = new WeakMap<Connection, Map<string, Promise<unknown>>>(
 const unsafeSources = new WeakSet<Transactions>();
 
 export class OnceRun {
-  /** `unconfirmed` means that the answer to the commit is lost, and PostgreSQL reports the transaction as committed. */
-  outcome: "committed" | "unconfirmed" | "committed early" | undefined;
+  readonly outcome: OnceOutcome;
   /** For each message of the delivery, whether the handler has got it. */
   #isNew: boolean[] = [];
   /** Measures the wait for a connection, which is no part of the attempt's time limit. */
   readonly waiting = new Stopwatch();
   readonly #marks: Marks;
   readonly #stopped: Promise<void>;
-  #transaction: string | undefined;
-  #server = "";
-  #mayHaveSentCommit = false;
   #value: unknown;
 
   constructor(
@@ -71,6 +50,7 @@ export class OnceRun {
     private readonly connection: Connection,
     private readonly logger: Logger,
   ) {
+    this.outcome = new OnceOutcome(held, context, connection, logger);
     this.#marks = marksOf(held.message, context);
     this.#stopped = aborted(context.stopping);
   }
@@ -81,13 +61,13 @@ export class OnceRun {
 
   async run(call: OnceCall): Promise<unknown> {
     const { control } = this.held;
-    if (control.isInsideOnce || control.isCompleted || this.outcome) {
+    if (control.isInsideOnce || control.isCompleted || this.outcome.state) {
       throw new TypeError("an attempt can run only one handler of `once`, because that completes its job");
     }
     control.isInsideOnce = true;
     control.onComplete?.();
     try {
-      while (!this.outcome) await this.#transact(call).catch((error) => this.#recover(error));
+      while (!this.outcome.state) await this.#transact(call).catch((error) => this.outcome.recover(error));
       return this.#value;
     } catch (error) {
       control.isCompleted = false;
@@ -96,12 +76,6 @@ export class OnceRun {
     } finally {
       control.isInsideOnce = false;
     }
-  }
-
-  /** Also answers for a handler that goes on after its timeout. */
-  async hasCommittedEarly(): Promise<boolean> {
-    const { isInsideOnce, isCompleted } = this.held.control;
-    return isInsideOnce && !isCompleted ? this.#isCommitted() : this.outcome === "committed early";
   }
 
   /** Runs one transaction. Returns without an outcome if the pool has had no connection for it. */
@@ -123,7 +97,7 @@ export class OnceRun {
       try {
         watchdog.enter("beginning");
         await this.#begin(session);
-        watchdog.names = [this.#transaction as string, this.#server];
+        watchdog.names = [this.outcome.transaction as string, this.outcome.server];
         watchdog.enter("working");
         if (call.transactions.needsCheck) await this.#checkOwnership(session, call.transactions, ended);
         returned = await this.#handle(session, call);
@@ -142,12 +116,12 @@ export class OnceRun {
       await Promise.race([ended, givenUp, this.#stopped]);
       if (waiting.isRunning) stopping.throwIfAborted();
       await Promise.race([ended, givenUp]);
-      this.outcome = "committed";
+      this.outcome.state = "committed";
     } catch (error) {
       if (this.held.control.ending.reason) void watchdog.freeLocks();
       if (!waiting.isRunning || !isPoolTimeout(error)) throw error;
       if (isFirstWait) this.logger.warn(`job ${this.context.id} goes on waiting for a connection: ${summary(error)}`);
-      await sleep(POLL_PAUSE, stopping);
+      await sleep(POOL_RETRY_PAUSE, stopping);
     } finally {
       waiting.stop();
       watchdog.enter("done");
@@ -159,15 +133,15 @@ export class OnceRun {
     const cause = "its connection to the database has gone silent";
     this.logger.warn(`job ${this.context.id} is interrupted: ${cause}`);
     session?.cut();
-    this.#mayHaveSentCommit ||= this.held.control.isCompleted;
+    this.outcome.mayHaveSentCommit ||= this.held.control.isCompleted;
     if (step === "ending") throw new Error(`the transaction has not ended: ${cause}`);
     this.held.control.end(new LeaseLostError(`the job is interrupted: ${cause}`));
     throw this.held.control.ending.reason;
   }
 
   #reset(): void {
-    this.#transaction = undefined;
-    this.#mayHaveSentCommit = false;
+    this.outcome.transaction = undefined;
+    this.outcome.mayHaveSentCommit = false;
     this.#value = undefined;
     this.held.control.isCompleted = false;
     this.held.control.returned = undefined;
@@ -180,8 +154,8 @@ export class OnceRun {
     try {
       const values = [consumer, `{${ids}}`, this.context.group];
       const [begun, server] = await fetchJson<Begun>(beginWith, BEGIN, values);
-      this.#transaction = begun.transaction;
-      this.#server = server;
+      this.outcome.transaction = begun.transaction;
+      this.outcome.server = server;
       this.#isNew = begun.isNew;
     } catch (cause) {
       if (!UNSUPPORTED.includes(codeOf(cause) ?? "")) throw cause;
@@ -192,9 +166,9 @@ export class OnceRun {
 
   /** Makes sure that a transaction is open, and that no other handler of the worker uses it. */
   async #checkOwnership({ query }: Session, source: Transactions, ended: Promise<void>): Promise<void> {
-    const id = this.#transaction as string;
+    const id = this.outcome.transaction as string;
     // If the transaction is not this handler's, its commit says nothing about the handler.
-    this.#transaction = undefined;
+    this.outcome.transaction = undefined;
     const open = openTransactions.get(this.connection) ?? new Map<string, Promise<unknown>>();
     openTransactions.set(this.connection, open);
     if (open.has(id)) {
@@ -206,7 +180,7 @@ export class OnceRun {
     const forget = () => open.delete(id);
     open.set(id, ended.then(forget, forget));
     if ((await fetchText(query, CURRENT_TRANSACTION, [])) !== id) throw new TypeError(NO_OWN_TRANSACTION);
-    this.#transaction = id;
+    this.outcome.transaction = id;
   }
 
   /** Calls the handler for what is new, and returns the result to store. */
@@ -251,68 +225,18 @@ export class OnceRun {
     const newIds = `{${this.newIds}}`;
     // The lease of a batch also holds the ignored events between its own.
     const messages = 1 + (message.event?.others.length ?? 0);
-    const values = [this.#transaction as string, consumer, newIds, this.context.group, leaseId, `${messages}`, acks];
+    const transaction = this.outcome.transaction as string;
+    const values = [transaction, consumer, newIds, this.context.group, leaseId, `${messages}`, acks];
     // A result or a transaction id must not become a part of the statement's text, which servers log.
     const send = commitWith && !acks ? commitWith : query;
     // From here on, a renewal would wait for this transaction, and then take the completion for a lost lease.
     control.isCompleted = true;
     try {
       await fetchText(send, FINISH, values);
-      this.#mayHaveSentCommit = true;
+      this.outcome.mayHaveSentCommit = true;
     } catch (error) {
-      this.#mayHaveSentCommit = send === commitWith && !REFUSAL.test(codeOf(error) ?? "");
+      this.outcome.mayHaveSentCommit = send === commitWith && !REFUSAL.test(codeOf(error) ?? "");
       throw explainAborted(error);
-    }
-  }
-
-  /** Returns if the transaction has succeeded after all, or if another one should begin. */
-  async #recover(error: unknown): Promise<void> {
-    const { control } = this.held;
-    const code = control.isCompleted ? codeOf(error) : undefined;
-    if (code === MARKED_MEANWHILE) return;
-    if (code === LEASE_ENDED) {
-      if (await this.#isLeased()) throw new Error(LEASE_NOT_FOUND);
-      control.end(new LeaseLostError("the lease of the job has ended, so its transaction was rolled back"));
-      throw control.ending.reason;
-    }
-    if (code !== OTHER_TRANSACTION && !(await this.#isCommitted())) throw error;
-    this.outcome = this.#mayHaveSentCommit ? "unconfirmed" : "committed early";
-    if (this.outcome === "committed early") throw new Error(COMMITTED_EARLY.error, { cause: error });
-    this.logger.info(`job ${this.context.id} is committed, although the answer was lost: ${summary(error)}`);
-  }
-
-  /** Asks with a renewal for a second, which changes no lease that lasts longer. */
-  async #isLeased(): Promise<boolean> {
-    const { leaseId, partitionId, offset } = this.held.message;
-    const { rows } = await this.connection.fetch(RENEW, [[leaseId], 1], BRIEF_LOCK_TIMEOUT).catch(() => ({ rows: [] }));
-    return rows.some(([, id, first, last]) => id === partitionId && Number(first) <= offset && offset <= Number(last));
-  }
-
-  /** If the worker cannot tell, it reports a failed attempt, which the broker refuses for a completed job. */
-  async #isCommitted(): Promise<boolean> {
-    if (this.#transaction === undefined) return false;
-    const names = [this.#transaction, this.#server];
-    const end = now() + COMMIT_WAIT_TIME;
-    do {
-      const answer = await this.#fetchStatus(names).catch(() => undefined);
-      const status = answer?.rows[0]?.[0];
-      const mayChange = !answer || (status === "in progress" && this.#mayHaveSentCommit);
-      if (!mayChange) return status === "committed";
-    } while (now() < end && (await sleep(POLL_PAUSE, this.context.signal)));
-    return false;
-  }
-
-  /** Only this can show an early commit, so it waits for the end of an outage while the lease lasts. */
-  async #fetchStatus(names: string[]): ReturnType<Connection["fetch"]> {
-    while (true) {
-      try {
-        return await this.connection.fetch(TRANSACTION_STATUS, names);
-      } catch (error) {
-        const { reason } = this.held.control.ending;
-        const isInterrupted = reason && reason.name !== "TimeoutError";
-        if (isLasting(error) || this.#mayHaveSentCommit || isInterrupted || now() >= this.held.expiresAt) throw error;
-      }
-      await pause(OUTAGE_PAUSE * 1000, undefined, { ref: false });
     }
   }
 }

@@ -8,7 +8,7 @@ import type { Logger } from "../common/log.js";
 import { after, now } from "../common/waiting.js";
 import { type Connection, isLasting } from "../worker/connection/connection.js";
 import { summary } from "../worker/settlement.js";
-import { END_SILENT_SESSION, SESSION_STATE } from "../worker/statements.js";
+import { END_SILENT_SESSION, SESSION_STATE } from "./statements.js";
 
 /** All times are seconds. */
 const CHECK_INTERVAL = 2;

@@ -1,21 +1,18 @@
 // Stores, cancels and finds jobs on a connection of the library's user.
 
-import type { Duration, WithKey } from "../common/input.js";
-import { isObject, isUuid, keyText, knownOptions, oneOf, optional, seconds, text, time } from "../common/input.js";
+import { type Duration, isObject, isUuid, knownOptions, oneOf, optional, seconds, text, time } from "../common/input.js";
 import { shared } from "../common/shared.js";
 import { type Database, fetchJson, fetchText, type Query, queryOf } from "../drivers/database.js";
 import { isPlainPool } from "../drivers/pg-pool.js";
 import { callBeforeEnqueue, hooks, type Sending, sendings } from "../hooks.js";
 import { encode } from "../values/encode.js";
-import type { CancelledFlow, FlowRow, FlowSettings, MemberRow } from "./flow-state.js";
-import { pushGathered } from "./gather.js";
-import { pushItems } from "./push.js";
-import { READ_RESULT, type ResultRow } from "./result.js";
-import { prepareIntegers } from "./result-integers.js";
-import { DEFAULT_PARTITION, isTransactionId, keyPerJob, timerKey, warnOfOtherType } from "./unique.js";
+import { DEFAULT_PARTITION, keyText, type WithKey } from "../values/keys.js";
+import { pushGathered, pushItems } from "./gather.js";
+import type { CancelledFlow, FlowRow, FlowSettings, JobState, MemberRow, ResultRow } from "./result.js";
+import { prepareIntegers, READ_RESULT } from "./result.js";
+import { isTransactionId, keyPerJob, timerKey, warnOfOtherType } from "./unique.js";
 
 export type Priority = "urgent" | "normal" | "low";
-export type JobState = "scheduled" | "waiting" | "running" | "done" | "dead" | "unknown";
 export type Cancelled = "cancelled" | "running" | "done" | "unknown";
 
 export interface EnqueueOptions {

@@ -2,8 +2,7 @@
 
 import type { Database } from "../drivers/database.js";
 import { type EnqueueOptions, flowId, storeOf } from "./enqueue.js";
-import type { CancelledFlow, FlowState } from "./flow-state.js";
-import { dateOf, type JobResult, resultOf } from "./result.js";
+import { type CancelledFlow, dateOf, type FlowState, type JobResult, resultOf } from "./result.js";
 
 /** Those of `enqueue` apply to the last job. `flow` makes it a member of another flow. */
 export interface FlowOptions

@@ -1,11 +1,23 @@
-// Lets concurrent enqueues on a pool share a statement, and so a round trip and a commit.
+// Sends the items of `queen.push_items`. Concurrent enqueues on a pool share a statement, and so a round trip and a commit.
 //
 // The first call asks the pool for a connection, as it would alone. Others join it until its statement is sent. Only
 // calls for one partition gather, because they need the same locks and the same shard of a router.
 
 import { isObject } from "../common/input.js";
+import { fetchText, type Query } from "../drivers/database.js";
 import { isPlainClient, type Pool, type PoolClient, type Request } from "../drivers/pg-pool.js";
-import { pushItems } from "./push.js";
+
+/** All ids come in one row, because each row costs a driver time. */
+const PUSH = "SELECT coalesce(string_agg(message_id::text, ' '), '') AS result FROM queen.push_items($1::text)";
+
+/** A user's connection plans each statement anew, so an aggregate adds a fifth to the cost of one item. */
+const PUSH_ONE = "SELECT message_id::text AS result FROM queen.push_items($1::text)";
+
+/** Takes the JSON of each item, and returns their ids in the same order. */
+export async function pushItems(query: Query, items: readonly string[]): Promise<string[]> {
+  const ids = await fetchText(query, items.length === 1 ? PUSH_ONE : PUSH, [`[${items.join()}]`]);
+  return ids === "" ? [] : ids.split(" ");
+}
 
 const MAX_ITEMS = 100;
 const MAX_CHARACTERS = 256 * 1024;

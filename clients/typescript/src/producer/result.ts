@@ -1,7 +1,11 @@
-// Reads the result and the progress of a job, and waits for them.
+// What the database tells about a job or a flow: its state, result and progress.
 
+import { escaping, STDERR, Warnings } from "../common/log.js";
 import { shareClass } from "../common/shared.js";
+import { fetchText, type Query } from "../drivers/database.js";
+import { bigIntegersOf, JsonReader } from "../values/decode.js";
 
+export type JobState = "scheduled" | "waiting" | "running" | "done" | "dead" | "unknown";
 export type ResultState = "scheduled" | "waiting" | "running" | "ended" | "unknown";
 
 /** `settled` means that queen does not know how the job has ended. */
@@ -108,4 +112,63 @@ export async function untilEnded(
     const pause = Math.min(Math.max(waited / 10, MIN_POLL_PAUSE_MS), MAX_POLL_PAUSE_MS, left);
     await new Promise((resolve) => setTimeout(resolve, pause));
   }
+}
+
+/** A refused call would abort the caller's transaction. */
+const MAY_READ_DEFAULTS = `SELECT
+  (has_function_privilege(to_regprocedure('queen.defaults(text)'), 'EXECUTE') IS TRUE)::text AS result`;
+
+const AS_STRINGS = "SELECT coalesce(queen.defaults() #>> '{worker,bigIntegersAsStrings}', 'false') AS result";
+
+const warnings = new Warnings(escaping(STDERR));
+
+/** Applies the rule for large integers. It asks for the database's defaults only when it meets such an integer. */
+export async function prepareIntegers(query: Query, rows: ResultRow[]): Promise<void> {
+  const texts = rows.flatMap(({ valueJson = "", progressJson = "" }) => [valueJson, progressJson]);
+  if (texts.every((json) => bigIntegersOf(json).next().done)) return;
+  const isTrue = async (statement: string) => (await fetchText(query, statement, [])) === "true";
+  const bigIntegersAsStrings = (await isTrue(MAY_READ_DEFAULTS)) && (await isTrue(AS_STRINGS));
+  const reader = new JsonReader({ bigIntegersAsStrings }, warnings);
+  for (const row of rows) {
+    row.valueJson &&= reader.prepare(row.valueJson, "result");
+    row.progressJson &&= reader.prepare(row.progressJson, "progress");
+  }
+}
+
+/** How many members a flow has, and how many of them have each outcome. */
+export type FlowCounts = Record<"total" | JobOutcome, number>;
+
+export interface FlowState {
+  /** A flow is `finished` when its last job is enqueued, and `cancelled` if that job was cancelled before. */
+  state: "open" | "sealed" | "finished" | "cancelled";
+  name?: string;
+  /** The queue of the last job. */
+  queue: string;
+  /** The flow of which the last job is a member. */
+  parentId?: string;
+  unfinished: number;
+  counts: FlowCounts;
+  createdAt: Date | undefined;
+  sealedAt: Date | undefined;
+  endedAt: Date | undefined;
+}
+
+type Times = "createdAt" | "sealedAt" | "endedAt";
+
+export type FlowRow = Omit<FlowState, Times> & Partial<Record<Times, string>>;
+
+export type MemberRow = ResultRow & { id: string; queue: string };
+
+/** What `cancelFlow` has done. */
+export interface CancelledFlow {
+  cancelled: number;
+  /** The jobs that go on, by the reasons of `queen.cancel_flow`, such as `ordered`. */
+  left: Record<string, number>;
+}
+
+export interface FlowSettings {
+  name: string;
+  group: string | undefined;
+  keepsMembers: boolean;
+  stopsOnFailure: boolean;
 }

@@ -4,8 +4,7 @@ import { isStorable } from "../common/input.js";
 import { escaping, STDERR } from "../common/log.js";
 import { sha256 } from "../common/sha256.js";
 import { shared } from "../common/shared.js";
-
-export const DEFAULT_PARTITION = "Default";
+import { DEFAULT_PARTITION } from "../values/keys.js";
 
 const MAX_TIMER_KEY_BYTES = 512;
 const MAX_TRANSACTION_ID_BYTES = 65_535;

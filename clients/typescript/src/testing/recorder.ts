@@ -2,9 +2,8 @@
 
 import { randomUUID } from "node:crypto";
 import type { AnyJob } from "../job.js";
-import type { Batch, Cancelled, EnqueueOptions, JobState, PushArguments, Store } from "../producer/enqueue.js";
-import type { CancelledFlow, FlowRow, FlowSettings, MemberRow } from "../producer/flow-state.js";
-import type { ResultRow } from "../producer/result.js";
+import type { Batch, Cancelled, EnqueueOptions, PushArguments, Store } from "../producer/enqueue.js";
+import type { CancelledFlow, FlowRow, FlowSettings, JobState, MemberRow, ResultRow } from "../producer/result.js";
 import { warnOfOtherType } from "../producer/unique.js";
 
 export interface Entry {

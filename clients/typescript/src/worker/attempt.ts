@@ -4,7 +4,6 @@ import { AsyncResource } from "node:async_hooks";
 import { isObject } from "../common/input.js";
 import type { Warnings } from "../common/log.js";
 import { now, within } from "../common/waiting.js";
-import { Attempt } from "../context.js";
 import { JobError } from "../errors.js";
 import type { Call, Outages } from "../events/outages.js";
 import { type AfterAttempt, callAround, hooks } from "../hooks.js";
@@ -13,6 +12,7 @@ import type { FirstTimes } from "../once/first-time.js";
 import { OnceRun } from "../once/run.js";
 import { returnedOf } from "../values/returned.js";
 import { PayloadError, type Schema, validateAtOnce } from "../values/schema.js";
+import { Attempt } from "./attempt-context.js";
 import type { Connection } from "./connection/connection.js";
 import { retryOf, timeoutOf } from "./defaults.js";
 import type { Held } from "./leases.js";
@@ -35,7 +35,7 @@ import {
   tracebackOf,
   unreadable,
 } from "./settlement.js";
-import type { Mismatches } from "./unknown-jobs.js";
+import type { UnknownJobs } from "./unknown-jobs.js";
 
 /** The seconds that a function has to end after its `signal` has aborted. */
 export const CLEANUP_TIME = 2;
@@ -45,6 +45,15 @@ const DEFERRALS_BEFORE_WARNING = 20;
 
 class Timeout extends JobError {
   override name = "TimeoutError";
+}
+
+/** What all attempts of a worker share. */
+export interface WorkerParts {
+  readonly connection: Connection;
+  readonly unknownJobs: UnknownJobs;
+  readonly outages: Outages;
+  readonly warnings: Warnings;
+  readonly firstTimes: FirstTimes;
 }
 
 export class Run {
@@ -64,12 +73,9 @@ export class Run {
   constructor(
     readonly held: Held,
     private readonly settings: Settings,
-    private readonly mismatches: Mismatches,
-    private readonly outages: Outages,
-    private readonly warnings: Warnings,
-    firstTimes: FirstTimes,
-    connection: Connection,
+    private readonly parts: WorkerParts,
   ) {
+    const { connection, firstTimes } = parts;
     const { envelope, message, control } = held;
     this.#job = envelope && (settings.jobs.get(envelope.name) ?? (message.event && settings.jobs.get(ALL_TYPES)));
     control.keepsResult = this.#job?.keepResult ?? false;
@@ -95,7 +101,7 @@ export class Run {
       return this.#withoutCall(isBatch(message) ? splitBatch(problem) : unreadable(problem));
     }
     if (!envelope) return this.#withoutCall(MALFORMED);
-    if (!job) return this.#withoutCall(await this.mismatches.ofUnknownType(envelope, message));
+    if (!job) return this.#withoutCall(await this.parts.unknownJobs.ofUnknownType(envelope, message));
     // The function may fail to enqueue another payload, which says nothing about its own.
     let isDecoded = false;
     try {
@@ -103,18 +109,18 @@ export class Run {
       const input = decoding ? await this.#limit(job, decoding) : envelope.payload;
       isDecoded = true;
       const value = await (hooks.around.length === 0 ? this.#call(job, input) : this.#callWithinHooks(job, input));
-      if (this.#once?.outcome === "committed early") return this.#endCommittedEarly(new Error(COMMITTED_EARLY.error));
+      if (this.#once?.outcome.state === "committed early") return this.#endCommittedEarly(new Error(COMMITTED_EARLY.error));
       // The function may have returned early because of its signal.
       return control.ending.reason && !control.isCompleted ? this.#end(GIVEN_BACK) : this.#succeed(job, value);
     } catch (error) {
-      if (this.#once && (await this.#once.hasCommittedEarly())) return this.#endCommittedEarly(error);
-      if (this.#once?.outcome) {
+      if (this.#once && (await this.#once.outcome.hasCommittedEarly())) return this.#endCommittedEarly(error);
+      if (this.#once?.outcome.state) {
         this.settings.logger.warn(`job ${this.#context.id} is committed, and so done despite ${summary(error)}`);
         return this.#succeed(job, undefined);
       }
       if (isInterruption(error, this.held)) return this.#end(GIVEN_BACK, error);
       if (!isDecoded && error instanceof PayloadError) {
-        return this.#withoutCall(await this.mismatches.ofUnfitPayload(error.message, message), error);
+        return this.#withoutCall(await this.parts.unknownJobs.ofUnfitPayload(error.message, message), error);
       }
       const alone = afterError(error, envelope.attempt, retryOf(job, this.settings.defaults));
       const settlement = alone.status === "failed" ? this.#afterFailure(job, alone, error) : alone;
@@ -135,7 +141,8 @@ export class Run {
   }
 
   #noteCall({ handler }: AnyJob, outcome: Call["outcome"]): number | undefined {
-    return this.outages.note(handler, { outcome, attempt: this.#context.attempt, isBatch: isBatch(this.held.message) });
+    const { attempt } = this.#context;
+    return this.parts.outages.note(handler, { outcome, attempt, isBatch: isBatch(this.held.message) });
   }
 
   /** `alone` is what a single event gets. */
@@ -149,7 +156,7 @@ export class Run {
   #warnOfDeferredBatch(): void {
     const { message } = this.held;
     if (!isBatch(message) || message.deferrals < DEFERRALS_BEFORE_WARNING) return;
-    this.warnings.once(
+    this.parts.warnings.once(
       `a batch of the group \`${this.settings.group}\` in \`${message.queue}\` keeps being deferred, and all its events ` +
         "wait. If one event is the cause, throw another error while the batch has several events: that splits it",
     );
@@ -162,7 +169,7 @@ export class Run {
     if (returned && "jobResultError" in returned) {
       this.settings.logger.warn(`job ${this.#context.id} has no result: ${returned.jobResultError}`);
     }
-    if (this.#once?.outcome === "committed") return this.#end(COMMITTED);
+    if (this.#once?.outcome.state === "committed") return this.#end(COMMITTED);
     if (control.isCompleted) return this.#verifyCompletion(job);
     return this.#end(returned ? { ...DONE, returned } : DONE);
   }
@@ -198,7 +205,7 @@ export class Run {
     // An event has members for other services.
     const members = isObject(payload) && !this.settings.events ? Object.keys(payload) : [];
     const output = await validateAtOnce(name, schema, payload);
-    this.mismatches.warnOfDropped(name, members, output);
+    this.parts.unknownJobs.warnOfDropped(name, members, output);
     return output;
   }
 

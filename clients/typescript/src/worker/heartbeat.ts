@@ -5,7 +5,7 @@ import { shared } from "../common/shared.js";
 import { now, sleep } from "../common/waiting.js";
 import { explain } from "./connection/advice.js";
 import type { Connection } from "./connection/connection.js";
-import type { Loop } from "./main-loop.js";
+import type { MainLoop } from "./main-loop.js";
 import type { Settings } from "./settings.js";
 import { REPORT } from "./statements.js";
 
@@ -21,20 +21,20 @@ export function newWorkerName(): string {
 }
 
 /** Reports until the worker has ended, and then once more. */
-export async function reportPresence(
+export async function sendHeartbeats(
   connection: Connection,
   { group, queues, concurrency, jobs, events, logger }: Settings,
   name: string,
-  loop: Loop,
+  loop: MainLoop,
   ended: AbortSignal,
 ): Promise<void> {
   const constant = { library: `typescript ${VERSION}`, concurrency, jobTypes: [...jobs.keys()], subscriber: events };
   let hasWarned = false;
   const report = async (more: { stopped?: true }) => {
-    const details = { ...constant, leases: loop.leases.ids(), stuck: loop.stuckPlaces(), ...more };
+    const details = { ...constant, leases: loop.leases.ids(), stuck: loop.slots.countStuck(), ...more };
     try {
       await connection.fetch(REPORT, [name, group, queues, JSON.stringify(details)]);
-      loop.reportedAt = now();
+      loop.slots.reportedAt = now();
       if (!ended.aborted) await loop.blockedKeys.logChanges(connection);
     } catch (error) {
       if (!hasWarned && !ended.aborted) logger.warn(`cannot report this worker to the console: ${explain(error)}`);

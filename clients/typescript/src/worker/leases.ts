@@ -2,8 +2,8 @@
 
 import type { Logger } from "../common/log.js";
 import { Bell, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
-import type { Control } from "../context.js";
 import { LeaseLostError } from "../errors.js";
+import type { Control } from "./attempt-context.js";
 import { explain, missingGrant } from "./connection/advice.js";
 import { type Connection, isLocked, isShardLost } from "./connection/connection.js";
 import { byQueue, type Envelope, type Message } from "./message.js";

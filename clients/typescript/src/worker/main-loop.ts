@@ -2,30 +2,26 @@
 // unless the worker has lost its lease.
 
 import { Warnings } from "../common/log.js";
-import { aborted, after, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
-import { Control } from "../context.js";
+import { aborted, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
 import { BlockedKeys } from "../events/blocked-keys.js";
-import { Outages } from "../events/outages.js";
-import { Pace } from "../events/pace.js";
-import { EventPops } from "../events/pops.js";
-import { FirstTimes } from "../once/first-time.js";
-import { onceHandlers } from "../once/handler.js";
-import { JsonReader } from "../values/json-reader.js";
-import { CLEANUP_TIME, Run } from "./attempt.js";
+import { EventPops, Pace } from "../events/pops.js";
+import { JsonReader } from "../values/decode.js";
+import { CLEANUP_TIME } from "./attempt.js";
+import { Control } from "./attempt-context.js";
 import { explain, missingGrant } from "./connection/advice.js";
 import { Connection, isLasting, sqlState } from "./connection/connection.js";
 import type { Servers } from "./connection/servers.js";
 import { type Held, Leases } from "./leases.js";
-import { countByLease, mayBeReplay, type Message, readEvent, readJob } from "./message.js";
-import type { Health } from "./probe.js";
-import { Turns } from "./queue-order.js";
+import { countByLease, mayBeReplay, type Message, messageOf, readEvent, readJob } from "./message.js";
+import type { Probe } from "./probe.js";
+import { QueueOrder } from "./queue-order.js";
 import { findOriginals } from "./replays.js";
 import { graceOf, type Settings } from "./settings.js";
-import { GIVEN_BACK, summary } from "./settlement.js";
+import { GIVEN_BACK } from "./settlement.js";
 import { Settler } from "./settler.js";
 import type { Declared } from "./setup.js";
-import { HAS_WORK, messageOf, TAKE, WAIT } from "./statements.js";
-import { Mismatches } from "./unknown-jobs.js";
+import { Slots } from "./slots.js";
+import { HAS_WORK, TAKE, WAIT } from "./statements.js";
 
 /** The seconds of one wait for messages. An idle worker notices a dead connection only after that. */
 const WAIT_TIME = 5;
@@ -39,47 +35,23 @@ const IDLE_POP_INTERVAL = 300;
 /** The seconds in which a stopping worker tries to settle its jobs after `grace`. */
 const SETTLE_TIME = 6;
 
-/** The worker takes no jobs while this many times its concurrency are not settled: they would run again after a crash. */
-const MAX_UNSETTLED = 16;
-
-/**
- * A job that was lost with its worker more than `SUSPECT_LOSSES` times may kill this process, too. The worker then takes
- * no other jobs for `SUSPECT_TIME` seconds, or until the job is settled. Otherwise the same jobs would be lost with it
- * again and again, and become dead letters like it.
- */
-const SUSPECT_LOSSES = 2;
-const SUSPECT_TIME = 5;
-
 const QUERY_CANCELED = "57014";
 
-export class Loop {
+export class MainLoop {
   readonly leases: Leases;
   readonly blockedKeys: BlockedKeys;
-  /** The jobs that take a place. A function does until it returns, even without a lease. */
-  readonly running = new Set<Run>();
-  /** When the database last answered a report of the worker. */
-  reportedAt = -Infinity;
+  readonly slots: Slots;
   readonly #taking: Connection;
   readonly #settler: Settler;
   readonly #pace: Pace;
   readonly #eventPops: EventPops;
-  readonly #turns: Turns;
-  readonly #mismatches: Mismatches;
-  readonly #firstTimes: FirstTimes;
-  readonly #outages = new Outages();
-  readonly #warnings: Warnings;
+  readonly #queueOrder: QueueOrder;
   readonly #reader: JsonReader;
   private readonly stop: AbortSignal;
   /** The queues whose last pop has failed, and when to ask them again. */
   readonly #paused = new Map<string, number>();
-  /**
-   * Whether each message gets a lease of its own in all queues. This is needed once a function has completed its
-   * job, because the transaction of such a function makes the other messages of its lease wait.
-   */
-  #hasOwnLeases: boolean;
   #isReady = false;
   #isWaiting = false;
-  #suspect: string | undefined;
 
   constructor(
     private readonly settings: Settings,
@@ -88,7 +60,7 @@ export class Loop {
     name: string,
     private readonly stopper: AbortController,
     /** Is started after the first pop that succeeds, before its jobs start. */
-    private readonly health: Health,
+    private readonly probe: Probe,
   ) {
     this.stop = stopper.signal;
     const settling = new Connection(servers, settings.lease, { renewsLeases: true });
@@ -101,24 +73,9 @@ export class Loop {
     this.#pace = new Pace(settings.defaults.gatherEvents ?? false);
     this.#eventPops = new EventPops(this.#taking, this.leases, this.#settler, this.#pace);
     if (settings.events) this.#settler.offerToPop = (held, settlement) => this.#eventPops.offer(held, settlement);
-    this.#turns = new Turns(settings.queues, settings.rankedQueues, settings.concurrency);
-    this.#mismatches = new Mismatches(settling, settings, name);
-    this.#firstTimes = new FirstTimes(settings.group, settings.logger);
-    this.#warnings = new Warnings(settings.logger);
+    this.#queueOrder = new QueueOrder(settings.queues, settings.rankedQueues, settings.concurrency);
     this.#reader = new JsonReader(settings.defaults, new Warnings(settings.logger));
-    this.#hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
-  }
-
-  /** Counts the functions that go on without their lease. One that exceeds its timeout loses its place. */
-  stuckPlaces(lostBefore = now()): number {
-    const isStuck = ({ held: { cancelledAt = Infinity, lostAt = Infinity } }: Run) =>
-      cancelledAt + CLEANUP_TIME <= now() || lostAt + CLEANUP_TIME <= lostBefore;
-    return [...this.running].filter(isStuck).length;
-  }
-
-  /** The probe must not restart all workers while an outage lasts. */
-  stuckPlacesForProbe(): number {
-    return this.stuckPlaces(this.settings.defaults.lostLeasesFailProbe ? this.reportedAt : -Infinity);
+    this.slots = new Slots(settings, declared, this.leases, this.#settler, name);
   }
 
   /** Runs jobs until the worker has stopped. */
@@ -126,7 +83,7 @@ export class Loop {
     const closing = new AbortController();
     const { signal: closed } = closing;
     const taker = this.#takeJobs();
-    const keepers = [
+    const background = [
       this.#settler.run(closed),
       this.leases.renew(closed),
       this.leases.watchClock(closed),
@@ -136,7 +93,7 @@ export class Loop {
     await this.#end(taker);
     closing.abort();
     await Promise.all([this.#taking.close(), this.leases.connection.close()]);
-    await Promise.all([taker, ...keepers]);
+    await Promise.all([taker, ...background]);
   }
 
   /** Waits for the running jobs, gives back those that do not end in time, and settles all. */
@@ -150,18 +107,18 @@ export class Loop {
       changed.ring();
     });
     changed.ring();
-    for (const one of this.running) one.held.control.stopping.abort(reason);
+    for (const one of this.slots.running) one.held.control.stopping.abort(reason);
     await this.#stopTaking();
-    await changed.until(() => this.running.size === 0, graceEndsAt - now());
-    for (const one of this.running) one.held.control.end(reason);
-    await changed.until(() => this.running.size === 0, CLEANUP_TIME);
-    for (const one of this.running) {
+    await changed.until(() => this.slots.running.size === 0, graceEndsAt - now());
+    for (const one of this.slots.running) one.held.control.end(reason);
+    await changed.until(() => this.slots.running.size === 0, CLEANUP_TIME);
+    for (const one of this.slots.running) {
       one.abandon();
       // The broker would wait for the transaction in which the function has completed its job.
       if (one.held.control.isCompleted) this.leases.remove(one.held);
       else this.#settler.add(one.held, GIVEN_BACK);
     }
-    const goingOn = [...this.running].filter((one) => !one.held.control.isCompleted).length;
+    const goingOn = [...this.slots.running].filter((one) => !one.held.control.isCompleted).length;
     if (goingOn > 0) {
       this.settings.logger.warn(`${goingOn} functions go on although their jobs are given back; end the process now`);
     }
@@ -188,21 +145,21 @@ export class Loop {
 
   async #takeJobs(): Promise<void> {
     while (!this.stop.aborted) {
-      let places = this.#freePlaces();
-      if (places <= 0) {
-        // With places free, only a settlement can make room.
-        if (this.running.size < this.settings.concurrency) this.#eventPops.release();
+      let free = this.slots.countFree();
+      if (free <= 0) {
+        // With slots free, only a settlement can make room.
+        if (this.slots.running.size < this.settings.concurrency) this.#eventPops.release();
         await this.leases.changed.wait();
         continue;
       }
       const wasIdle = this.#isIdle();
-      for (const queue of this.#turns.order()) {
+      for (const queue of this.#queueOrder.order()) {
         if ((this.#paused.get(queue) ?? 0) > now()) continue;
-        places = Math.min(places - (await this.#take(queue, places)), this.#freePlaces());
-        if (places <= 0 || this.stop.aborted) break;
+        free = Math.min(free - (await this.#take(queue, free)), this.slots.countFree());
+        if (free <= 0 || this.stop.aborted) break;
       }
       if (this.settings.untilEmpty && wasIdle && this.#isIdle() && !this.stop.aborted) await this.#stopIfEmpty();
-      if (places > 0 && !this.stop.aborted) await this.#pauseOrWait();
+      if (free > 0 && !this.stop.aborted) await this.#pauseOrWait();
       // Jobs that end at once make room for one large pop, instead of a small and a large one.
       else await new Promise(setImmediate);
     }
@@ -216,7 +173,7 @@ export class Loop {
 
   /** Returns whether the worker holds no job, and no pop has failed. */
   #isIdle(): boolean {
-    return this.running.size === 0 && this.leases.held.size === 0 && this.#paused.size === 0;
+    return this.slots.running.size === 0 && this.leases.held.size === 0 && this.#paused.size === 0;
   }
 
   async #stopIfEmpty(): Promise<void> {
@@ -232,35 +189,26 @@ export class Loop {
     }
   }
 
-  #freePlaces(): number {
-    const { held } = this.leases;
-    const { concurrency } = this.settings;
-    // Jobs that wait for a shard or a lock may use up the usual limit.
-    const limit = MAX_UNSETTLED * concurrency * (this.#settler.isDivided ? 2 : 1);
-    if ((this.#suspect && held.has(this.#suspect)) || held.size >= limit) return 0;
-    return concurrency - this.running.size;
-  }
-
   /** Starts at most this many jobs of a queue, and returns their number. */
-  async #take(queue: string, places: number): Promise<number> {
+  async #take(queue: string, free: number): Promise<number> {
     const { group, lease, queues, events, logger } = this.settings;
-    const wishes = this.declared.refusals.has(queue) ? null : this.declared.wishes;
-    const values = [queue, group, lease, places, ...(events ? [] : [String(this.#hasOwnLeases)]), wishes];
-    const popping = events ? this.#eventPops.pop(values, places) : this.#taking.fetch(TAKE, values);
+    const queueOptions = this.declared.refusals.has(queue) ? null : this.declared.queueOptions;
+    const values = [queue, group, lease, free, ...(events ? [] : [String(this.slots.hasOwnLeases)]), queueOptions];
+    const popping = events ? this.#eventPops.pop(values, free) : this.#taking.fetch(TAKE, values);
     const answer = await popping.catch((error) => {
       if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${explain(error)}`);
       const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
       for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);
-      if (missingGrant(error)) this.health.forbid(queue);
+      if (missingGrant(error)) this.probe.forbid(queue);
       return undefined;
     });
-    if (answer) this.health.allow(queue);
+    if (answer) this.probe.allow(queue);
     if (answer && !this.#isReady) {
       this.#isReady = true;
-      this.health.start(() => this.stuckPlacesForProbe());
+      this.probe.start(() => this.slots.countStuckForProbe());
     }
     const { rows, sentAt } = answer ?? { rows: [], sentAt: 0 };
-    this.#turns.record(queue, places, rows.length);
+    this.#queueOrder.record(queue, free, rows.length);
     const messages = rows.map((row) => messageOf(queue, row, this.#reader));
     if (events) this.#pace.noteTaken(messages);
     const sizes = countByLease(messages);
@@ -268,7 +216,7 @@ export class Loop {
     for (const message of messages) {
       const held = this.#hold(message, sentAt + lease, sizes.get(message.leaseId) ?? 0);
       if (this.stop.aborted || (!areIdentified && mayBeReplay(message))) this.#settler.add(held, GIVEN_BACK);
-      else this.#start(held);
+      else this.slots.start(held);
     }
     return rows.length;
   }
@@ -300,7 +248,7 @@ export class Loop {
     try {
       while (!this.stop.aborted) {
         const [result] = await this.#taking.callWaiting(WAIT, [queues, group, Math.ceil(limit * 1000)], limit);
-        const mustPop = untilEmpty || this.#paused.size > 0 || this.health.forbidden.size > 0;
+        const mustPop = untilEmpty || this.#paused.size > 0 || this.probe.forbidden.size > 0;
         if (result?.[0] !== "{}" || mustPop || now() >= begun + IDLE_POP_INTERVAL) break;
       }
     } catch (error) {
@@ -315,7 +263,7 @@ export class Loop {
   }
 
   #hold(message: Message, expiresAt: number, leaseSize: number): Held {
-    const control = new Control(this.#useOwnLeases);
+    const control = new Control(this.slots.useOwnLeases);
     const envelope = message.event ? readEvent(message, message.event, this.#reader) : readJob(message, this.#reader);
     const held: Held = {
       message,
@@ -328,45 +276,5 @@ export class Loop {
     };
     this.leases.add(held);
     return held;
-  }
-
-  #start(held: Held): void {
-    const { message } = held;
-    if (message.deliveries > message.failures + SUSPECT_LOSSES) {
-      this.#suspect = message.id;
-      after(SUSPECT_TIME, () => {
-        if (this.#suspect === message.id) this.#suspect = undefined;
-        this.leases.changed.ring();
-      }).unref();
-    }
-    const { settings, leases } = this;
-    const run = new Run(held, settings, this.#mismatches, this.#outages, this.#warnings, this.#firstTimes, leases.connection);
-    this.running.add(run);
-    void this.#runJob(run);
-  }
-
-  readonly #useOwnLeases = (): void => {
-    this.#hasOwnLeases = true;
-  };
-
-  async #runJob(run: Run): Promise<void> {
-    const { held } = run;
-    try {
-      const settlement = await run.perform();
-      // The broker accepts progress only while the job is leased.
-      if (run.progress) await run.progress.finish();
-      // In an ordered partition, a deferral would count towards `maxDeliveries`.
-      const isDeferred = settlement.status === "retry" && settlement.delay !== undefined && !settlement.ifUndone;
-      const isReleased = isDeferred && this.declared.orderedQueues.has(held.message.queue);
-      if (!this.leases.has(held)) held.onRemoved?.();
-      this.#settler.add(held, isReleased ? { ...settlement, status: "release" } : settlement);
-    } catch (error) {
-      // This counts as a delivery, so the job cannot come back for ever.
-      this.leases.remove(held);
-      this.settings.logger.error(`message ${held.message.id} is delivered again, because of ${summary(error)}`);
-    } finally {
-      this.running.delete(run);
-      this.leases.changed.ring();
-    }
   }
 }

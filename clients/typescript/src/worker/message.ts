@@ -1,7 +1,8 @@
-// Reads a message as a job. docs/guides/jobs.md describes the format.
+// Reads the rows of a pop as jobs or events. docs/guides/jobs.md describes the format.
 
 import { isObject, isUuid } from "../common/input.js";
-import { JsonReader } from "../values/json-reader.js";
+import type { BatchEvent } from "../context.js";
+import { JsonReader } from "../values/decode.js";
 
 /** A row of a pop. */
 export interface Message {
@@ -38,20 +39,39 @@ export interface EventLease {
   events?: { messageId: string; key: string; type: string | null; headers: unknown }[] | null;
 }
 
+export function isMessage(row: string[]): boolean {
+  return row[3] !== null;
+}
+
+export function partitionOf(row: string[]): string {
+  return (row[3] as string).split(" ", 2)[1] as string;
+}
+
+export function messageOf(queue: string, row: string[], reader: JsonReader): Message {
+  const words = (row[3] as string).split(" ");
+  return {
+    queue,
+    transactionId: row[0] as string,
+    body: row[1] as string,
+    headers: row[2] ?? null,
+    id: words[0] as string,
+    partitionId: words[1] as string,
+    leaseId: words[2] as string,
+    offset: Number(words[3]),
+    failures: Number(words[4]),
+    deferrals: Number(words[5]),
+    deliveries: Number(words[6]),
+    storedAtMs: Number(words[7]),
+    poppedAtMs: Number(words[8]),
+    event: row[4] ? (reader.parse(row[4]) as EventLease) : undefined,
+  };
+}
+
+export const DEFAULT_GROUP = "__QUEUE_MODE__";
 export const ALL_TYPES = "*";
 
 export function isBatch({ event }: Message): boolean {
   return event !== undefined && event.others.length > 0;
-}
-
-/** An event of a batch. */
-export interface BatchEvent {
-  readonly id: string;
-  /** The same through retries, replays and repairs. */
-  readonly idempotencyKey: string;
-  readonly key: string;
-  readonly type: string | undefined;
-  readonly headers: Readonly<Record<string, unknown>>;
 }
 
 export interface Envelope {

@@ -7,9 +7,9 @@ import { summary } from "./settlement.js";
 
 const TOUCH_INTERVAL_MS = 1000;
 
-export interface Health {
-  /** Creates the file, and touches it every second, unless all places are stuck. */
-  start(stuckPlaces: () => number): void;
+export interface Probe {
+  /** Creates the file, and touches it every second, unless all worker slots are stuck. */
+  start(stuckSlots: () => number): void;
   /** The queues for which the login lacks a grant. While there is one, the file is gone. */
   readonly forbidden: ReadonlySet<string>;
   forbid(queue: string): void;
@@ -19,7 +19,7 @@ export interface Health {
 }
 
 /** Throws if the file cannot be written. */
-export function prepareHealth({ healthFile, concurrency, logger }: Settings): Health {
+export function prepareProbe({ healthFile, concurrency, logger }: Settings): Probe {
   // The program may change its working directory.
   const file = healthFile === undefined ? undefined : resolve(healthFile);
   try {
@@ -40,8 +40,8 @@ export function prepareHealth({ healthFile, concurrency, logger }: Settings): He
   // That of a killed process must not pass for this one's.
   remove();
   const forbidden = new Set<string>();
-  const check = (stuckPlaces: () => number) => {
-    const isStuck = stuckPlaces() >= concurrency;
+  const check = (stuckSlots: () => number) => {
+    const isStuck = stuckSlots() >= concurrency;
     if (!isStuck && forbidden.size === 0) withFile(touch);
     if (isStuck && !wasStuck) {
       logger.error(
@@ -53,9 +53,9 @@ export function prepareHealth({ healthFile, concurrency, logger }: Settings): He
   };
   let timer: NodeJS.Timeout | undefined;
   return {
-    start(stuckPlaces) {
-      check(stuckPlaces);
-      timer = setInterval(check, TOUCH_INTERVAL_MS, stuckPlaces);
+    start(stuckSlots) {
+      check(stuckSlots);
+      timer = setInterval(check, TOUCH_INTERVAL_MS, stuckSlots);
     },
     forbidden,
     forbid(queue) {

@@ -1,5 +1,5 @@
 /** The order in which a worker asks its queues: ranked ones first, then the one that has started the fewest jobs. */
-export class Turns {
+export class QueueOrder {
   readonly #started: Map<string, number>;
 
   /** `turn` is the number of jobs that another queue may start before an empty one is asked again. */

@@ -12,7 +12,7 @@ const FAILURE_PAUSE = 10;
 /** Reports share the connection. If they waited behind a lock, other workers would take this one for gone. */
 const LOCK_TIMEOUT = "1s";
 
-interface Kept {
+interface Declaration {
   readonly what: string;
   readonly queue: string;
   readonly role: Role;
@@ -23,9 +23,9 @@ interface Kept {
   isSuperseded?: boolean;
 }
 
-export class Keeper {
-  readonly #rates: Kept[];
-  readonly #schedules: Kept[];
+export class SchedulesAndRates {
+  readonly #rates: Declaration[];
+  readonly #schedules: Declaration[];
 
   constructor(
     private readonly connection: Connection,
@@ -57,7 +57,7 @@ export class Keeper {
 
   async run(ended: AbortSignal): Promise<void> {
     const started = [...this.#rates, ...this.#schedules].filter(
-      (kept): kept is Kept & { dueAt: number } => "dueAt" in kept,
+      (kept): kept is Declaration & { dueAt: number } => "dueAt" in kept,
     );
     while (started.length > 0) {
       const next = started.reduce((first, other) => (other.dueAt < first.dueAt ? other : first));
@@ -70,7 +70,7 @@ export class Keeper {
     }
   }
 
-  async #keep(kept: Kept): Promise<void> {
+  async #keep(kept: Declaration): Promise<void> {
     const { logger } = this.settings;
     const values = [this.worker, kept.dueAt === undefined, ...kept.values];
     const { rows } = await this.connection.fetch(kept.sql, values, LOCK_TIMEOUT);

@@ -2,9 +2,10 @@
 
 import { count, type Duration, knownOptions, oneOf, optional, seconds, text, wholeSeconds } from "../common/input.js";
 import { escaping, type Logger, STDERR } from "../common/log.js";
-import { type Context, DEFAULT_GROUP } from "../context.js";
+import type { Context } from "../context.js";
 import { type AnyJob, Job, Schedule } from "../job.js";
 import { ORIGINAL_DEFAULTS } from "./defaults.js";
+import { DEFAULT_GROUP } from "./message.js";
 
 /** A URL, or pairs such as `host=db1,db2 dbname=shop`, or the options of a `pg.Client`, such as `pool.options`. */
 export type ConnectionOptions = string | { connectionString?: string | undefined; host?: string | undefined };
@@ -38,7 +39,7 @@ export interface WorkerOptions {
   untilEmpty?: boolean | undefined;
   /**
    * A file for a probe. It appears once the worker has read one of its queues, even an empty one. The worker then touches
-   * it every second, also without a database, unless all its places are stuck.
+   * it every second, also without a database, unless all its worker slots are stuck.
    */
   healthFile?: string | undefined;
   /** Is called with what a failed attempt has thrown, for example to report it. The worker does not wait for it. */

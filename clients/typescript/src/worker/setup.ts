@@ -5,7 +5,7 @@ import { validate } from "../values/schema.js";
 import { explain, INSUFFICIENT_PRIVILEGE, isNotCallable, missingGrant, throwWithAdvice } from "./connection/advice.js";
 import { type Connection, isShardLost, sqlState, UnavailableError } from "./connection/connection.js";
 import { type Defaults, parseDefaults, retryOf, UNREADABLE_DEFAULTS } from "./defaults.js";
-import type { Keeper } from "./schedules-and-rates.js";
+import type { SchedulesAndRates } from "./schedules-and-rates.js";
 import type { Settings } from "./settings.js";
 import { CONFIGURE, DECLARE, DECLARE_EVENTS, DEFAULTS, JOB_SETUP, SCHEDULE } from "./statements.js";
 
@@ -23,10 +23,10 @@ export interface Declared {
   refusals: ReadonlyMap<string, unknown>;
   orderedQueues: Set<string>;
   /** The settings with which a pop sets a dropped queue up again. */
-  wishes: string;
+  queueOptions: string;
 }
 
-function wishesOf(settings: Settings): object {
+function queueOptionsOf(settings: Settings): object {
   const { ordered, events } = settings;
   const attempts = Math.max(...[...settings.jobs.values()].map((job) => retryOf(job, settings.defaults).attempts));
   return events
@@ -47,7 +47,7 @@ async function readDefaults(connection: Connection): Promise<Defaults> {
 async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
   const { group, ordered, events, logger } = settings;
   settings.defaults = await readDefaults(connection);
-  const wishes = wishesOf(settings);
+  const queueOptions = queueOptionsOf(settings);
   const orderedQueues = new Set(ordered ? settings.queues : []);
   const refusals = new Map<string, unknown>();
   // A role holds for all queues, and each refusal is an error in the server's log.
@@ -57,7 +57,7 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
       refusals.set(queue, missingRole);
       continue;
     }
-    const values = [queue, group, JSON.stringify(wishes)];
+    const values = [queue, group, JSON.stringify(queueOptions)];
     const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, values).catch((error) => {
       if (events || sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;
       refusals.set(queue, error);
@@ -72,7 +72,7 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
     if (mode === "ordered") orderedQueues.add(queue);
     for (const note of notes) logger.warn(note);
   }
-  return { refusals, orderedQueues, wishes: JSON.stringify(wishes) };
+  return { refusals, orderedQueues, queueOptions: JSON.stringify(queueOptions) };
 }
 
 /** Sets up what a starting worker does, but tries only once, and throws if the login may not. */
@@ -95,7 +95,7 @@ export async function declareOnce(connection: Connection, settings: Settings): P
 export async function declareAtStart(
   connection: Connection,
   settings: Settings,
-  keeper: Keeper,
+  schedulesAndRates: SchedulesAndRates,
   stop: AbortSignal,
 ): Promise<Declared | undefined> {
   await checkPayloads(settings);
@@ -113,7 +113,7 @@ export async function declareAtStart(
       // The grant that has ended the wait may have come after the refusals.
       if (hasWaited && declared.refusals.size > 0) [declared, lacking] = await setUp();
       warnOfRefusals(lacking, declared, settings);
-      await keeper.start((queue) => !declared.refusals.has(queue));
+      await schedulesAndRates.start((queue) => !declared.refusals.has(queue));
       return declared;
     } catch (error) {
       const isUnavailable = error instanceof UnavailableError || isShardLost(error);
@@ -138,7 +138,7 @@ async function readSetup(declared: Declared, connection: Connection, settings: S
   const others = new Set(refusals.keys());
   try {
     for (const queue of refusals.keys()) {
-      const { rows } = await connection.fetch(JOB_SETUP, [queue, group, JSON.stringify(wishesOf(settings))]);
+      const { rows } = await connection.fetch(JOB_SETUP, [queue, group, JSON.stringify(queueOptionsOf(settings))]);
       const { mode, isDeclared, rateLimit, ratePeriodSeconds } = JSON.parse(rows[0]?.[0] ?? "");
       const rate = rates.get(queue);
       if (mode === "ordered") orderedQueues.add(queue);

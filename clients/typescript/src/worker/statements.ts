@@ -1,14 +1,10 @@
 // The SQL statements of a worker. None relies on an earlier one, so PgBouncer works in transaction mode.
 
-import type { JsonReader } from "../values/json-reader.js";
-import type { Row } from "./connection/connection.js";
-import type { EventLease, Message } from "./message.js";
-
 /**
  * The server gives up on a lock before the worker gives up on the connection. Otherwise each new connection would wait
  * beside the abandoned ones. The subquery runs before the rest of its statement.
  */
-const LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', $1, true)) IS NOT NULL";
+export const LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', $1, true)) IS NOT NULL";
 
 /** For renewals, and for settlements that have met a lock before. All jobs share their connection. */
 export const BRIEF_LOCK_TIMEOUT = "50ms";
@@ -29,52 +25,8 @@ export const TAKE_EVENTS = `${MESSAGE}, event FROM queen.pop_events($2, $3, $6, 
 export const COMPLETE_AND_TAKE_EVENTS = `SELECT lease_id::text, NULL, NULL, NULL, NULL FROM queen.ack_leases($7::uuid[])
   WHERE messages = 0 AND ${LOCK_TIMEOUT} UNION ALL ${TAKE_EVENTS}`;
 
-export function isMessage(row: Row): boolean {
-  return row[3] !== null;
-}
-
-export function partitionOf(row: Row): string {
-  return (row[3] as string).split(" ", 2)[1] as string;
-}
-
-export function messageOf(queue: string, row: Row, reader: JsonReader): Message {
-  const words = (row[3] as string).split(" ");
-  return {
-    queue,
-    transactionId: row[0] as string,
-    body: row[1] as string,
-    headers: row[2] ?? null,
-    id: words[0] as string,
-    partitionId: words[1] as string,
-    leaseId: words[2] as string,
-    offset: Number(words[3]),
-    failures: Number(words[4]),
-    deferrals: Number(words[5]),
-    deliveries: Number(words[6]),
-    storedAtMs: Number(words[7]),
-    poppedAtMs: Number(words[8]),
-    event: row[4] ? (reader.parse(row[4]) as EventLease) : undefined,
-  };
-}
-
 export const ORIGINALS = `SELECT queen.original_message(id, at)
   FROM unnest($2::uuid[], $3::bigint[]) WITH ORDINALITY AS asked (id, at, n) WHERE ${LOCK_TIMEOUT} ORDER BY n`;
-
-/** It changes with a failover or a crash, after which another transaction can get the same id. */
-export const SERVER = `concat(extract(epoch FROM pg_postmaster_start_time()), ' ',
-  extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()))`;
-
-export const TRANSACTION_STATUS = `SELECT CASE WHEN $3 = ${SERVER} THEN pg_xact_status($2::xid8) END WHERE ${LOCK_TIMEOUT}`;
-
-const SESSION = `FROM pg_stat_activity WHERE backend_xid = $2::xid8::xid AND (${TRANSACTION_STATUS}) = 'in progress'`;
-
-const IS_SILENT = "wait_event_type = 'Client' AND state_change < now() - interval '10 s'";
-
-/** `heard` means that the connection works. A session that is hidden from the worker's login is `busy`. */
-export const SESSION_STATE = `SELECT CASE WHEN query_start > now() - interval '3 s' THEN 'heard'
-  WHEN ${IS_SILENT} THEN 'silent' ELSE 'busy' END ${SESSION}`;
-
-export const END_SILENT_SESSION = `SELECT pg_terminate_backend(pid) ${SESSION} AND ${IS_SILENT}`;
 
 export const SETTLE = `SELECT index FROM queen.ack_batch($2::json, $3) WHERE NOT success AND ${LOCK_TIMEOUT}`;
 
@@ -119,3 +71,21 @@ export const HAS_WORK = `SELECT FROM unnest($2::text[]) queue WHERE queen.has_wo
 export const COUNT_BLOCKED_KEYS = `SELECT queen.count_blocked_keys($2, $3) WHERE ${LOCK_TIMEOUT}`;
 
 export const REPORT = `SELECT queen.report_worker($2, $3, $4::text[], $5::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+/**
+ * The server ends the session a minute after this host has vanished, unless somebody has chosen other values.
+ * A pooler announces another pid than $1.
+ */
+export const SET_KEEPALIVES = `SELECT set_config(name, wanted::text, false)
+  FROM (VALUES ('tcp_keepalives_idle', 30), ('tcp_keepalives_interval', 10), ('tcp_keepalives_count', 3))
+       w (name, wanted)
+ WHERE pg_backend_pid() = $1 AND current_setting(name)::int > wanted
+   AND NOT EXISTS (SELECT FROM pg_settings s WHERE s.name ~ '^tcp_keepalives_' AND s.source <> 'default')`;
+
+/** No keepalive is sent while data is unacknowledged. This timeout overrides their count, so it is their total time. */
+export const SET_USER_TIMEOUT = `SELECT set_config(name, least(2147483647, 1000 * (current_setting('tcp_keepalives_idle')::bigint
+           + current_setting('tcp_keepalives_interval')::bigint * current_setting('tcp_keepalives_count')::bigint
+       ))::text, false)
+  FROM pg_settings
+ WHERE pg_backend_pid() = $1 AND name = 'tcp_user_timeout' AND source = 'default'
+   AND current_setting('tcp_keepalives_idle')::int BETWEEN 1 AND 600`;

@@ -13,7 +13,7 @@ import { REFUSE } from "./statements.js";
 /** Producers choose the names of arguments. */
 const MAX_NAME_LENGTH = 100;
 
-export class Mismatches {
+export class UnknownJobs {
   readonly #warnings: Warnings;
 
   constructor(

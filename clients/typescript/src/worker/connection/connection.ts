@@ -7,8 +7,8 @@ import { connect } from "node:net";
 import pg from "pg";
 import { after, now, within } from "../../common/waiting.js";
 import { ownStatements } from "../../hooks.js";
+import { SET_KEEPALIVES, SET_USER_TIMEOUT } from "../statements.js";
 import { isEncrypted, refusalOfCertificate } from "./encryption.js";
-import { SET_KEEPALIVES, SET_USER_TIMEOUT } from "./server-keepalives.js";
 import type { Servers } from "./servers.js";
 
 /** The time for a statement is a third of the lease, within these limits in seconds. */

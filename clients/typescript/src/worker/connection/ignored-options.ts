@@ -53,16 +53,16 @@ const VARIABLES = {
   PGTARGETSESSIONATTRS: "target_session_attrs",
 };
 
-function isUnobeyed(name: string, value: string | undefined): boolean {
+function isIgnored(name: string, value: string | undefined): boolean {
   if (!value || OBEYED.has(name) || WITHOUT_MEANING.has(name)) return false;
   return !(Object.hasOwn(MET, name) && MET[name]?.includes(value));
 }
 
 /** Returns names only, because a value can be secret. So can a strange name, if a password was not encoded. */
-export function unobeyed(parameters: Parameters): string[] {
-  const options = Object.keys(parameters).filter((name) => isUnobeyed(name, parameters[name]));
+export function ignoredOptions(parameters: Parameters): string[] {
+  const options = Object.keys(parameters).filter((name) => isIgnored(name, parameters[name]));
   const variables = Object.entries(VARIABLES).filter(
-    ([variable, name]) => parameters[name] === undefined && isUnobeyed(name, process.env[variable]),
+    ([variable, name]) => parameters[name] === undefined && isIgnored(name, process.env[variable]),
   );
   return [
     ...options.map((name) => (/^\w+$/.test(name) ? name : "a malformed option")),

@@ -7,7 +7,7 @@ import { isObject } from "../../common/input.js";
 import type { Logger } from "../../common/log.js";
 import type { ConnectionOptions } from "../settings.js";
 import { otherWays, type Parameters, unusedVariables, weaknessOf } from "./encryption.js";
-import { unobeyed } from "./ignored-options.js";
+import { ignoredOptions } from "./ignored-options.js";
 
 const URL_PARTS = /^(postgres(?:ql)?:\/\/(?:[^/?]*@)?)([^/?]*)(.*)$/s;
 const PAIR = /\s*(\w+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)*))\s*/gsy;
@@ -63,8 +63,8 @@ export class Servers {
     return this.#hasOwnTls ? [] : otherWays(server, this.#parameters).map((ssl) => ({ ...server, ssl }));
   }
 
-  warnOfUnobeyedOptions(): void {
-    this.#warn(unobeyed(this.#parameters));
+  warnOfIgnoredOptions(): void {
+    this.#warn(ignoredOptions(this.#parameters));
   }
 
   /** Is called after a login that has needed no other way. */

@@ -1,0 +1,116 @@
+// The worker slots: starts attempts, hands their results to the settler, and counts the free and the stuck slots.
+
+import { Warnings } from "../common/log.js";
+import { after, now } from "../common/waiting.js";
+import { Outages } from "../events/outages.js";
+import { FirstTimes } from "../once/first-time.js";
+import { onceHandlers } from "../once/handler.js";
+import { CLEANUP_TIME, Run, type WorkerParts } from "./attempt.js";
+import type { Held, Leases } from "./leases.js";
+import type { Settings } from "./settings.js";
+import { summary } from "./settlement.js";
+import type { Settler } from "./settler.js";
+import type { Declared } from "./setup.js";
+import { UnknownJobs } from "./unknown-jobs.js";
+
+/** The worker takes no jobs while this many times its concurrency are not settled: they would run again after a crash. */
+const MAX_UNSETTLED = 16;
+
+/**
+ * A job that was lost with its worker more than `SUSPECT_LOSSES` times may kill this process, too. The worker then takes
+ * no other jobs for `SUSPECT_TIME` seconds, or until the job is settled. Otherwise the same jobs would be lost with it
+ * again and again, and become dead letters like it.
+ */
+const SUSPECT_LOSSES = 2;
+const SUSPECT_TIME = 5;
+
+export class Slots {
+  /** The jobs that take a slot. A function does until it returns, even without a lease. */
+  readonly running = new Set<Run>();
+  /** When the database last answered a report of the worker. */
+  reportedAt = -Infinity;
+  /**
+   * Whether each message gets a lease of its own in all queues. This is needed once a function has completed its
+   * job, because the transaction of such a function makes the other messages of its lease wait.
+   */
+  hasOwnLeases: boolean;
+  #suspect: string | undefined;
+  readonly #parts: WorkerParts;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly declared: Declared,
+    private readonly leases: Leases,
+    private readonly settler: Settler,
+    worker: string,
+  ) {
+    this.#parts = {
+      connection: leases.connection,
+      unknownJobs: new UnknownJobs(leases.connection, settings, worker),
+      outages: new Outages(),
+      warnings: new Warnings(settings.logger),
+      firstTimes: new FirstTimes(settings.group, settings.logger),
+    };
+    this.hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
+  }
+
+  /** Counts the functions that go on without their lease. One that exceeds its timeout loses its slot. */
+  countStuck(lostBefore = now()): number {
+    const isStuck = ({ held: { cancelledAt = Infinity, lostAt = Infinity } }: Run) =>
+      cancelledAt + CLEANUP_TIME <= now() || lostAt + CLEANUP_TIME <= lostBefore;
+    return [...this.running].filter(isStuck).length;
+  }
+
+  /** The probe must not restart all workers while an outage lasts. */
+  countStuckForProbe(): number {
+    return this.countStuck(this.settings.defaults.lostLeasesFailProbe ? this.reportedAt : -Infinity);
+  }
+
+  countFree(): number {
+    const { held } = this.leases;
+    const { concurrency } = this.settings;
+    // Jobs that wait for a shard or a lock may use up the usual limit.
+    const limit = MAX_UNSETTLED * concurrency * (this.settler.isDivided ? 2 : 1);
+    if ((this.#suspect && held.has(this.#suspect)) || held.size >= limit) return 0;
+    return concurrency - this.running.size;
+  }
+
+  start(held: Held): void {
+    const { message } = held;
+    if (message.deliveries > message.failures + SUSPECT_LOSSES) {
+      this.#suspect = message.id;
+      after(SUSPECT_TIME, () => {
+        if (this.#suspect === message.id) this.#suspect = undefined;
+        this.leases.changed.ring();
+      }).unref();
+    }
+    const run = new Run(held, this.settings, this.#parts);
+    this.running.add(run);
+    void this.#runJob(run);
+  }
+
+  readonly useOwnLeases = (): void => {
+    this.hasOwnLeases = true;
+  };
+
+  async #runJob(run: Run): Promise<void> {
+    const { held } = run;
+    try {
+      const settlement = await run.perform();
+      // The broker accepts progress only while the job is leased.
+      if (run.progress) await run.progress.finish();
+      // In an ordered partition, a deferral would count towards `maxDeliveries`.
+      const isDeferred = settlement.status === "retry" && settlement.delay !== undefined && !settlement.ifUndone;
+      const isReleased = isDeferred && this.declared.orderedQueues.has(held.message.queue);
+      if (!this.leases.has(held)) held.onRemoved?.();
+      this.settler.add(held, isReleased ? { ...settlement, status: "release" } : settlement);
+    } catch (error) {
+      // This counts as a delivery, so the job cannot come back for ever.
+      this.leases.remove(held);
+      this.settings.logger.error(`message ${held.message.id} is delivered again, because of ${summary(error)}`);
+    } finally {
+      this.running.delete(run);
+      this.leases.changed.ring();
+    }
+  }
+}
