@@ -10,7 +10,8 @@ export type {
   RunningEvent,
   RunningJob,
 } from "./context.js";
-export type { Database, Query } from "./drivers/database.js";
+export type { Database } from "./drivers/database.js";
+export type { Query, Transactional } from "./drivers/driver.js";
 export type { Cancelled, EnqueueOptions, Priority } from "./producer/enqueue.js";
 export { Deferred, Fatal, JobError, LeaseLostError } from "./errors.js";
 export { cancelFlow, type FlowMember, type FlowOptions, flowMembers, flowState, sealFlow } from "./producer/flow.js";
@@ -36,4 +37,4 @@ export { type JobOutcome, type JobResult, NoResultError, type ResultState, WaitT
 export type { RetryOptions } from "./retry.js";
 export type { Key } from "./values/keys.js";
 export { PayloadError, type Schema } from "./values/schema.js";
-export type { Transactional, TransactionOf, TransactionSource } from "./drivers/transactions.js";
+export type { TransactionOf, TransactionSource } from "./drivers/transactions.js";

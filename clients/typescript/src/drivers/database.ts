@@ -1,9 +1,12 @@
 // Runs a statement on a connection of the library's user, without importing the user's driver.
 
 import { isObject, isThenable } from "../common/input.js";
-
-/** Runs a statement with the parameters `$1`, `$2` and so on, and returns its rows as objects. */
-export type Query = (text: string, values: string[]) => PromiseLike<unknown>;
+import type { Driver, Query } from "./driver.js";
+import { drizzle } from "./drizzle.js";
+import { knex } from "./knex.js";
+import { kysely } from "./kysely.js";
+import { pg } from "./pg.js";
+import { postgresJs } from "./postgres-js.js";
 
 /** A client, pool or transaction of `pg`, postgres.js, Drizzle, Kysely or Knex, or a function for any other driver. */
 export type Database =
@@ -14,46 +17,23 @@ export type Database =
   | { raw(text: string): unknown; queryBuilder: unknown }
   | Query;
 
-/** A connection that `once` has taken for a transaction. */
-export interface Session {
-  /** What the handler gets. */
-  readonly tx: unknown;
-  readonly query: Query;
-  /** If present, the transaction is not open yet. Sends BEGIN and a statement, with the values in its text. */
-  readonly beginWith?: Query;
-  /** Sends a statement and COMMIT in the same way. */
-  readonly commitWith?: Query;
-  /** Makes the transaction fail while its handler still runs. */
-  abort(): void;
-  /** Closes a silent connection, so that its pool replaces it. Not all ORMs allow that. */
-  cut(): void;
+/** `pg` comes last, because others have a `query`, too. */
+const DRIVERS = [postgresJs, knex, kysely, drizzle, pg];
+
+/** Returns the answer of the first driver that has one. */
+export function askDrivers<T>(ask: (driver: Driver) => T | false | undefined): T | undefined {
+  for (const driver of DRIVERS) {
+    const answer = ask(driver);
+    if (answer) return answer;
+  }
+  return undefined;
 }
 
-type Methods = Partial<Record<string, (...values: unknown[]) => PromiseLike<unknown>>>;
-
-type KnexRaw = { options(options: { values: string[] }): PromiseLike<unknown> };
-
 export function queryOf(database: Database): Query {
-  const { unsafe, query, execute, selectDistinctOn, executeQuery, raw, queryBuilder } = (database ?? {}) as Methods;
-  // The `sql` of postgres.js is a function, too, and so is Knex.
-  if (typeof unsafe === "function") return (text, values) => unsafe.call(database, text, values);
-  if (typeof raw === "function" && queryBuilder) {
-    // Knex passes these options to `pg`. It would quote its own bindings in errors.
-    return (text, values) => (raw.call(database, text) as unknown as KnexRaw).options({ values });
-  }
-  if (typeof database === "function") return database;
-  if (typeof executeQuery === "function") {
-    // What Kysely's `CompiledQuery.raw` returns.
-    return (sql, parameters) => {
-      const node = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
-      return executeQuery.call(database, { sql, parameters, query: node, queryId: { queryId: "queen-jobs" } });
-    };
-  }
-  if (typeof execute === "function" && selectDistinctOn) {
-    // An `SQLWrapper` of Drizzle.
-    return (sql, params) => execute.call(database, { getSQL: () => ({ toQuery: () => ({ sql, params }) }) });
-  }
-  if (typeof query === "function") return (text, values) => query.call(database, text, values);
+  const isFunction = typeof database === "function";
+  const query = askDrivers((driver) => (driver.isCallable || !isFunction) && driver.queryOf(Object(database)));
+  if (query) return query;
+  if (isFunction) return database;
   throw new TypeError(
     "the first argument must be a client, pool or transaction of pg, postgres.js, Drizzle, Kysely or Knex, or a function " +
       `(text, values) => rows${database instanceof Promise ? "; this is a promise, so await it" : ""}`,

@@ -1,25 +1,52 @@
-// A transaction on a client of a `pg.Pool`. BEGIN and COMMIT share their round trips with the statements of `once`.
+// The driver `pg`. BEGIN and COMMIT share their round trips with the statements of `once`.
 
-import type { Query, Session } from "./database.js";
+import { type Driver, hasMethods, type Query, type Session } from "./driver.js";
 
 type Answer = { command: string };
 
-interface Client {
+export interface PoolClient {
   connection?: { stream: { destroy(): void } };
   query(text: string, values?: string[]): Promise<Answer | Answer[]>;
   escapeLiteral(text: string): string;
-  release(destroy?: boolean): void;
+  getTransactionStatus(): string | null;
+  release(destroy?: unknown): void;
   on(event: "error", listener: () => void): unknown;
   off(event: "error", listener: () => void): unknown;
 }
 
-export interface PgPool {
-  connect(): Promise<Client>;
+export interface Pool {
+  /** Each pool has its own object, so this identifies the pool also behind a `Proxy`. */
+  readonly options: { max: number; connectionTimeoutMillis?: number | undefined };
+  readonly Client: { prototype: PoolClient };
+  readonly idleCount: number;
+  readonly totalCount: number;
+  readonly ending: boolean;
+  /** The requests for a connection that have neither got one nor begun a login. */
+  readonly _pendingQueue: readonly Request[];
+  query(text: string, values: string[]): Promise<unknown>;
+  connect(): Promise<PoolClient>;
+  connect(callback: (error: unknown, client: PoolClient) => void): void;
+  listenerCount(event: string): number;
+  on(event: "release", listener: (this: Pool) => void): unknown;
 }
+
+export interface Request {
+  readonly timedOut?: boolean;
+}
+
+export const pg: Driver = {
+  queryOf: (client) => (hasMethods(client, "query") ? (text, values) => client.query(text, values) : undefined),
+  transactionsOf: (pool) =>
+    hasMethods(pool, "connect") && "totalCount" in pool ? { run: (action) => inPgTransaction(pool, action) } : undefined,
+  isOneConnection: (client) => Boolean(client.escapeLiteral || client.release),
+  senderOf: (client) => (client.escapeLiteral ? [client, "query"] : undefined),
+  cut: (client) => (hasMethods(client, "escapeLiteral") ? client.end() : undefined),
+  isPoolTimeout: (error) => error.message === "timeout exceeded when trying to connect",
+};
 
 const ignore = () => {};
 
-export async function inPgTransaction(pool: PgPool, action: (session: Session) => Promise<void>): Promise<void> {
+async function inPgTransaction(pool: Pool, action: (session: Session) => Promise<void>): Promise<void> {
   const session = new PgSession(await pool.connect());
   try {
     await action(session);
@@ -31,13 +58,13 @@ export async function inPgTransaction(pool: PgPool, action: (session: Session) =
 }
 
 class PgSession implements Session {
-  readonly tx: Client;
+  readonly tx: PoolClient;
   #state: "idle" | "open" | "ending" | "released" = "idle";
 
-  constructor(private readonly client: Client) {
+  constructor(private readonly client: PoolClient) {
     // The running or the next statement reports a lost connection. Without a listener, it would end the process.
     client.on("error", ignore);
-    const query = (...values: Parameters<Client["query"]>) =>
+    const query = (...values: Parameters<PoolClient["query"]>) =>
       // After an error in one branch of `Promise.all`, the others go on. They must not write outside the transaction.
       this.#state === "open"
         ? client.query(...values)
@@ -95,4 +122,37 @@ class PgSession implements Session {
     this.client.release(destroy);
     this.client.off("error", ignore);
   }
+}
+
+const declaringClasses = new WeakMap<object, unknown>();
+
+/** Returns whether a method stands in the source of a class. A replacement does not, even with the same name. */
+function declares(type: unknown, method: unknown): boolean {
+  if (typeof type !== "function" || typeof method !== "function") return false;
+  if (!declaringClasses.has(method)) {
+    const source = (code: unknown) => Function.prototype.toString.call(code);
+    declaringClasses.set(method, source(type).startsWith("class") && source(type).includes(source(method)) && type);
+  }
+  return declaringClasses.get(method) === type;
+}
+
+/**
+ * Recognizes a pool that nobody has changed, and which so treats all its callers alike. A subclass, a wrapper, a tracer
+ * or a listener of `acquire` may look at the caller's async context, and choose a transaction, a tenant or a span by it.
+ */
+export function isPlainPool(database: object): database is Pool {
+  // `pg.Pool` only adds a constructor to the class of `pg-pool`.
+  const base: unknown = database.constructor && Object.getPrototypeOf(database.constructor);
+  const pool = database as Pool & { _pulseQueue: unknown };
+  if (!declares(base, pool.query) || !declares(base, pool.connect) || !declares(base, pool._pulseQueue)) return false;
+  const { query, getTransactionStatus } = pool.Client.prototype;
+  if (!declares(pool.Client, query) || !declares(pool.Client, getTransactionStatus)) return false;
+  if (!Array.isArray(pool._pendingQueue)) return false;
+  // A pool of one connection runs all its statements in order, and programs use it like a client.
+  return pool.options.max > 1 && pool.listenerCount("acquire") === 0;
+}
+
+/** Returns whether a client of a plain pool is unchanged, too, and was not released inside of a transaction. */
+export function isPlainClient(pool: Pool, client: PoolClient): boolean {
+  return client.query === pool.Client.prototype.query && client.getTransactionStatus() === "I";
 }

@@ -1,10 +1,7 @@
 // Takes transactions from the pool or ORM of the library's user, without importing it.
 
-import { codeOf, type Database, type Query, queryOf, type Session } from "./database.js";
-import { inPgTransaction, type PgPool } from "./pg.js";
-
-/** What a transaction function calls inside its transaction. A driver that the library does not know needs `query`. */
-export type Transactional<Tx> = (tx: Tx, query?: Query) => Promise<void>;
+import { askDrivers, codeOf, type Database, queryOf } from "./database.js";
+import type { Transactional, TransactionFunction, Transactions } from "./driver.js";
 
 /**
  * A `pg.Pool`, an instance of postgres.js, Drizzle, Kysely or Knex, or a function that calls `run` in a new transaction,
@@ -30,17 +27,6 @@ export type TransactionOf<Source> = Source extends { connect(): Promise<infer Tx
           ? Tx
           : never;
 
-export interface Transactions {
-  /** Commits if `action` resolves. Otherwise it rolls back, and rejects. */
-  run(action: (session: Session) => Promise<void>): Promise<void>;
-  /** Whether a function of the user opens them, which may do so wrongly. */
-  readonly needsCheck?: boolean;
-}
-
-type Members = Record<string, unknown>;
-
-type TransactionFunction = (run: Transactional<unknown>) => PromiseLike<unknown>;
-
 /**
  * An ORM would lend the connection to others after a ROLLBACK, while the handler can still use it. An error frees the
  * locks as well, and PostgreSQL refuses all later statements.
@@ -49,16 +35,11 @@ const ABORT = "DO 'BEGIN RAISE ''the attempt has ended, so once aborts its trans
 
 export function transactionsOf(source: TransactionSource): Transactions {
   const given = Object(source);
-  const has = (method: string) => typeof given[method] === "function";
-  if (isOneConnection(given) || isOneConnection(Object(given.$client))) {
+  if (askDrivers((driver) => driver.isOneConnection(given))) {
     throw new TypeError("`once` needs a pool, because concurrent handlers cannot share a connection or a transaction");
   }
-  if (has("connect") && "totalCount" in given) return { run: (action) => inPgTransaction(given as PgPool, action) };
-  if (has("unsafe") && has("begin")) return managedBy((run) => given.begin(run));
-  if (has("transaction") && has("executeQuery")) return managedBy((run) => given.transaction().execute(run));
-  if (has("transaction") && (has("selectDistinctOn") || has("queryBuilder"))) {
-    return managedBy((run) => given.transaction(run));
-  }
+  const known = askDrivers((driver) => driver.transactionsOf(given));
+  if (known) return typeof known === "function" ? managedBy(known) : known;
   if (typeof source === "function") return { ...managedBy(given), needsCheck: true };
   throw new TypeError(
     "the first argument of `once` must be a pg.Pool, an instance of postgres.js, Drizzle, Kysely or Knex, or a " +
@@ -66,17 +47,11 @@ export function transactionsOf(source: TransactionSource): Transactions {
   );
 }
 
-function isOneConnection({ isTransaction, escapeLiteral, release, savepoint, rollback }: Members): boolean {
-  return isTransaction === true || [escapeLiteral, release, savepoint, rollback].some(Boolean);
-}
-
 /** Returns savepoints of a test's transaction. */
 export function savepointsOf(transaction: Database): Transactions {
   const query = queryOf(transaction);
-  const given = Object(transaction);
-  // postgres.js fails a transaction for each error outside its own savepoints, also below Drizzle.
-  if (given.unsafe && given.savepoint) return managedBy((run) => given.savepoint(run));
-  if (given.selectDistinctOn && given.rollback) return managedBy((run) => given.transaction(run));
+  const own = askDrivers((driver) => driver.savepointsOf?.(Object(transaction)));
+  if (own) return managedBy(own);
   return managedBy(async (run) => {
     await query("SAVEPOINT queen_once", []);
     try {
@@ -90,20 +65,13 @@ export function savepointsOf(transaction: Database): Transactions {
   });
 }
 
-/** Finds the client of `pg` below a transaction of Drizzle or Knex, and closes it. */
-async function endPgClient(tx: unknown): Promise<void> {
-  const given = Object(tx);
-  const client = given.session?.client ?? (await given.client?.acquireConnection?.()) ?? given;
-  if (typeof client.escapeLiteral === "function") await client.end();
-}
-
 function managedBy(transact: TransactionFunction): Transactions {
   return {
     async run(action) {
       const start: Transactional<unknown> = async (tx, query = queryOf(tx as Database)) => {
         const abort = async () => query(ABORT, []);
-        const cut = () => void endPgClient(tx).catch(() => {});
-        await action({ tx, query, cut, abort: () => void abort().catch(() => {}) });
+        const cut = async () => askDrivers((driver) => driver.cut?.(Object(tx)));
+        await action({ tx, query, cut: () => void cut().catch(() => {}), abort: () => void abort().catch(() => {}) });
       };
       let running: Promise<void> | undefined;
       try {
@@ -121,9 +89,11 @@ function managedBy(transact: TransactionFunction): Transactions {
   };
 }
 
-/** Returns whether a pool of `pg`, Knex, postgres.js or Prisma has had no free connection in time. */
+/** Prisma has no driver here: programs give `once` a function for it. */
+const PRISMA_POOL_TIMEOUTS = ["P2024", "P2028"];
+
+/** Returns whether a pool has had no free connection in time. */
 export function isPoolTimeout(error: unknown): boolean {
-  const { name, message } = Object(error);
-  if (message === "timeout exceeded when trying to connect" || name === "KnexTimeoutError") return true;
-  return ["QUEUE_TIMEOUT", "P2024", "P2028"].includes(codeOf(error) ?? "");
+  const code = codeOf(error);
+  return askDrivers((driver) => driver.isPoolTimeout?.(Object(error), code)) ?? PRISMA_POOL_TIMEOUTS.includes(code ?? "");
 }

@@ -1,7 +1,8 @@
 // Runs `firstTime` for a worker's functions, and warns of the uses that lose work.
 
 import { type Logger, Warnings } from "../common/log.js";
-import { fetchText, type Query } from "../drivers/database.js";
+import { fetchText } from "../drivers/database.js";
+import type { Query } from "../drivers/driver.js";
 import { JobError } from "../errors.js";
 import { type Envelope, marksOf, type Message } from "../worker/message.js";
 import { CURRENT_TRANSACTION } from "./statements.js";

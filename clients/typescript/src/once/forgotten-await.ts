@@ -1,6 +1,7 @@
 // Finds the statements that a handler of `once` has started, but not awaited.
 
 import { isThenable } from "../common/input.js";
+import { askDrivers } from "../drivers/database.js";
 
 const FORGOTTEN_AWAIT =
   "the handler has returned while a statement on `tx` was still running, so its work is rolled back. Put `await` " +
@@ -12,16 +13,6 @@ const nextTick: (next: () => void) => unknown = globalThis.process?.nextTick ?? 
 
 /** An ORM passes a statement through several promises before it sends it. */
 const afterReadyPromises = () => new Promise<void>((resolve) => nextTick(resolve));
-
-/** Returns the object and its method that the statements of a transaction pass. postgres.js shows none. */
-function senderOf(tx: unknown): [owner: object, method: string] | undefined {
-  const given = Object(tx);
-  const pgClient = given.session?.client ?? given;
-  if (pgClient.escapeLiteral) return [pgClient, "query"];
-  if (given.queryBuilder && given.isTransaction) return [given.client, "query"];
-  if (given.getExecutor && given.isTransaction) return [given.getExecutor(), "provideConnection"];
-  return undefined;
-}
 
 /** Keeps the running calls of a method in `pending`, until the returned function is called. */
 function watchCalls(owner: object, method: string, pending: Set<unknown>): () => void {
@@ -42,7 +33,7 @@ function watchCalls(owner: object, method: string, pending: Set<unknown>): () =>
 
 /** Calls a handler, and rejects if it leaves a statement running. */
 export async function refuseForgottenAwait(tx: unknown, handle: () => unknown): Promise<unknown> {
-  const sender = senderOf(tx);
+  const sender = askDrivers((driver) => driver.senderOf?.(Object(tx)));
   if (!sender) return handle();
   const pending = new Set<unknown>();
   const stopWatching = watchCalls(...sender, pending);

@@ -3,9 +3,9 @@
 import { isPlainFunction } from "../common/input.js";
 import { shared } from "../common/shared.js";
 import type { Context, RunningAttempt } from "../context.js";
-import { fetchText } from "../drivers/database.js";
-import type { TransactionOf, Transactions, TransactionSource } from "../drivers/transactions.js";
-import { transactionsOf } from "../drivers/transactions.js";
+import { askDrivers, fetchText } from "../drivers/database.js";
+import type { Transactions } from "../drivers/driver.js";
+import { type TransactionOf, transactionsOf, type TransactionSource } from "../drivers/transactions.js";
 import { Fatal } from "../errors.js";
 import { COMMITTED_EARLY, explainAborted } from "../worker/settlement.js";
 import { refuseForgottenAwait } from "./forgotten-await.js";
@@ -71,8 +71,8 @@ export async function runWithoutBroker({ transactions, payload, handle }: OnceCa
       throw Object.assign(committedEarly(), { cause });
     }
     try {
-      // Knex refuses statements after its own `commit` or `rollback`.
-      if (Object(tx).isCompleted?.() || (await status()) !== "in progress") throw committedEarly();
+      const hasEnded = askDrivers((driver) => driver.hasEnded?.(Object(tx)));
+      if (hasEnded || (await status()) !== "in progress") throw committedEarly();
     } catch (error) {
       throw explainAborted(error);
     }

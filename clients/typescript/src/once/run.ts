@@ -2,8 +2,9 @@
 
 import type { Logger } from "../common/log.js";
 import { aborted, sleep, Stopwatch } from "../common/waiting.js";
-import { codeOf, fetchJson, fetchText, type Session } from "../drivers/database.js";
-import { isPoolTimeout, type Transactions } from "../drivers/transactions.js";
+import { codeOf, fetchJson, fetchText } from "../drivers/database.js";
+import type { Session, Transactions } from "../drivers/driver.js";
+import { isPoolTimeout } from "../drivers/transactions.js";
 import { LeaseLostError } from "../errors.js";
 import { type Returned, returnedOf } from "../values/returned.js";
 import type { Attempt } from "../worker/attempt-context.js";

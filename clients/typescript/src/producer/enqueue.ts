@@ -2,8 +2,9 @@
 
 import { type Duration, isObject, isUuid, knownOptions, oneOf, optional, seconds, text, time } from "../common/input.js";
 import { shared } from "../common/shared.js";
-import { type Database, fetchJson, fetchText, type Query, queryOf } from "../drivers/database.js";
-import { isPlainPool } from "../drivers/pg-pool.js";
+import { type Database, fetchJson, fetchText, queryOf } from "../drivers/database.js";
+import type { Query } from "../drivers/driver.js";
+import { isPlainPool } from "../drivers/pg.js";
 import { callBeforeEnqueue, hooks, type Sending, sendings } from "../hooks.js";
 import { encode } from "../values/encode.js";
 import { DEFAULT_PARTITION, keyText, type WithKey } from "../values/keys.js";

@@ -4,8 +4,9 @@
 // calls for one partition gather, because they need the same locks and the same shard of a router.
 
 import { isObject } from "../common/input.js";
-import { fetchText, type Query } from "../drivers/database.js";
-import { isPlainClient, type Pool, type PoolClient, type Request } from "../drivers/pg-pool.js";
+import { fetchText } from "../drivers/database.js";
+import type { Query } from "../drivers/driver.js";
+import { isPlainClient, type Pool, type PoolClient, type Request } from "../drivers/pg.js";
 
 /** All ids come in one row, because each row costs a driver time. */
 const PUSH = "SELECT coalesce(string_agg(message_id::text, ' '), '') AS result FROM queen.push_items($1::text)";

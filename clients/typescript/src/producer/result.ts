@@ -2,7 +2,8 @@
 
 import { escaping, STDERR, Warnings } from "../common/log.js";
 import { shareClass } from "../common/shared.js";
-import { fetchText, type Query } from "../drivers/database.js";
+import { fetchText } from "../drivers/database.js";
+import type { Query } from "../drivers/driver.js";
 import { bigIntegersOf, JsonReader } from "../values/decode.js";
 
 export type JobState = "scheduled" | "waiting" | "running" | "done" | "dead" | "unknown";

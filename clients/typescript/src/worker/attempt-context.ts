@@ -2,7 +2,8 @@
 
 import { isObject, isUuid } from "../common/input.js";
 import type { BatchEvent, RunningJob } from "../context.js";
-import { type Database, fetchText, type Query, queryOf } from "../drivers/database.js";
+import { type Database, fetchText, queryOf } from "../drivers/database.js";
+import type { Query } from "../drivers/driver.js";
 import { LeaseLostError } from "../errors.js";
 import type { FirstTimes } from "../once/first-time.js";
 import { RUN_ONCE, type RunOnce } from "../once/handler.js";

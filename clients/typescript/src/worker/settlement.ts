@@ -2,6 +2,7 @@
 
 import { isObject } from "../common/input.js";
 import { codeOf } from "../drivers/database.js";
+import { withoutParameters } from "../drivers/drizzle.js";
 import { Deferred, Fatal, JobError } from "../errors.js";
 import type { Outcome } from "../hooks.js";
 import type { Retry } from "../retry.js";
@@ -133,13 +134,6 @@ export function isExpected(thrown: unknown): thrown is Error {
 /** Returns the text of anything that can be thrown. */
 export function summary(thrown: unknown): string {
   return withoutParameters(textOf(thrown));
-}
-
-/** Drizzle ends the message of a failed statement with its parameters, which often come from the payload. */
-function withoutParameters(message: string): string {
-  const query = message.indexOf("Failed query: ");
-  const start = query < 0 ? -1 : message.indexOf("\nparams: ", query);
-  return start < 0 ? message : `${message.slice(0, start)}\nparams: [REDACTED]`;
 }
 
 /** Keeps the frames if it can tell where the message ends. */
