@@ -24,7 +24,7 @@ function gate(): { open: () => void; opened: Promise<void> } {
   return { open, opened };
 }
 
-/** Runs `action` beside a worker that knows the job `export`, but whose only place is taken until `action` ends. */
+/** Runs `action` beside a worker that knows the job `export`, but whose only slot is taken until `action` ends. */
 async function besideBusyNewCode(queue: string, action: (id: string) => Promise<unknown>): Promise<number[]> {
   const [{ open, opened }, attempts] = [gate(), [] as number[]];
   const exporting = job({ queue, name: "export" }, (_, { attempt }) => attempts.push(attempt) && opened);
@@ -133,7 +133,7 @@ describe("a worker", { concurrency: 4 }, () => {
     });
   });
 
-  test("stops touching its health file while all places are stuck", async () => {
+  test("stops touching its health file while all worker slots are stuck", async () => {
     const [{ open, opened }, healthFile] = [gate(), `${folder}/stuck`];
     let isRunning = false;
     const task = job({ queue: newQueue(), name: "task" }, () => {
@@ -146,7 +146,7 @@ describe("a worker", { concurrency: 4 }, () => {
     const log = await withWorker({ jobs: [task], concurrency: 1, lease: "15s", healthFile }, async (lines) => {
       await until("the start", () => isRunning);
       await task.cancel(pool, id);
-      await logged(lines, /all 1 places are stuck/);
+      await logged(lines, /all 1 worker slots are stuck/);
       rmSync(healthFile);
       await withWorker(clock, async () => {
         await until("the clock", () => existsSync(clock.healthFile));

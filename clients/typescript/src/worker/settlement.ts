@@ -71,7 +71,7 @@ export function noHandler(name: string): Settlement {
 }
 
 export function noEventHandler(name: string): Settlement {
-  const advice = "the group has had a handler for it or for `*`; to pass such events, name that type in `ignore`";
+  const advice = "the group has had a handler for it or for `*`; to ignore such events, name that type in `ignore`";
   return deadLetter("permanent", "no_handler", `no handler for event type \`${name}\`: ${advice}`);
 }
 
