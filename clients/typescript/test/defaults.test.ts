@@ -48,6 +48,21 @@ test("only handlers without retries get those of the database", async () => {
   assert.deepEqual(attempts, { plain: 13, own: 5 });
 });
 
+test("with the defaults 0.6, a retry inherits the members that it omits", async () => {
+  for (const [version, omitted] of Object.entries({ "0.5": 5, "0.6": 13 })) {
+    await pool.query("SELECT queen.use_defaults($1)", [version]);
+    const queue = newQueue();
+    const attempts = {};
+    const jobs = [
+      job({ queue, name: "omitted", retry: { maxPause: "10m" } }, failing(attempts)),
+      job({ queue, name: "given", retry: { attempts: 5 } }, failing(attempts)),
+    ];
+    for (const one of jobs) await one.enqueue(pool, {});
+    await withWorker({ jobs }, () => settled(queue));
+    assert.deepEqual(attempts, { omitted, given: 5 });
+  }
+});
+
 test("the time limit of the database applies unless the job has its own, or null", async () => {
   await pool.query(`ALTER FUNCTION queen.defaults RENAME TO real_defaults;
     CREATE FUNCTION queen.defaults() RETURNS jsonb RETURN jsonb_set(queen.real_defaults(), '{worker,timeout}', '0.001')`);
