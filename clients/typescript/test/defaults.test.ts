@@ -63,6 +63,22 @@ test("with the defaults 0.6, a retry inherits the members that it omits", async 
   }
 });
 
+test("a dead letter shows the retries of its job, with the inherited longest pause", async () => {
+  await pool.query("SELECT queen.use_defaults('0.6')");
+  const usual = { retryLimit: 0, retryBackoff: "exponential", retryDelay: 1000, retryJitter: 0.2 };
+  for (const [retry, expected] of [
+    [{}, { retryMaxDelay: 3_600_000 }],
+    [{ maxPause: "5m", factor: 1 }, { retryMaxDelay: 300_000, retryBackoff: "fixed" }],
+    [{ firstPause: "2h" }, { retryDelay: 7_200_000, retryMaxDelay: 7_200_000 }],
+  ] as const) {
+    const task = job({ queue: newQueue(), name: "task", retry: { attempts: 1, ...retry } }, failing({}));
+    await task.enqueue(pool, {});
+    await withWorker({ jobs: [task] }, () => settled(task.queue));
+    const [shown] = await column("SELECT retry_policy FROM queen.dead_letters WHERE queue = $1", task.queue);
+    assert.deepEqual(shown, { ...Object(shown), ...usual, ...expected });
+  }
+});
+
 test("the time limit of the database applies unless the job has its own, or null", async () => {
   await pool.query(`ALTER FUNCTION queen.defaults RENAME TO real_defaults;
     CREATE FUNCTION queen.defaults() RETURNS jsonb RETURN jsonb_set(queen.real_defaults(), '{worker,timeout}', '0.001')`);

@@ -88,7 +88,8 @@ export class Run {
       this.#once ??= new OnceRun(held, this.#context, connection, settings.logger);
       return this.#once.run(call);
     };
-    const attempts = this.#job ? retryOf(this.#job, settings.defaults).attempts : 1;
+    held.retry = this.#job && retryOf(this.#job, settings.defaults);
+    const attempts = held.retry?.attempts ?? 1;
     const delivery = { message, group: settings.group, firstTimes };
     this.#context = new Attempt(envelope ?? withoutJob(message), message.queue, attempts, control, delivery);
   }

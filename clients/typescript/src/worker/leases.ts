@@ -3,6 +3,7 @@
 import type { Logger } from "../common/log.js";
 import { Bell, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
 import { LeaseLostError } from "../errors.js";
+import type { Retry } from "../retry.js";
 import type { Control } from "./attempt-context.js";
 import { explain, missingGrant } from "./connection/advice.js";
 import { type Connection, isLocked, isShardLost } from "./connection/connection.js";
@@ -26,6 +27,8 @@ export interface Held {
   settlement: Settlement | undefined;
   /** When the database has ended the lease before its time. An outage alone does not set this. */
   cancelledAt: number | undefined;
+  /** Missing if the worker has no handler for the message. */
+  retry?: Retry | undefined;
   /** When the worker has given the job up, for any reason. */
   lostAt?: number;
   /** Whether the broker has shown that the function's own completion was not committed. */

@@ -7,7 +7,7 @@ import { Deferred, Fatal, JobError } from "../errors.js";
 import type { Outcome } from "../hooks.js";
 import type { Retry } from "../retry.js";
 import type { Returned } from "../values/returned.js";
-import type { Message } from "./message.js";
+import type { Envelope, Message } from "./message.js";
 
 /** The most characters of an error or a traceback that the worker sends. The broker keeps fewer. */
 const MAX_TEXT = 65_536;
@@ -176,7 +176,11 @@ export function tracebackOf(thrown: unknown): string | undefined {
 }
 
 /** Returns the element for `queen.ack_batch`. */
-export function acknowledgment(settlement: Settlement, message: Message, job: string | undefined): object {
+export function acknowledgment(
+  settlement: Settlement,
+  { message, envelope, retry }: { message: Message; envelope: Envelope | undefined; retry?: Retry | undefined },
+): object {
+  const job = envelope?.name;
   const { status, error, delay, dead, traceback } = settlement;
   const { transactionId, partitionId, leaseId } = message;
   if (error === undefined) return { transactionId, partitionId, leaseId, status, ...settlement.returned };
@@ -187,7 +191,18 @@ export function acknowledgment(settlement: Settlement, message: Message, job: st
     traceback: traceback && storable(traceback),
     // With a reason, a `retry` is no deferral, and the events of a batch come one by one.
     ...(status === "retry" && settlement.ifUndone && { reason: "undone" }),
-    ...(dead && { ...dead, reason: storable(error) }),
+    ...(dead && { ...dead, reason: storable(error), retryPolicy: retry && retryPolicyOf(retry) }),
+  };
+}
+
+/** Describes a job's retries in the words of a queue's options, for its dead letter. */
+function retryPolicyOf({ attempts, pauses }: Retry): object {
+  return {
+    retryLimit: attempts - 1,
+    retryBackoff: pauses.factor === 1 ? "fixed" : "exponential",
+    retryDelay: pauses.first * 1000,
+    retryMaxDelay: pauses.most * 1000,
+    retryJitter: pauses.jitter,
   };
 }
 

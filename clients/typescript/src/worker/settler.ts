@@ -209,8 +209,8 @@ export class Settler {
   /** `ack_batch` would file only the first event of each key, and deliver the others again. */
   private async failBatch(ended: Ended, ids: readonly string[]): Promise<void> {
     const { held, settlement } = ended;
-    const { message, envelope } = held;
-    const failure = JSON.stringify(acknowledgment(settlement, message, envelope?.name));
+    const { message } = held;
+    const failure = JSON.stringify(acknowledgment(settlement, held));
     const values = [message.leaseId, ids, failure];
     const { rows } = await this.leases.connection.fetch(FAIL_ONCE, values, lockTimeoutFor([ended]));
     this.leases.remove(held);
@@ -223,7 +223,7 @@ export class Settler {
     }
     const batch = ended.filter(({ settlement }) => !settlement.deadIds);
     if (batch.length === 0) return;
-    const items = batch.map(({ held, settlement }) => acknowledgment(settlement, held.message, held.envelope?.name));
+    const items = batch.map(({ held, settlement }) => acknowledgment(settlement, held));
     const others = batch.flatMap(
       ({ held }, n) => held.message.event?.others.map((one) => ({ ...items[n], ...one })) ?? [],
     );
