@@ -1,16 +1,18 @@
 //! What a handler can learn and do about its job.
 
-use crate::backend::{Backend, Database, MessageKey, Progress};
-use crate::batch_event::BatchEvent;
-use crate::error::Error;
-use crate::flow_counts::FlowCounts;
-use crate::headers::{COUNTS_HEADER, Headers, ID_HEADER};
-use crate::job::{Job, Retry};
-use crate::log::Warned;
-use crate::once_state::OnceState;
-use crate::progress::ProgressSender;
-use crate::returned::{Returned, storable};
-use crate::statement::{Connection, Statement};
+use crate::backend::delivery::{MessageKey, Progress};
+use crate::backend::driver::Connection;
+use crate::backend::once_outcome::OnceState;
+use crate::backend::progress::ProgressSender;
+use crate::backend::statement::Statement;
+use crate::backend::{Backend, Database};
+use crate::common::log::Warned;
+use crate::errors::Error;
+use crate::job::Job;
+use crate::retry::Retry;
+use crate::values::headers::{COUNTS_HEADER, Headers, ID_HEADER};
+use crate::values::outcomes::FlowCounts;
+use crate::values::returned::{Returned, storable};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -96,7 +98,7 @@ impl Context {
 
     /// Returns the time for which a cron schedule has planned the job, also if it runs late or is replayed.
     pub fn scheduled_for(&self) -> Option<SystemTime> {
-        crate::schedule::time_of_run(self.0.key.first_transaction_id())?.try_into().ok()
+        crate::common::cron::time_of_run(self.0.key.first_transaction_id())?.try_into().ok()
     }
 
     /// Describes each event that the handler of a batch has got, in the same order. It is empty for other handlers, and
@@ -361,4 +363,20 @@ impl Context {
     pub(crate) fn delivery(&self) -> &Progress {
         &self.0.key.progress
     }
+}
+
+/// An event of [`Context::batch`](crate::Context::batch).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BatchEvent {
+    /// The id of the message. A replay has a new one.
+    pub id: Uuid,
+    /// See [`Context::idempotency_key`](crate::Context::idempotency_key).
+    pub idempotency_key: String,
+    /// The key with which the event was published.
+    pub key: String,
+    /// `None` if the event has no type.
+    pub event_type: Option<String>,
+    /// The headers that the producer has set.
+    pub headers: Headers,
 }

@@ -1,9 +1,9 @@
 //! Calls async functions as handlers, and gives them the arguments that they ask for.
 
+use crate::common::panic::Panic;
 use crate::context::Context;
-use crate::error::JobError;
-use crate::panic::Panic;
-use crate::result::KeepResult;
+use crate::errors::JobError;
+use crate::producer::result::KeepResult;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use std::any::{Any, TypeId, type_name};

@@ -16,10 +16,10 @@
 //! hooks::after_attempt(|context, attempt| println!("{}: {:?} after {:?}", context.queue(), attempt.result, attempt.duration));
 //! ```
 
-use crate::attempt_result::Attempt;
 use crate::context::Context;
-use crate::error::{BoxError, Error, JobError};
-use crate::headers::Headers;
+use crate::errors::{BoxError, Error, JobError};
+use crate::values::headers::Headers;
+use crate::values::outcomes::Attempt;
 use futures_util::future::BoxFuture;
 use std::sync::OnceLock;
 

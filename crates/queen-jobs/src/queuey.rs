@@ -22,16 +22,17 @@
 //! Priorities have no effect, and a handler of `queuey` goes on if its lease is lost. `Worker` and `Producer` of `queuey` and of this crate can share queues.
 //! Of the [hooks](crate::hooks), only those before an enqueue apply.
 
+use crate::backend::delivery::{Delivered, MessageKey};
+use crate::backend::driver::Connection;
+use crate::backend::settlement::{Death, Mode, Outcome, Settlement, settle};
+use crate::backend::statement::{Push, Statement};
 use crate::backend::{
-    DATABASE_RETRY_PAUSE, DEFAULT_LEASE as LEASE, Database, Delivered, MAX_WAIT, MessageKey, QueueSetup, Refusal,
-    Settling, Take, process_name,
+    DATABASE_RETRY_PAUSE, DEFAULT_LEASE as LEASE, Database, MAX_WAIT, QueueSetup, Refusal, Settling, Take, process_name,
 };
-use crate::enqueue::submit;
-use crate::envelope::{Envelope as Parsed, Origin};
-use crate::policy::{Death, Mode, Outcome, Settlement, settle};
-use crate::statement::{Connection, Push, Statement};
-use crate::unknown_jobs;
+use crate::producer::enqueue::submit;
+use crate::values::envelope::{Envelope as Parsed, Origin};
 use crate::worker::setup::warn_of_unchecked_queues;
+use crate::worker::unknown_jobs;
 use async_trait::async_trait;
 use futures_util::stream;
 use queuey::{Backend, Delivery, DeliveryStream, Envelope, Error, QueueConfig, Result};
@@ -91,7 +92,7 @@ impl QueenBackend {
 struct Pooled<'a>(&'a Database);
 
 impl Connection for Pooled<'_> {
-    async fn run(&mut self, statement: Statement) -> std::result::Result<String, crate::error::Error> {
+    async fn run(&mut self, statement: Statement) -> std::result::Result<String, crate::errors::Error> {
         self.0.0.push(statement).await
     }
 }
@@ -225,7 +226,7 @@ impl Consumer {
                         }
                     }
                     Err(outcome) => {
-                        if let Err(error) = held.settle(settle(outcome, 1, &crate::job::Retry::never(), 0.0)).await {
+                        if let Err(error) = held.settle(settle(outcome, 1, &crate::retry::Retry::never(), 0.0)).await {
                             warn!("cannot file a message that is not a job: {}", error.for_log());
                         }
                     }
@@ -276,12 +277,12 @@ async fn settle_one(
     database: &Database,
     key: MessageKey,
     settlement: Settlement,
-) -> std::result::Result<(), crate::error::Error> {
+) -> std::result::Result<(), crate::errors::Error> {
     let settlements = [(key, settlement)];
     let settling = Settling { group: GROUP, settlements: &settlements, completed_leases: &[], lock_timeout: None };
     match database.0.settle(&settling).await?.is_empty() {
         true => Ok(()),
-        false => Err(crate::error::Error::LeaseLost),
+        false => Err(crate::errors::Error::LeaseLost),
     }
 }
 
@@ -318,7 +319,7 @@ struct Held {
 }
 
 impl Held {
-    async fn settle(mut self, settlement: Settlement) -> std::result::Result<(), crate::error::Error> {
+    async fn settle(mut self, settlement: Settlement) -> std::result::Result<(), crate::errors::Error> {
         self.is_settled = true;
         settle_one(&self.database, self.key.clone(), settlement.in_mode(self.mode)).await
     }

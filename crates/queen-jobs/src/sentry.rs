@@ -3,8 +3,8 @@
 //! Each attempt runs with a hub of its own, which begins as a copy of the hub with which the worker was started. So the
 //! user, tags and breadcrumbs of one job never appear in the events of another.
 
+use crate::backend::settlement::Death;
 use crate::context::Context;
-use crate::policy::Death;
 use sentry_core::protocol::{Context as EventContext, Event, Exception, Map, TraceContext};
 use sentry_core::{Hub, Level, SentryFutureExt};
 use std::pin::Pin;

@@ -1,9 +1,13 @@
 //! Helps to test jobs, with and without a database.
 
-use crate::memory::{AttemptLog, MemoryBackend};
-use crate::worker::Worker;
+pub(crate) mod memory;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
-pub use crate::worker::run_all::run_all;
+mod run_all;
+
+use crate::worker::Worker;
+use memory::{AttemptLog, MemoryBackend};
+#[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
+pub use run_all::run_all;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 

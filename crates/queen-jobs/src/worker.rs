@@ -1,42 +1,41 @@
-//! Configures a worker. The module [`run`] contains its loop.
+//! Configures a worker. The module [`main_loop`] contains its loop.
 
-mod arguments;
-mod attempt;
-mod blocked_keys;
-mod cron;
-mod event_pops;
-mod keep;
+pub(crate) mod attempt;
+pub(crate) mod connection;
+mod heartbeat;
 mod leases;
-mod outages;
-mod pace;
-mod presence;
+mod main_loop;
+mod message;
 mod probe;
+mod queue_order;
+mod replays;
 mod report;
-mod rivals;
-mod run;
-#[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
-pub(crate) mod run_all;
-mod settle;
+mod schedules_and_rates;
+mod settler;
 pub(crate) mod setup;
+pub(crate) mod signals;
 mod start;
-mod subscriber;
-mod turns;
+mod statements;
+pub(crate) mod unknown_jobs;
 
-use crate::attempt_result::Attempt;
+use crate::backend::settlement::MAX_PAUSE;
 use crate::backend::{DEFAULT_LEASE, Database, Rate, call_timeout};
+use crate::common::log::Warned;
 use crate::context::Context;
-use crate::envelope::Envelope;
-use crate::error::{Error, JobError};
+use crate::errors::{Error, JobError};
+use crate::events::{ALL_TYPES, duplicate_subscribers};
 use crate::handler::{Handler, Keeping, States};
 use crate::hooks;
-use crate::job::{Job, Retry};
-use crate::log::Warned;
-use crate::policy::MAX_PAUSE;
-use crate::result::KeepResult;
-
+use crate::job::Job;
+use crate::producer::result::KeepResult;
+use crate::retry::Retry;
+use crate::values::decode::decode_job;
+use crate::values::envelope::Envelope;
+use crate::values::outcomes::Attempt;
 use attempt::Shared;
 use futures_util::future::BoxFuture;
 pub use report::Stats;
+use schedules_and_rates::CronEntry;
 pub use setup::declare;
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, HashMap};
@@ -45,10 +44,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-pub use subscriber::{EventTypes, Subscriber};
 
-/// Stands for all events without another handler.
-const ALL_TYPES: &str = "*";
 /// The longest lease that the broker accepts: a week.
 const MAX_LEASE_SECONDS: u64 = 604_800;
 
@@ -72,13 +68,13 @@ const MAX_LEASE_SECONDS: u64 = 604_800;
 /// ```
 #[must_use]
 pub struct Worker {
-    handlers: HashMap<&'static str, JobType>,
+    pub(crate) handlers: HashMap<&'static str, JobType>,
     /// The queues that the user has ranked.
     queues: Vec<String>,
     states: States,
     /// The first mistake in the configuration.
     mistake: Option<String>,
-    cron: Vec<cron::Entry>,
+    cron: Vec<CronEntry>,
     /// Whether each job gets a lease of its own, because a handler completes jobs in its own transaction.
     has_own_leases: AtomicBool,
     stats: Stats,
@@ -86,10 +82,10 @@ pub struct Worker {
     on_dead_letter: Option<DeadLetterHook>,
     concurrency: usize,
     timeout: Option<Duration>,
-    group: String,
-    lease: Duration,
+    pub(crate) group: String,
+    pub(crate) lease: Duration,
     grace: Option<Duration>,
-    unknown_jobs_wait: Option<Duration>,
+    pub(crate) unknown_jobs_wait: Option<Duration>,
     stops_when_empty: bool,
     /// Whether a completion that its handler does not commit uses an attempt.
     undone_completion_fails: bool,
@@ -99,7 +95,7 @@ pub struct Worker {
     keep_finished: Option<Duration>,
     rates: BTreeMap<String, Rate>,
     /// The settings of a subscriber, for `queen.declare_events`.
-    events: Option<serde_json::Value>,
+    pub(crate) events: Option<serde_json::Value>,
 }
 
 type AttemptHook = Box<dyn Fn(&Attempt) + Send + Sync>;
@@ -113,10 +109,10 @@ type HandlerFuture = BoxFuture<'static, Result<(), JobError>>;
 type MissingState = Box<dyn Fn(&States) -> Option<&'static str> + Send + Sync>;
 
 /// A job type that the worker can handle.
-struct JobType {
+pub(crate) struct JobType {
     /// `None` for the handler of a subscriber.
     queue: Option<&'static str>,
-    retry: Retry,
+    pub(crate) retry: Retry,
     run: Run,
     /// The same for all types of one function.
     handler_id: TypeId,
@@ -126,7 +122,7 @@ struct JobType {
 }
 
 impl JobType {
-    fn new<J: Send + 'static, Arguments>(
+    pub(crate) fn new<J: Send + 'static, Arguments>(
         queue: Option<&'static str>,
         retry: Retry,
         handler: Arc<impl Handler<J, Arguments>>,
@@ -220,7 +216,7 @@ impl Worker {
     /// Adds the handler for a job type, and the queue of this type.
     pub fn handle<J: Job, Arguments>(mut self, handler: impl Handler<J, Arguments>) -> Self {
         let warned = Warned::new();
-        let decode = move |envelope: &Envelope| arguments::decode(envelope, &warned);
+        let decode = move |envelope: &Envelope| decode_job(envelope, &warned);
         let job_type = JobType::new(Some(J::QUEUE), J::retry(), Arc::new(handler), decode);
         if self.handlers.insert(J::NAME, job_type).is_some() {
             self.mistake.get_or_insert(format!("two handlers for the job type `{}`", J::NAME));
@@ -267,7 +263,7 @@ impl Worker {
         schedule: &str,
         job: impl Fn() -> J + Send + Sync + 'static,
     ) -> Self {
-        match cron::Entry::new(name.into(), schedule, job) {
+        match CronEntry::new(name.into(), schedule, job) {
             Ok(entry) if self.cron.iter().any(|one| one.name == entry.name) => {
                 self.mistake.get_or_insert(format!("two cron entries with the name `{}`", entry.name));
             }
@@ -313,7 +309,7 @@ impl Worker {
         self
     }
 
-    fn check_period(&mut self, period: Duration) {
+    pub(crate) fn check_period(&mut self, period: Duration) {
         if period.is_zero() || period.subsec_nanos() > 0 || period > MAX_PAUSE {
             let mistake =
                 format!("the period of a rate limit must be a positive number of whole seconds, not {period:?}");
@@ -443,8 +439,11 @@ impl Worker {
     pub async fn run_until<S: Future>(self, database: impl Into<Database>, stop: S) -> Result<(), Error> {
         self.check()?;
         self.log_start();
-        let _running = self.events.is_some().then(|| rivals::warn_of_rivals(&self));
-        crate::panic::remember_locations();
+        let _running = self.events.is_some().then(|| {
+            let handlers = self.handlers.iter().map(|(name, job_type)| (*name, job_type.handler_id)).collect();
+            duplicate_subscribers::register(self.all_queues().concat(), self.group.clone(), handlers)
+        });
+        crate::common::panic::remember_locations();
         let database = database.into();
         database.0.limit_calls(call_timeout(self.lease));
         start::run(self, database, async { _ = stop.await }).await
@@ -468,7 +467,7 @@ impl Worker {
         self.handlers.get(name).or_else(|| self.handlers.get(ALL_TYPES).filter(|_| self.events.is_some()))
     }
 
-    fn uses_once(&self) -> bool {
+    pub(crate) fn uses_once(&self) -> bool {
         self.handlers.values().any(|job_type| job_type.uses_once)
     }
 
@@ -491,7 +490,16 @@ impl Worker {
         queues
     }
 
-    fn check(&self) -> Result<(), Error> {
+    fn has_options_of_jobs(&self) -> bool {
+        self.handlers.values().any(|handler| handler.queue.is_some())
+            || self.queues.len() > 1
+            || self.is_ordered
+            || self.keep_finished.is_some()
+            || !self.rates.is_empty()
+            || !matches!(self.dead_letter_copies, DeadLetterCopies::Unchanged)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Error> {
         let missing = self.handlers.iter().find_map(|(name, one)| Some((name, (one.missing_state)(&self.states)?)));
         let problem = match (&self.mistake, missing) {
             (Some(mistake), _) => mistake.clone(),

@@ -1,10 +1,12 @@
-//! Tests that have a subscriber of `tracing`.
+//! What a subscriber of `tracing` gets.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use queen_jobs::testing::Harness;
 use queen_jobs::{Job, JobError, Retry, Worker, enqueue};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -80,4 +82,35 @@ async fn the_reason_is_logged_as_a_warning_if_there_are_no_copies_of_dead_letter
     assert_eq!(lines, ["INFO", "ERROR", "INFO", "WARN"], "{log}");
     assert!(log.contains("the worker runs greet from the queues greetings"), "{log}");
     assert!(log.contains("fatal error: no such person") && !log.contains("Ada"), "{log}");
+}
+
+/// Users filter by these, as in `RUST_LOG=queen_jobs::worker::run=off`. A module that moves keeps its own as `LOG_TARGET`.
+const TARGETS: &str = "
+    context failover once::run once::watchdog progress queuey signal sql tokio_postgres trace_context unique
+    unknown_jobs worker worker::arguments worker::attempt worker::blocked_keys worker::keep worker::leases
+    worker::presence worker::probe worker::report worker::rivals worker::run worker::settle worker::setup
+    worker::start";
+
+/// Reads the source, because most lines need a fault of the database.
+fn targets_in(path: &Path, module: &str) -> BTreeSet<String> {
+    if let Ok(entries) = path.read_dir() {
+        let of_child = |path: PathBuf| targets_in(&path, &format!("{module}::{}", path.file_stem().unwrap().display()));
+        return entries.map(|entry| entry.unwrap().path()).flat_map(of_child).collect();
+    }
+    let source = std::fs::read_to_string(path).unwrap();
+    let calls =
+        ["error!(", "warn!(", "info!(", "debug!(", "_span!("].into_iter().flat_map(|name| source.split(name).skip(1));
+    let first_string = |text: &str| text.split('"').nth(1).unwrap().to_owned();
+    let targets = calls.map(|call| match call.trim_start().strip_prefix("target: ") {
+        Some(rest) if rest.starts_with('"') => first_string(rest),
+        Some(_) => first_string(source.split_once("const LOG_TARGET").unwrap().1),
+        None => module.trim_end_matches("::mod").to_owned(),
+    });
+    targets.collect()
+}
+
+#[test]
+fn log_lines_and_spans_keep_their_targets() {
+    let expected = TARGETS.split_whitespace().map(|name| format!("queen_jobs::{name}")).collect();
+    assert_eq!(targets_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), "queen_jobs"), expected);
 }

@@ -1,15 +1,14 @@
 //! One attempt under `once`: take a connection, ask what is new, call the handler, complete and commit.
 
-use super::statements::{self, Begun};
-use super::transaction_id::TransactionId;
+use super::statements::{self, Begun, TransactionId};
 use super::watchdog::{ANSWER_TIMEOUT, Watchdog};
 use crate::backend::broken;
+use crate::backend::driver::{NoConnection, PooledConnection, Query, Source, Transaction};
+use crate::backend::once_outcome::{Ending, Lender, Loan, OnceState};
+use crate::backend::settlement::COMMITTED_EARLY;
 use crate::context::Context;
-use crate::error::{Error, JobError};
+use crate::errors::{Error, JobError};
 use crate::handler::{timed_out, within, without_panic};
-use crate::once_state::{Ending, Lender, Loan, OnceState};
-use crate::once_transaction::{NoConnection, PooledConnection, Query, Source, Transaction};
-use crate::policy::COMMITTED_EARLY;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -206,7 +205,7 @@ impl Attempt {
     }
 
     async fn call_handler(&mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
-        let running = crate::panic::catch(|| (self.work)(transaction, &self.state))??;
+        let running = crate::common::panic::catch(|| (self.work)(transaction, &self.state))??;
         without_panic(running).await
     }
 

@@ -3,7 +3,7 @@
 //! A statement or a commit may take any time, so there is no deadline. The server is asked instead: once a commit is slow,
 //! or after the worker's own connection was silent.
 
-use super::transaction_id::{SessionState, TransactionId};
+use super::statements::{SessionState, TransactionId};
 use crate::backend::Backend;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,23 +1,24 @@
 //! Runs one attempt of a job.
 
-use super::outages::Outages;
 use super::report::Report;
-use super::{ALL_TYPES, DeadLetter, DeadLetterCopies, JobType, Worker};
-use crate::backend::{Database, Delivered, Refusal};
+use super::{DeadLetter, DeadLetterCopies, JobType, Worker, unknown_jobs};
+use crate::backend::delivery::Delivered;
+use crate::backend::once_outcome::{Ending, Lender, OnceState};
+use crate::backend::settlement::{Death, IfUndone, Outcome, Settlement, settle};
+use crate::backend::{Database, Refusal};
+use crate::common::log::{Escaped, Warned};
+use crate::common::panic::Panic;
 use crate::context::{Context, Fields};
-use crate::envelope::{Envelope, Origin};
+use crate::events::ALL_TYPES;
+use crate::events::outages::Outages;
 use crate::handler::{within, without_panic};
-use crate::headers::COUNTS_HEADER;
 use crate::hooks;
-use crate::job::Retry;
-use crate::log::{Escaped, Warned};
-use crate::once_state::{Ending, Lender, OnceState};
-use crate::panic::Panic;
-use crate::policy::{Death, IfUndone, Outcome, Settlement, settle};
-use crate::returned::Returned;
 #[cfg(feature = "opentelemetry")]
-use crate::trace_context::is_span_recorded;
-use crate::unknown_jobs;
+use crate::opentelemetry::is_span_recorded;
+use crate::retry::Retry;
+use crate::values::envelope::{Envelope, Origin};
+use crate::values::headers::COUNTS_HEADER;
+use crate::values::returned::Returned;
 use futures_util::FutureExt;
 use serde_json::value::{RawValue, to_raw_value};
 use std::panic::AssertUnwindSafe;
@@ -49,7 +50,7 @@ fn is_span_recorded() -> bool {
 }
 
 /// What all attempts of a worker need.
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub worker: Worker,
     /// The name under which the worker reports itself.
     name: String,
@@ -99,7 +100,7 @@ impl Shared {
         let is_batch = !message.key.others().is_empty();
         let span = span_of(&job);
         #[cfg(feature = "opentelemetry")]
-        crate::trace_context::begin_attempt(&span, &job, &self.worker.group, &message);
+        crate::opentelemetry::begin_attempt(&span, &job, &self.worker.group, &message);
         let waited = Duration::from_millis(message.now_ms.saturating_sub(message.stored_at_ms));
         let job_type = self.worker.handler(&job.job_type);
         let retry = job_type.map(|one| one.retry).unwrap_or_default();
@@ -125,7 +126,7 @@ impl Shared {
                 log_text!(warn, job, "job has no result: {problem}");
             }
             #[cfg(feature = "opentelemetry")]
-            crate::trace_context::end_attempt(&span, &settlement);
+            crate::opentelemetry::end_attempt(&span, &settlement);
             report.end(&settlement);
             self.report_death(&job, &context, &settlement).await;
             settlement

@@ -1,10 +1,11 @@
 //! Keeps the leases of the jobs that a worker has taken and not settled, and drops handlers whose lease is over.
 
-use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Leased, MessageKey};
-use crate::error::{Error, JobError};
-use crate::job::Retry;
-use crate::panic::Panic;
-use crate::policy::{Outcome, Settlement, settle};
+use crate::backend::delivery::{Leased, MessageKey};
+use crate::backend::settlement::{Ended, Outcome, Settlement, settle};
+use crate::backend::{Backend, DATABASE_RETRY_PAUSE};
+use crate::common::panic::Panic;
+use crate::errors::{Error, JobError};
+use crate::retry::Retry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,9 +13,6 @@ use tokio::task::{AbortHandle, JoinError};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 use uuid::Uuid;
-
-/// The message of a job that has ended, with its result.
-pub(super) type Ended = (MessageKey, Settlement);
 
 /// How long a handler that must end may take to reach its next `await`, before its place counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_millis(500);

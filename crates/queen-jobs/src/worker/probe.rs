@@ -2,7 +2,7 @@
 
 use super::Worker;
 use super::leases::{CountLost, Leases};
-use crate::error::Error;
+use crate::errors::Error;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fs::{self, File};

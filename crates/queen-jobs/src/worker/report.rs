@@ -1,11 +1,11 @@
 //! Reports the attempts of a worker to its hooks, and counts them.
 
 use super::Worker;
-use crate::attempt_result::{Attempt, AttemptResult};
+use crate::backend::settlement::Settlement;
+use crate::common::log::Escaped;
 use crate::context::Context;
 use crate::hooks;
-use crate::log::Escaped;
-use crate::policy::Settlement;
+use crate::values::outcomes::{Attempt, AttemptResult};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Drop for Report<'_> {
 
 /// A panic of the hook would leave the job unsettled.
 fn call_hook(hook: impl FnOnce()) {
-    if let Err(panic) = crate::panic::catch(hook) {
+    if let Err(panic) = crate::common::panic::catch(hook) {
         tracing::error!(parent: None, "the function for attempts has failed: {}", Escaped(&panic.to_string()));
     }
 }

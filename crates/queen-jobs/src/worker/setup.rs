@@ -1,19 +1,20 @@
-//! Sets up the queues of a worker.
+//! Sets up the queues of a worker. It waits while its database has no primary, or its login lacks a grant.
 
 use super::{DeadLetterCopies, Worker};
-use crate::backend::{Backend, Database, QueueSetup, Rate};
-use crate::defaults::Defaults;
-use crate::error::Error;
-use crate::failover::wait_for_primary;
-use crate::policy::Mode;
+use crate::backend::defaults::Defaults;
+use crate::backend::settlement::Mode;
+use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, Queue, QueueSetup, Rate};
+use crate::errors::Error;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+use tokio::time::sleep;
+use tracing::warn;
 
 impl Worker {
     /// Fills in what the program has not chosen.
-    pub(super) fn take_defaults(&mut self, defaults: &Defaults) {
+    pub(crate) fn take_defaults(&mut self, defaults: &Defaults) {
         self.timeout = self.timeout.or(defaults.timeout.map(Duration::from_secs));
         self.grace = self.grace.or(defaults.grace.map(Duration::from_secs));
         self.undone_completion_fails = defaults.undone_completion_fails;
@@ -22,14 +23,6 @@ impl Worker {
             job_type.retry = defaults.retry_for(job_type.retry);
         }
     }
-}
-
-/// A queue that a worker serves.
-pub(super) struct Queue {
-    pub name: String,
-    pub mode: Mode,
-    /// What the worker has declared, if it may.
-    pub settings: Option<serde_json::Value>,
 }
 
 /// Creates the queues of a worker, and sets their options. A worker does this when it starts, but its login may lack the
@@ -47,7 +40,7 @@ pub async fn declare(database: impl Into<Database>, worker: &Worker) -> Result<(
 }
 
 /// Returns the queues in the order of [`Worker::all_queues`]. Sets only the rate limits in `rates`.
-pub(super) async fn declare_on(
+pub(crate) async fn declare_on(
     broker: &dyn Backend,
     worker: &Worker,
     defaults: &Defaults,
@@ -180,4 +173,50 @@ pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
          letters, apply only if `declare` has set up the queues",
         queues.join(", ")
     );
+}
+
+/// A standby refuses a write, or a server starts or shuts down.
+const STATES: [&str; 3] = ["25006", "57P01", "57P03"];
+/// Why `queen-connect` passes over a server at which it has logged in. The driver's error can carry only a text.
+const REFUSALS: [&str; 2] = ["the server is a standby", "the server does not allow writes"];
+
+/// Returns whether a server has answered, but is no primary, or is a router that finds none for a shard.
+pub(crate) fn is_without_primary(error: &Error) -> bool {
+    match error.refusal() {
+        Some(state) => STATES.contains(&&*state) || error.is_shard_lost(),
+        None => REFUSALS.iter().any(|refusal| error.for_log().contains(refusal)),
+    }
+}
+
+fn is_worth_waiting(error: &Error) -> bool {
+    is_without_primary(error) || error.missing_grant().is_some()
+}
+
+/// Repeats a call until a primary allows it. Returns `None` if `stop` is ready before, but always makes the first call.
+pub(crate) async fn wait_for_primary<T, F: Future<Output = Result<T, Error>>>(
+    mut stop: Pin<&mut impl Future<Output = ()>>,
+    call: impl Fn() -> F,
+) -> Result<Option<T>, Error> {
+    let mut error = match call().await {
+        Err(error) if is_worth_waiting(&error) => error,
+        result => return result.map(Some),
+    };
+    loop {
+        warn!(target: "queen_jobs::failover", "cannot set up the queues, trying again: {}", error.for_log());
+        let again = async {
+            sleep(DATABASE_RETRY_PAUSE).await;
+            call().await
+        };
+        let result = tokio::select! {
+            biased;
+            () = &mut stop => return Ok(None),
+            result = again => result,
+        };
+        // While a failover goes on, there may also be moments in which no server answers.
+        let is_silence = |error: &Error| matches!(error, Error::Database(_)) && error.refusal().is_none();
+        error = match result {
+            Err(error) if is_worth_waiting(&error) || is_silence(&error) => error,
+            result => return result.map(Some),
+        };
+    }
 }

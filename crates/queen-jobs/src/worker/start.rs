@@ -1,13 +1,13 @@
 //! Starts and ends what surrounds the loop of a worker: its probe, its queues, its reports and its declarations.
 
-use super::keep::Keepers;
+use super::heartbeat::{Reporter, new_name};
 use super::leases::{CountLost, Leases};
-use super::presence::{Reporter, new_name};
 use super::probe::Probe;
+use super::schedules_and_rates::Keepers;
 use super::setup::{Setup, declare_at_start};
-use super::{Worker, run};
+use super::{Worker, main_loop};
 use crate::backend::Database;
-use crate::error::Error;
+use crate::errors::Error;
 use futures_util::FutureExt;
 use std::pin::{Pin, pin};
 use tracing::info;
@@ -37,7 +37,7 @@ async fn serve(
     worker.take_defaults(&setup.defaults);
     #[cfg(feature = "opentelemetry")]
     if setup.defaults.link_delayed_jobs {
-        crate::trace_context::defaults_link_delayed_jobs();
+        crate::opentelemetry::defaults_link_delayed_jobs();
     }
     let name = new_name();
     let reporter = Reporter::start(&worker, &setup.queues, name.clone(), broker.clone(), leases.clone());
@@ -49,7 +49,7 @@ async fn serve(
         tokio::select! {
             biased;
             never = probe.watch(worker.timeout, count_lost) => match never {},
-            () = run::run(worker, name, database, setup, leases, &probe, stop) => {}
+            () = main_loop::run(worker, name, database, setup, leases, &probe, stop) => {}
         }
     }
     drop(probe);

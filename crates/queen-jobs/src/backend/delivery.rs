@@ -1,0 +1,240 @@
+//! A message that a worker has taken, and what the worker shares with its handler.
+
+use crate::values::headers::{Headers, deserialize_headers};
+use crate::values::returned::Returned;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+/// The ids by which a worker settles a message, and what it shares with the handler.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MessageKey {
+    pub queue: Arc<str>,
+    pub message_id: Uuid,
+    pub partition_id: Uuid,
+    pub transaction_id: String,
+    pub lease: Uuid,
+    pub offset: i64,
+    pub progress: Arc<Progress>,
+    /// In a subscriber, the key stands for all events of its lease, and names the first.
+    pub event: Option<Arc<EventLease>>,
+    /// Only for a job that looks like a replay.
+    pub original: Option<Box<Original>>,
+}
+
+/// The result of `queen.original_message`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Original {
+    message_id: Uuid,
+    transaction_id: Option<String>,
+}
+
+impl MessageKey {
+    pub fn looks_like_replay(&self) -> bool {
+        ["dlq:", "repair:"].iter().any(|prefix| self.transaction_id.starts_with(prefix))
+    }
+
+    pub fn first_transaction_id(&self) -> &str {
+        self.original.as_ref().and_then(|first| first.transaction_id.as_deref()).unwrap_or(&self.transaction_id)
+    }
+
+    /// Returns the id of the job's first message. If the broker cannot say, the header of a replay has it.
+    pub fn first_id(&self, headers: &Headers) -> Uuid {
+        if let Some(original) = &self.original {
+            return original.message_id;
+        }
+        if let Some(id) = self.event.as_ref().and_then(|event| event.ids.first()) {
+            return *id;
+        }
+        headers
+            .get("x-causation-id")
+            .filter(|_| self.looks_like_replay())
+            .and_then(|id| id.as_str()?.parse().ok())
+            .unwrap_or(self.message_id)
+    }
+
+    /// Returns the events that the handler of a batch gets.
+    pub fn batch(&self) -> &[LeasedEvent] {
+        self.event.as_ref().map_or(&[], |event| &event.events)
+    }
+
+    /// Returns whether a further event waits behind the lease.
+    pub fn has_more(&self) -> bool {
+        self.event.as_ref().is_some_and(|event| event.more)
+    }
+
+    /// Returns the other events of a batch.
+    pub fn others(&self) -> &[OtherEvent] {
+        self.event.as_ref().map_or(&[], |event| &event.others)
+    }
+}
+
+/// The column `event` of `queen.pop_events`, which explains it.
+#[derive(Debug, Deserialize)]
+pub(crate) struct EventLease {
+    #[serde(rename = "type")]
+    pub event_type: Option<String>,
+    pub key: String,
+    pub problem: Option<String>,
+    pub ids: Vec<Uuid>,
+    pub others: Vec<OtherEvent>,
+    /// Only for the handler of a batch, and only from queen 0.5 on.
+    #[serde(default)]
+    pub events: Vec<LeasedEvent>,
+    #[serde(default)]
+    pub more: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LeasedEvent {
+    pub message_id: Uuid,
+    pub key: String,
+    #[serde(rename = "type")]
+    pub event_type: Option<String>,
+    #[serde(deserialize_with = "deserialize_headers")]
+    pub headers: Headers,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct OtherEvent {
+    pub partition_id: Uuid,
+    pub transaction_id: String,
+}
+
+/// What a worker and a handler tell each other about one delivery.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    is_completed: AtomicBool,
+    is_lost: AtomicBool,
+    has_returned: AtomicBool,
+    /// How often the settlement has given up waiting for a lock.
+    pub lock_timeouts: AtomicU32,
+    /// Whether a pop that was to complete the message has got no answer.
+    pub may_be_settled: AtomicBool,
+    lost: Notify,
+    result: OnceLock<Returned>,
+    clock: Mutex<Clock>,
+}
+
+/// The time limit does not count while `once` waits for a connection.
+#[derive(Debug, Default)]
+enum Clock {
+    #[default]
+    SinceDelivery,
+    Stopped,
+    Since(Instant),
+}
+
+impl Progress {
+    pub fn stop_clock(&self) {
+        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Clock::Stopped;
+    }
+
+    pub fn restart_clock(&self) {
+        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Clock::Since(Instant::now());
+    }
+
+    /// Returns how much of its time limit the handler has used.
+    pub fn time_used(&self, delivered: Instant) -> Duration {
+        match *self.clock.lock().unwrap_or_else(PoisonError::into_inner) {
+            Clock::SinceDelivery => delivered.elapsed(),
+            Clock::Stopped => Duration::ZERO,
+            Clock::Since(start) => start.elapsed(),
+        }
+    }
+
+    /// Keeps a result for the acknowledgment, unless there is one.
+    pub fn keep_result(&self, result: impl FnOnce() -> Returned) {
+        self.result.get_or_init(result);
+    }
+
+    pub fn result(&self) -> Option<&Returned> {
+        self.result.get()
+    }
+
+    /// Records that the handler has called [`Context::complete`](crate::Context::complete).
+    pub fn complete(&self) {
+        self.is_completed.store(true, SeqCst);
+    }
+
+    pub fn undo_completion(&self) {
+        self.is_completed.store(false, SeqCst);
+    }
+
+    pub fn is_completed(&self) -> bool {
+        self.is_completed.load(SeqCst)
+    }
+
+    /// Records that the handler has ended, although the job's task may go on.
+    pub fn record_return(&self) {
+        self.has_returned.store(true, SeqCst);
+    }
+
+    pub fn has_returned(&self) -> bool {
+        self.has_returned.load(SeqCst)
+    }
+
+    /// Records that the lease has ended, or that the job was cancelled.
+    pub fn lose(&self) {
+        self.is_lost.store(true, SeqCst);
+        self.lost.notify_waiters();
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.is_lost.load(SeqCst)
+    }
+
+    pub async fn lost(&self) {
+        let lost = self.lost.notified();
+        if !self.is_lost() {
+            lost.await;
+        }
+    }
+}
+
+/// Consecutive messages of a lease.
+#[derive(Deserialize)]
+pub(crate) struct Leased {
+    pub lease: Uuid,
+    partition_id: Uuid,
+    first: i64,
+    last: i64,
+}
+
+impl Leased {
+    /// Returns the lease of a single message.
+    pub fn one(message: &MessageKey) -> Self {
+        let MessageKey { lease, partition_id, offset, .. } = *message;
+        Self { lease, partition_id, first: offset, last: offset }
+    }
+
+    pub fn contains(&self, message: &MessageKey) -> bool {
+        (self.lease, self.partition_id) == (message.lease, message.partition_id)
+            && (self.first..=self.last).contains(&message.offset)
+    }
+}
+
+/// A message that the worker has taken.
+#[derive(Debug)]
+pub(crate) struct Delivered {
+    pub key: MessageKey,
+    pub queue: String,
+    pub body: Box<RawValue>,
+    pub headers: Option<Headers>,
+    pub failures: u32,
+    pub deferrals: u32,
+    /// How often the message was delivered, including this time. Deliveries after which it was deferred do not count.
+    pub deliveries: u32,
+    /// When the message was stored, in milliseconds since 1970.
+    pub stored_at_ms: u64,
+    /// The time at the database, in milliseconds since 1970.
+    pub now_ms: u64,
+}

@@ -1,0 +1,142 @@
+//! Turns panics of the user's code into errors, and describes where an error has come from.
+
+use std::any::Any;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::cell::Cell;
+use std::error::Error;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::Once;
+
+/// A panic that was caught.
+#[derive(Debug, thiserror::Error)]
+#[error("panic: {text}")]
+pub(crate) struct Panic {
+    text: String,
+    origin: Option<Origin>,
+}
+
+/// What only a panic hook can learn about a panic.
+#[derive(Debug)]
+struct Origin {
+    text: String,
+    location: String,
+    backtrace: Backtrace,
+}
+
+thread_local! {
+    static LAST_PANIC: Cell<Option<Origin>> = const { Cell::new(None) };
+}
+
+/// Adds a panic hook that remembers the location, and then calls the program's own hook.
+pub(crate) fn remember_locations() {
+    static INSTALLED: Once = Once::new();
+    // A panicking thread must not set the hook.
+    if std::thread::panicking() {
+        return;
+    }
+    INSTALLED.call_once(|| {
+        let previous = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            let origin = panic.location().map(|location| Origin {
+                text: text_of(panic.payload()),
+                location: location.to_string(),
+                backtrace: Backtrace::capture(),
+            });
+            _ = LAST_PANIC.try_with(|last| last.set(origin));
+            previous(panic);
+        }));
+    });
+}
+
+fn text_of(value: &(dyn Any + Send)) -> String {
+    let text = value.downcast_ref::<&str>().copied().or_else(|| value.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("without a text").to_owned()
+}
+
+/// Calls a function of the user.
+pub(crate) fn catch<T>(function: impl FnOnce() -> T) -> Result<T, Panic> {
+    panic::catch_unwind(AssertUnwindSafe(function)).map_err(Panic::new)
+}
+
+impl Panic {
+    /// Call it right after the panic was caught, in the same thread.
+    pub fn new(value: Box<dyn Any + Send>) -> Self {
+        let text = text_of(&*value);
+        // `resume_unwind` calls no hook, so the last panic of this thread can be another one.
+        let origin = LAST_PANIC.try_with(Cell::take).ok().flatten().filter(|origin| origin.text == text);
+        // Dropping the value can panic again.
+        if let Err(another) = panic::catch_unwind(AssertUnwindSafe(|| drop(value))) {
+            std::mem::forget(another);
+        }
+        Self { text, origin }
+    }
+
+    /// Returns the location, and the backtrace if `RUST_BACKTRACE` has asked for one.
+    pub fn traceback(&self) -> Option<String> {
+        let Origin { location, backtrace, .. } = self.origin.as_ref()?;
+        Some(match backtrace.status() {
+            BacktraceStatus::Captured => format!("panicked at {location}\n{backtrace}"),
+            _ => format!("panicked at {location}"),
+        })
+    }
+}
+
+/// The broker keeps the last 16 KiB, but here the beginning matters most.
+const MAX_BYTES: usize = 16_000;
+/// An error can be its own source.
+const MAX_SOURCES: usize = 32;
+
+/// Returns the location of a panic, or an error with its sources and its backtrace. `None` if the error's text says all.
+pub(crate) fn traceback_of(error: &(dyn Error + 'static)) -> Option<String> {
+    let mut text = match error.downcast_ref::<Panic>() {
+        Some(panic) => panic.traceback()?,
+        None => catch(|| describe(error)).ok()??,
+    };
+    text.truncate(text.floor_char_boundary(MAX_BYTES));
+    Some(text)
+}
+
+fn describe(error: &dyn Error) -> Option<String> {
+    let sources = std::iter::successors(error.source(), |&source| source.source()).take(MAX_SOURCES);
+    let lines: Vec<String> = sources.map(|source| format!("caused by: {source}")).chain(backtrace(error)).collect();
+    (!lines.is_empty()).then(|| format!("{error}\n{}", lines.join("\n")))
+}
+
+/// Stable Rust cannot ask an error for its backtrace, so this looks in its `Debug` text. The rest of that text is left out,
+/// because it can contain the payload.
+fn backtrace(error: &dyn Error) -> Option<String> {
+    // The form of anyhow.
+    if let Some((_, frames)) = format!("{error:?}").rsplit_once("\nStack backtrace:\n") {
+        return Some(frames.to_owned());
+    }
+    // The form of a field of the type `Backtrace`.
+    let fields = format!("{error:#?}");
+    let frames: Vec<&str> = fields.lines().map(str::trim).filter(|line| line.starts_with("{ fn: ")).collect();
+    (!frames.is_empty()).then(|| frames.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::BoxError;
+
+    #[test]
+    fn an_error_without_a_source_has_no_traceback() {
+        assert_eq!(traceback_of(&*BoxError::from("no rate")), None);
+    }
+
+    #[test]
+    fn an_error_of_anyhow_keeps_its_sources_and_its_backtrace() {
+        // Only a variable turns backtraces on, so the test starts itself again.
+        if std::env::var_os("RUST_LIB_BACKTRACE").is_none_or(|value| value != "1") {
+            let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+            let output = test.arg("an_error_of_anyhow").env("RUST_LIB_BACKTRACE", "1").output().unwrap();
+            let report = String::from_utf8_lossy(&output.stdout);
+            return assert!(report.contains("ok. 1 passed"), "{report}");
+        }
+        let error = BoxError::from(anyhow::anyhow!("the disk is gone").context("no rate"));
+        let text = traceback_of(&*error).unwrap();
+        assert!(text.starts_with("no rate\ncaused by: the disk is gone\n"), "{text}");
+        assert!(text.contains("an_error_of_anyhow"), "{text}");
+    }
+}

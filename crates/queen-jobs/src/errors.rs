@@ -1,0 +1,137 @@
+//! Errors of the library, and errors that handlers return.
+
+use crate::values::outcomes::JobOutcome;
+use std::time::Duration;
+
+/// An error of any type.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// An error of the library or of the database.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The database could not be reached, or refused a statement. If the connection was lost, the statement may have been
+    /// committed, so an `enqueue` that you repeat can store its job twice.
+    #[error("the database reported an error: {0}")]
+    Database(#[source] BoxError),
+    /// A job or its options could not be written as JSON.
+    #[error("the job cannot be written as JSON: {0}")]
+    Encode(#[source] serde_json::Error),
+    /// The worker or the connection is configured wrongly.
+    #[error("{0}")]
+    Configuration(String),
+    /// Another worker may run the job, because this worker has lost the job's lease. Roll back your transaction.
+    #[error("the lease of the job has ended, so another worker may run the job; roll back this transaction")]
+    LeaseLost,
+    /// A function of [`hooks::before_enqueue`](crate::hooks::before_enqueue) has failed, so the job was not enqueued.
+    #[error("a hook has refused the job: {0}")]
+    Hook(#[source] BoxError),
+    /// The job has not ended within the time of [`ResultOf::wait`](crate::ResultOf::wait). It is not cancelled.
+    #[error("the job has not ended within {0:?}")]
+    WaitTimeout(Duration),
+    /// [`JobResult::into_value`](crate::JobResult::into_value) has found no value.
+    #[error("the job has no result: {reason}")]
+    #[non_exhaustive]
+    NoResult {
+        /// `None` if the job is unknown, or has not ended.
+        outcome: Option<JobOutcome>,
+        /// The job's error, or the problem with its result.
+        reason: String,
+    },
+}
+
+impl Error {
+    /// Returns the code with which PostgreSQL has refused a statement.
+    pub(crate) fn sqlstate(&self) -> Option<String> {
+        self.code_and_hint().map(|(code, _)| code.to_owned())
+    }
+
+    /// Returns whether the login lacks a role or a grant.
+    pub(crate) fn is_permission_denied(&self) -> bool {
+        self.sqlstate().as_deref() == Some("42501")
+    }
+
+    /// Returns the hint with the statement that a service needs for a queue, if that is why a call was refused.
+    pub(crate) fn missing_grant(&self) -> Option<&str> {
+        self.code_and_hint()?.1.filter(|hint| self.is_permission_denied() && hint.contains("queen.grant("))
+    }
+
+    /// Returns whether a function is forbidden to the login, missing in the database, or refused by a router.
+    pub(crate) fn lacks_function(&self) -> bool {
+        matches!(self.sqlstate().as_deref(), Some("42501" | "42883" | "3F000" | "0A000"))
+            && self.missing_grant().is_none()
+    }
+
+    /// Returns whether a router has answered that it cannot reach a shard. Statements for other queues may work.
+    pub(crate) fn is_shard_lost(&self) -> bool {
+        matches!(self.sqlstate().as_deref(), Some("08001" | "08006"))
+    }
+
+    /// Returns whether a statement has given up waiting for a lock.
+    pub(crate) fn is_locked(&self) -> bool {
+        self.sqlstate().as_deref() == Some("55P03")
+    }
+
+    /// Returns whether a statement has failed because of its argument or of a stored message: with a data exception, an
+    /// exceeded limit, or an error of queen.
+    pub(crate) fn is_about_data(&self) -> bool {
+        self.sqlstate().is_some_and(|state| ["22", "54", "QN"].iter().any(|class| state.starts_with(class)))
+    }
+}
+
+/// The error of a handler, which decides what happens to the job.
+///
+/// Every [`std::error::Error`] becomes [`JobError::Retryable`], so a handler can use `?`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum JobError {
+    /// The attempt failed. The job is tried again after a pause, as long as [`Job::retry`](crate::Job::retry) allows it.
+    Retryable(BoxError),
+    /// As [`Self::Retryable`], but the handler has chosen the pause.
+    #[non_exhaustive]
+    RetryAfter {
+        /// The pause before the next attempt.
+        after: Duration,
+        /// The error of this attempt.
+        error: BoxError,
+    },
+    /// Trying again cannot help. The job becomes a dead letter.
+    Fatal(BoxError),
+    /// The job has not failed, but must wait. This does not count as an attempt.
+    #[non_exhaustive]
+    Deferred {
+        /// The pause before the job runs again.
+        after: Duration,
+        /// Why the job waits, for the log.
+        reason: String,
+    },
+}
+
+impl JobError {
+    /// Returns an error after which the job is tried again.
+    pub fn retryable(error: impl Into<BoxError>) -> Self {
+        Self::Retryable(error.into())
+    }
+
+    /// Returns an error after which the job is tried again, `after` this pause. The attempt counts.
+    pub fn retry_after(after: Duration, error: impl Into<BoxError>) -> Self {
+        Self::RetryAfter { after, error: error.into() }
+    }
+
+    /// Returns an error after which the job becomes a dead letter at once.
+    pub fn fatal(error: impl Into<BoxError>) -> Self {
+        Self::Fatal(error.into())
+    }
+
+    /// Asks to run the job again `after` this pause, without counting an attempt. Use it when another system asks to
+    /// wait, for example with HTTP status 429.
+    pub fn deferred(after: Duration, reason: impl Into<String>) -> Self {
+        Self::Deferred { after, reason: reason.into() }
+    }
+}
+
+impl<E: std::error::Error + Send + Sync + 'static> From<E> for JobError {
+    fn from(error: E) -> Self {
+        Self::Retryable(Box::new(error))
+    }
+}

@@ -1,0 +1,144 @@
+//! How often a job is tried, and the pauses between its attempts.
+
+use std::time::Duration;
+
+/// How often a failing job is tried, and the pauses between the attempts. The queue's options `retryLimit`, `retryDelay`
+/// and the like do not apply to jobs.
+#[derive(Clone, Copy, Debug)]
+pub struct Retry {
+    max_attempts: u32,
+    first_pause: Duration,
+    max_pause: Duration,
+    factor: f64,
+    jitter: f64,
+    is_max_pause_chosen: bool,
+    /// Whether the program has made this rule, so that the database's default does not replace it.
+    is_chosen: bool,
+}
+
+/// Rules are equal if they give the same attempts and pauses.
+impl PartialEq for Retry {
+    fn eq(&self, other: &Self) -> bool {
+        let parts = |one: &Self| (one.max_attempts, one.first_pause, one.max_pause, one.factor, one.jitter);
+        parts(self) == parts(other)
+    }
+}
+
+impl Default for Retry {
+    /// Returns `Retry::exponential(5)`.
+    fn default() -> Self {
+        Self::exponential(5)
+    }
+}
+
+impl Retry {
+    /// Tries a job at most `max_attempts` times, with pauses of 1, 2, 4, 8 seconds and so on, at most 300 seconds. Each
+    /// pause varies randomly by up to 20 %, so that jobs that failed together are not retried together.
+    pub const fn exponential(max_attempts: u32) -> Self {
+        Self {
+            max_attempts,
+            first_pause: Duration::from_secs(1),
+            max_pause: Duration::from_secs(300),
+            factor: 2.0,
+            jitter: 0.2,
+            is_max_pause_chosen: false,
+            is_chosen: true,
+        }
+    }
+
+    /// Tries a job at most `max_attempts` times, always with the same pause.
+    pub const fn fixed(max_attempts: u32, pause: Duration) -> Self {
+        Self {
+            max_attempts,
+            first_pause: pause,
+            max_pause: pause,
+            factor: 1.0,
+            jitter: 0.0,
+            is_max_pause_chosen: false,
+            is_chosen: true,
+        }
+    }
+
+    /// Tries a job only once.
+    pub const fn never() -> Self {
+        Self::fixed(1, Duration::ZERO)
+    }
+
+    /// Sets the pause after the first attempt. For more than 300 seconds, also set [`Self::max_pause`].
+    pub const fn first_pause(self, pause: Duration) -> Self {
+        Self { first_pause: pause, is_chosen: true, ..self }
+    }
+
+    /// Sets the longest pause.
+    pub const fn max_pause(self, pause: Duration) -> Self {
+        Self { max_pause: pause, is_max_pause_chosen: true, is_chosen: true, ..self }
+    }
+
+    /// Sets the random part of each pause, from 0 (none) to 1.
+    pub const fn jitter(self, share: f64) -> Self {
+        Self { jitter: share.clamp(0.0, 1.0), is_chosen: true, ..self }
+    }
+
+    /// Returns how often a job is tried, at least once.
+    pub const fn max_attempts(&self) -> u32 {
+        if self.max_attempts == 0 { 1 } else { self.max_attempts }
+    }
+
+    /// Returns the rule of a job type that has none of its own.
+    pub(crate) fn unset() -> Self {
+        Self { is_chosen: false, ..Self::default() }
+    }
+
+    pub(crate) fn is_chosen(&self) -> bool {
+        self.is_chosen
+    }
+
+    /// Returns the longest pause if the user has not chosen it, and it cuts the first one.
+    pub(crate) fn cut_of_first_pause(&self) -> Option<Duration> {
+        (!self.is_max_pause_chosen && self.first_pause > self.max_pause).then_some(self.max_pause)
+    }
+
+    /// Returns the pause after the attempt `attempt`, which counts from 1. `random` is uniform in `[0, 1)`.
+    pub(crate) fn pause(&self, attempt: u32, random: f64) -> Duration {
+        let max = self.max_pause.as_secs_f64();
+        let exponent = i32::try_from(attempt.saturating_sub(1)).unwrap_or(i32::MAX);
+        let pause = (self.first_pause.as_secs_f64() * self.factor.powi(exponent)).min(max);
+        let varied = pause * (1.0 + self.jitter * (random * 2.0 - 1.0));
+        Duration::try_from_secs_f64(varied.clamp(0.0, max)).unwrap_or(self.max_pause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_up_to_the_longest_one() {
+        let retry = Retry::exponential(12).jitter(0.0);
+        let seconds: Vec<u64> = (1..12).map(|attempt| retry.pause(attempt, 0.9).as_secs()).collect();
+        assert_eq!(seconds, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
+        assert_eq!(retry.pause(u32::MAX, 0.0).as_secs(), 300);
+    }
+
+    #[test]
+    fn first_pauses_are_those_of_the_vectors() {
+        let vectors: Vec<serde_json::Value> =
+            serde_json::from_str(include_str!("../vectors/first_pauses.json")).unwrap();
+        for vector in vectors {
+            let seconds = |value: &serde_json::Value| value.as_u64().map(Duration::from_secs);
+            let (first, max) = (seconds(&vector["first_pause"]).unwrap(), seconds(&vector["max_pause"]));
+            let retry = Retry::default().jitter(0.0).first_pause(first);
+            let retry = max.map_or(retry, |max| retry.max_pause(max));
+            let pause = retry.pause(1, 0.5);
+            assert_eq!(Some(pause), seconds(&vector["pause"]["rust"]), "{vector}");
+            assert_eq!(retry.cut_of_first_pause().is_some(), max.is_none() && pause < first, "{vector}");
+        }
+    }
+
+    #[test]
+    fn jitter_changes_a_pause_by_at_most_its_share() {
+        let retry = Retry::exponential(5);
+        assert_eq!(retry.pause(2, 0.0), Duration::from_millis(1600));
+        assert!(retry.pause(2, 0.999).as_millis() <= 2400);
+    }
+}

@@ -1,0 +1,186 @@
+//! Decodes payloads. An error names the field and the expected type, but no value: error texts are stored in plain text,
+//! also where payloads are encrypted.
+
+use super::envelope::Envelope;
+use crate::common::log::{Escaped, Warned};
+use crate::job::Job;
+use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
+use serde_ignored::Path;
+use serde_path_to_error::Segment;
+use std::iter::once;
+use tracing::warn;
+
+const LOG_TARGET: &str = "queen_jobs::worker::arguments";
+
+const MAX_NAME_BYTES: usize = 100;
+
+/// The beginnings of serde's texts that have only names and lengths.
+const WITHOUT_VALUE: [&str; 5] =
+    ["missing field `", "duplicate field `", "unknown field `", "invalid length ", "data did not match any variant"];
+/// Those that go on with a value, and then say what was expected.
+const WITH_VALUE: [&str; 3] = ["invalid type: ", "invalid value: ", "unknown variant "];
+const KINDS: [&str; 8] = ["string", "integer", "floating point", "boolean", "character", "null", "map", "sequence"];
+
+pub(crate) fn from_json<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    serde_json::from_str(json).map_err(|error| {
+        let problem = if error.is_data() { without_value(&error.to_string()) } else { error.to_string() };
+        match failing_field::<T>(json).trim_start_matches('.') {
+            "" => serde_json::Error::custom(problem),
+            field => serde_json::Error::custom(format!("field `{field}`: {problem}")),
+        }
+    })
+}
+
+/// Returns the parts of an error's text that cannot come from the payload's values.
+pub(crate) fn without_value(text: &str) -> String {
+    if WITHOUT_VALUE.iter().any(|start| text.starts_with(start)) {
+        return text.to_owned();
+    }
+    let known =
+        WITH_VALUE.iter().find_map(|start| Some((start, text.strip_prefix(start)?.rsplit_once(", expected ")?)));
+    match known.filter(|_| !text.contains("there are no variants")) {
+        Some((start, (found, expected))) => {
+            let kind = KINDS.into_iter().find(|kind| found.starts_with(kind)).unwrap_or_default();
+            format!("{}, expected {expected}", format!("{start}{kind}").trim_end_matches([':', ' ']))
+        }
+        None => "its type refuses the value".to_owned(),
+    }
+}
+
+fn failing_field<T: DeserializeOwned>(json: &str) -> String {
+    let mut name = String::new();
+    if let Err(error) = serde_path_to_error::deserialize::<_, T>(&mut serde_json::Deserializer::from_str(json)) {
+        let path: Vec<&Segment> = error.path().iter().collect();
+        _ = T::deserialize(FieldNamer { path: &path, name: &mut name });
+    }
+    name
+}
+
+/// Follows a path through a type, and writes it down. A path does not tell the fields of a struct from the keys of a map,
+/// which are data and become `*`.
+struct FieldNamer<'a> {
+    path: &'a [&'a Segment],
+    name: &'a mut String,
+}
+
+impl FieldNamer<'_> {
+    fn descend<'de, V: Visitor<'de>>(self, fields: &[&str], visitor: V) -> Result<V::Value, Error> {
+        match self.path {
+            [Segment::Seq { index }, path @ ..] => {
+                self.name.push_str(&format!("[{index}]"));
+                visitor.visit_seq(SeqDeserializer::new(once(Self { path, ..self })))
+            }
+            [Segment::Map { key }, path @ ..] => {
+                self.name.push('.');
+                self.name.push_str(if fields.contains(&key.as_str()) { key } else { "*" });
+                visitor.visit_map(MapDeserializer::new(once((key.as_str(), Self { path, ..self }))))
+            }
+            _ => Err(Error::custom("the path ends here")),
+        }
+    }
+}
+
+impl<'de> Deserializer<'de> for FieldNamer<'_> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.descend(&[], visitor)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, fields: &[&str], visitor: V) -> Result<V::Value, Error> {
+        self.descend(fields, visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq tuple
+        tuple_struct map enum identifier ignored_any
+    }
+}
+
+impl IntoDeserializer<'_> for FieldNamer<'_> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+/// Decodes a job, and warns of the arguments that its type drops.
+pub(crate) fn decode_job<J: Job>(envelope: &Envelope, warned: &Warned) -> Result<J, serde_json::Error> {
+    let (mut json, mut dropped) = (serde_json::Deserializer::from_str(envelope.payload.get()), Vec::new());
+    let job = serde_ignored::deserialize(&mut json, |path| match path {
+        // Deeper keys can be data.
+        Path::Map { parent, key } if is_top(parent) => dropped.push(key),
+        _ => {}
+    });
+    // serde_ignored refuses some keys of maps that serde_json accepts, such as floats.
+    let Ok(job) = job else { return from_json(envelope.payload.get()) };
+    for name in dropped.iter().map(|name| &name[..name.floor_char_boundary(MAX_NAME_BYTES)]) {
+        if warned.insert(name) {
+            warn!(target: LOG_TARGET, "the job `{}` has no argument `{}` in this worker, and runs without it", J::NAME, Escaped(name));
+        }
+    }
+    Ok(job)
+}
+
+fn is_top(path: &Path<'_>) -> bool {
+    match path {
+        Path::Root => true,
+        Path::Some { parent } | Path::NewtypeStruct { parent } => is_top(parent),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde::Deserialize;
+    use std::collections::HashMap;
+
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    #[allow(dead_code)]
+    struct Order {
+        lines: Vec<Line>,
+        shares: HashMap<String, Option<Line>>,
+        status: Option<Result<(), ()>>,
+        id: uuid::Uuid,
+    }
+
+    #[derive(Debug, Deserialize)]
+    #[allow(dead_code)]
+    struct Line {
+        cents: u8,
+    }
+
+    #[test]
+    fn an_error_names_the_field_and_the_type_but_no_value() {
+        for (json, expected) in [
+            (r#""Ada""#, "invalid type: string, expected struct Order"),
+            (
+                r#"{"lines": [{"cents": 1}, {"cents": "Ada"}]}"#,
+                "field `lines[1].cents`: invalid type: string, expected u8",
+            ),
+            (
+                r#"{"lines": [{"cents": ", expected Ada"}]}"#,
+                "field `lines[0].cents`: invalid type: string, expected u8",
+            ),
+            (r#"{"shares": {"Ada": {"cents": 4711}}}"#, "field `shares.*.cents`: invalid value: integer, expected u8"),
+            (r#"{"lines": [{}]}"#, "field `lines[0]`: missing field `cents`"),
+            (r#"{"status": "Ada"}"#, "field `status`: unknown variant, expected `Ok` or `Err`"),
+            (r#"{"id": "Zoe"}"#, "field `id`: its type refuses the value"),
+        ] {
+            let text = from_json::<Order>(json).unwrap_err().to_string();
+            assert_eq!(text.split(" at line ").next(), Some(expected));
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The data of jobs, and its JSON.
+
+pub(crate) mod decode;
+pub(crate) mod envelope;
+pub(crate) mod headers;
+pub(crate) mod outcomes;
+pub(crate) mod returned;

@@ -1,0 +1,387 @@
+//! The loop of a worker:
+//!
+//! 1. One statement settles the jobs that have ended.
+//! 2. Meanwhile, another statement takes as many new jobs as can start at once. Each job runs in a task of its own.
+//! 3. The loop waits until a job ends, or until a queue has messages.
+//!
+//! Taking messages does not wait for the disk, but settling them does, so the loop never waits for a settlement. While
+//! one is in progress, more jobs end, and the next statement settles all of them.
+//!
+//! A subscriber saves some of these statements: see [`EventPops`] and [`Pace`].
+
+use super::Worker;
+use super::attempt::Shared;
+use super::leases::{Held, Leases};
+use super::probe::Probe;
+use super::queue_order::Turns;
+use super::settler::Settler;
+use super::setup::Setup;
+use crate::backend::defaults::ORIGINAL_GRACE;
+use crate::backend::delivery::Delivered;
+use crate::backend::settlement::{Ended, MAX_PAUSE, Mode, Settlement};
+use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, MAX_WAIT, Queue, Take, Waited, call_timeout};
+use crate::common::panic::Panic;
+use crate::events::blocked_keys::BlockedKeys;
+use crate::events::pops::{EventPops, Next, Pace};
+use futures_util::FutureExt;
+use std::future::Future;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tracing::{info, warn};
+use uuid::Uuid;
+
+const LOG_TARGET: &str = "queen_jobs::worker::run";
+
+/// When a job has ended, the loop waits for more jobs to end, so that one statement handles many short jobs. It stops
+/// waiting when no job has ended for `END_GAP`, and after `MAX_END_DELAY`.
+const END_GAP: Duration = Duration::from_millis(1);
+const MAX_END_DELAY: Duration = Duration::from_millis(5);
+/// The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
+/// after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any.
+const MAX_UNSETTLED: usize = 16;
+
+/// A job that was lost with its worker this often may kill this process, too. The worker then takes no other jobs for
+/// `SUSPECT_TIME`, or until the job is settled. Otherwise the same jobs would be lost with it again and again, and become
+/// dead letters like it.
+const SUSPECT_LOSSES: u32 = 2;
+const SUSPECT_TIME: Duration = Duration::from_secs(5);
+
+/// An idle worker pops after this time although no queue has messages, because only a pop creates a missing queue or
+/// group.
+const IDLE_POP_INTERVAL: Duration = Duration::from_secs(300);
+
+/// How often a worker that runs until its queues are empty looks again.
+const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Even without grace, a stopping worker waits this long for a pop that it has sent, so that it can give its jobs back.
+const LAST_POP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stopping worker waits for the handlers that it has dropped. Only one that blocks its thread needs longer.
+const DROP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs jobs until `stop` is ready, and then until the running ones have ended or were given back.
+pub(super) async fn run(
+    worker: Worker,
+    name: String,
+    database: Database,
+    setup: Setup,
+    leases: Leases,
+    probe: &Probe,
+    mut stop: Pin<&mut impl Future<Output = ()>>,
+) {
+    let (broker, grace) = (database.0.clone(), worker.grace.unwrap_or(ORIGINAL_GRACE).min(MAX_PAUSE));
+    // Dropping a set ends its tasks.
+    let mut background = JoinSet::new();
+    background.spawn(leases.clone().keep_renewing(broker.clone(), worker.lease));
+    if broker.ends_leases() {
+        background.spawn(leases.clone().watch_cancels(broker.clone()));
+        background.spawn(leases.clone().watch_the_clock(worker.lease));
+    }
+    let (stop_sender, is_stopping) = watch::channel(false);
+    let begin_to_stop = |jobs: usize| {
+        info!(target: LOG_TARGET, "the worker stops, and waits up to {} s for {jobs} jobs", grace.as_secs_f64());
+        stop_sender.send_replace(true);
+        Instant::now() + grace
+    };
+    let mut run = Run {
+        blocked_keys: BlockedKeys::new(&setup.queues, &worker.group),
+        turns: Turns::new(setup.queues, worker.queues.len()),
+        pace: Pace::new(setup.defaults.gather_events),
+        pops: EventPops::new(broker.clone()),
+        settler: Settler {
+            broker: broker.clone(),
+            group: worker.group.as_str().into(),
+            leases: leases.clone(),
+            is_divided: false,
+        },
+        shared: Shared::new(worker, name, Some(database), None, is_stopping),
+        broker,
+        leases,
+        jobs: JoinSet::new(),
+        settling: JoinSet::new(),
+        waiting: JoinSet::new(),
+        ended: Vec::new(),
+        postponed: Vec::new(),
+        retry_at: None,
+        suspect: None,
+        is_drained: false,
+    };
+    // When the running jobs must end. `None` until the worker stops.
+    let mut deadline: Option<Instant> = None;
+    loop {
+        if run.settling.is_empty() {
+            run.begin_to_settle();
+        }
+        run.suspect = run.suspect.filter(|(id, until)| run.leases.contains(id) && *until > Instant::now());
+        // A job that is taken only to be given back would count towards the rate limit.
+        if deadline.is_none() && stop.as_mut().now_or_never().is_some() {
+            deadline = Some(begin_to_stop(run.jobs.len()));
+        }
+        if run.pace.resume() == Some(Next::Wait) && deadline.is_none() {
+            run.begin_to_wait(probe);
+        }
+        if deadline.is_none() && run.may_take() {
+            let jobs = run.jobs.len();
+            let mut taking = pin!(run.take(probe));
+            tokio::select! {
+                biased;
+                () = &mut taking => {}
+                _ = &mut stop => {
+                    let end = *deadline.insert(begin_to_stop(jobs));
+                    _ = timeout_at(end.max(Instant::now() + LAST_POP_TIMEOUT), taking).await;
+                }
+            }
+        }
+        if deadline.is_none() && run.is_drained {
+            deadline = Some(begin_to_stop(0));
+        }
+        let paused_until = run.pace.paused_until().filter(|_| deadline.is_none());
+        if paused_until.is_none() && !run.pops.kept.is_empty() {
+            // No pop comes soon, or the last one has not completed them.
+            run.ended.append(&mut run.pops.kept);
+            continue;
+        }
+        let is_settled = run.settling.is_empty() && run.ended.is_empty() && run.postponed.is_empty();
+        if deadline.is_some() && run.jobs.is_empty() && is_settled {
+            break;
+        }
+        tokio::select! {
+            Some(job) = run.jobs.join_next() => run.collect(job).await,
+            Some(left) = run.settling.join_next() => run.postpone(left.unwrap_or_default()),
+            () = sleep_until(run.retry_at.unwrap_or_else(Instant::now)), if run.retry_at.is_some() && run.settling.is_empty() => {}
+            Some(_) = run.waiting.join_next() => {}
+            () = sleep_until(paused_until.unwrap_or_else(Instant::now)), if paused_until.is_some() => {}
+            () = sleep_until(run.suspect.map_or_else(Instant::now, |(_, until)| until)), if run.suspect.is_some() => {}
+            _ = &mut stop, if deadline.is_none() => deadline = Some(begin_to_stop(run.jobs.len())),
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                run.end_after_grace().await;
+                break;
+            }
+        }
+    }
+}
+
+struct Run {
+    shared: Arc<Shared>,
+    broker: Arc<dyn Backend>,
+    blocked_keys: BlockedKeys,
+    turns: Turns,
+    pace: Pace,
+    pops: EventPops,
+    leases: Leases,
+    settler: Settler,
+    /// A job keeps its place until its task has ended, also if its handler was to be dropped.
+    jobs: JoinSet<Ended>,
+    settling: JoinSet<Vec<Ended>>,
+    waiting: JoinSet<()>,
+    ended: Vec<Ended>,
+    /// The ended jobs that are locked or whose shard cannot be reached, and when to try again.
+    postponed: Vec<Ended>,
+    retry_at: Option<Instant>,
+    /// A job that may kill this process, and the time until which it runs alone.
+    suspect: Option<(Uuid, Instant)>,
+    /// Whether the worker runs until its queues are empty, and they are.
+    is_drained: bool,
+}
+
+impl Run {
+    fn begin_to_settle(&mut self) {
+        if self.retry_at.take_if(|time| *time <= Instant::now()).is_some() {
+            self.ended.append(&mut self.postponed);
+        }
+        if !self.ended.is_empty() {
+            self.settling.spawn(self.settler.clone().settle(std::mem::take(&mut self.ended)));
+        }
+    }
+
+    fn postpone(&mut self, jobs: Vec<Ended>) {
+        self.postponed.extend(jobs);
+        self.settler.is_divided = !self.postponed.is_empty();
+        if self.settler.is_divided {
+            self.retry_at.get_or_insert_with(|| Instant::now() + DATABASE_RETRY_PAUSE);
+        }
+    }
+
+    fn may_take(&self) -> bool {
+        let concurrency = self.shared.worker.concurrency;
+        let max_unsettled = if self.settler.is_divided { 2 * MAX_UNSETTLED } else { MAX_UNSETTLED };
+        self.jobs.len() < concurrency
+            && self.waiting.is_empty()
+            && self.pace.paused_until().is_none()
+            && self.suspect.is_none()
+            && self.leases.len() < max_unsettled.saturating_mul(concurrency)
+    }
+
+    /// Starts jobs until no place is free. If the queues have too few, begins to wait for more.
+    async fn take(&mut self, probe: &Probe) {
+        let shared = self.shared.clone();
+        let Worker { group, lease, concurrency, has_own_leases, stops_when_empty, .. } = &shared.worker;
+        let mut empty_queues = 0;
+        for index in self.turns.begin_round() {
+            let Queue { name, mode, settings } = self.turns.queue(index);
+            let (mode, places) = (*mode, concurrency - self.jobs.len());
+            let has_own_leases = has_own_leases.load(Relaxed);
+            let ends = Instant::now() + *lease;
+            let request = Take {
+                queue: name,
+                group,
+                places,
+                lease: *lease,
+                has_own_leases,
+                settings: settings.as_ref(),
+                reads_events: shared.worker.events.is_some(),
+            };
+            self.pops.failed.retain(|id| self.leases.contains(id));
+            match self.pops.pop(&request, |completed| self.leases.remove(completed)).await {
+                Ok(None) => return,
+                Ok(Some(messages)) => {
+                    // A completion that the pop has left over goes to the settler without a pause.
+                    if self.pops.kept.is_empty() {
+                        self.pace.note_taken(&messages, places);
+                    }
+                    probe.note_successful_pop(name);
+                    empty_queues += usize::from(messages.is_empty());
+                    self.turns.record(index, messages.len(), places);
+                    messages.into_iter().for_each(|message| self.start(message, mode, ends));
+                }
+                Err(error) => {
+                    warn!(target: LOG_TARGET, "cannot read the queue `{name}`: {}", error.for_log());
+                    if error.missing_grant().is_some() {
+                        probe.note_missing_grant(name);
+                    }
+                    self.turns.pause(index);
+                    // The next pop may also last until its deadline, so let the loop settle jobs first. A worker that
+                    // is not ready has none, and must reach its other queues even if they are empty.
+                    if probe.is_ready() && error.missing_grant().is_none() {
+                        break;
+                    }
+                }
+            }
+            if self.jobs.len() >= *concurrency || *shared.is_stopping.borrow() {
+                return;
+            }
+        }
+        if *stops_when_empty {
+            let all = shared.worker.all_queues();
+            let is_idle = empty_queues == all.len() && self.jobs.is_empty() && self.leases.len() == 0;
+            self.is_drained = is_idle && !may_have_work(&*self.broker, &all, group).await;
+        }
+        if self.is_drained {
+            self.blocked_keys.warn_at_end(&*self.broker).await;
+        } else if self.pace.paused_until().is_none() {
+            self.begin_to_wait(probe);
+        }
+    }
+
+    fn begin_to_wait(&mut self, probe: &Probe) {
+        let Worker { group, stops_when_empty, .. } = &self.shared.worker;
+        let (queues, mut pause) = self.turns.to_wait_for();
+        if *stops_when_empty {
+            pause = Some(pause.map_or(EMPTY_CHECK_INTERVAL, |pause| pause.min(EMPTY_CHECK_INTERVAL)));
+        }
+        if probe.lacks_grant() {
+            pause.get_or_insert(DATABASE_RETRY_PAUSE);
+        }
+        self.waiting.spawn(wait(self.broker.clone(), group.clone(), queues, pause));
+    }
+
+    fn start(&mut self, message: Delivered, mode: Mode, ends: Instant) {
+        if message.deliveries > message.failures.saturating_add(SUSPECT_LOSSES) {
+            self.suspect = Some((message.key.message_id, Instant::now() + SUSPECT_TIME));
+        }
+        let (key, task_key, failures) = (message.key.clone(), message.key.clone(), message.failures);
+        let shared = self.shared.clone();
+        let task = self.jobs.spawn(async move { (task_key, shared.attempt(message).await.in_mode(mode)) });
+        self.leases.insert(Held::new(key, task, failures, ends));
+    }
+
+    /// Collects the result of a job, and of those that end right after it.
+    async fn collect(&mut self, job: Result<Ended, JoinError>) {
+        let (first, mut next) = (Instant::now(), Some(job));
+        while let Some(job) = next.take() {
+            if let Some(ended) = job.map_or_else(|error| self.leases.settlement_for(error), Some) {
+                self.add_ended(ended);
+            }
+            if first.elapsed() < MAX_END_DELAY {
+                next = timeout(END_GAP, self.jobs.join_next()).await.ok().flatten();
+            }
+        }
+    }
+
+    fn add_ended(&mut self, ended: Ended) {
+        let is_kept = self.pops.may_keep(&ended);
+        let (key, settlement) = &ended;
+        if key.has_more() {
+            let frees_key = is_kept || matches!(settlement, Settlement::Committed);
+            self.pace.end_pause(if frees_key { Next::Pop } else { Next::Wait });
+        }
+        if is_kept { self.pops.kept.push(ended) } else { self.ended.push(ended) }
+    }
+
+    /// Drops the handlers that still run, settles the other jobs, and gives the rest back.
+    async fn end_after_grace(mut self) {
+        self.jobs.abort_all();
+        let deadline = Instant::now() + DROP_TIMEOUT;
+        while let Ok(Some(job)) = timeout_at(deadline, self.jobs.join_next()).await {
+            match job {
+                Ok(ended) => self.ended.push(ended),
+                Err(error) => drop(error.try_into_panic().map(Panic::new)),
+            }
+        }
+        if !self.jobs.is_empty() {
+            warn!(target: LOG_TARGET, "{} handlers block their threads, and go on although their jobs are given back", self.jobs.len());
+        }
+        let settle_rest = async {
+            self.ended.extend(self.settling.join_next().await.and_then(Result::ok).unwrap_or_default());
+            self.ended.extend(self.postponed);
+            let mut left = self.settler.clone().settle(self.ended).await;
+            let mut unfinished = self.leases.give_back();
+            unfinished.retain(|(key, _)| left.iter().all(|(ended, _)| ended.message_id != key.message_id));
+            left.extend(self.settler.clone().settle(unfinished).await);
+            while !left.is_empty() {
+                sleep(DATABASE_RETRY_PAUSE).await;
+                left = self.settler.clone().settle(left).await;
+            }
+        };
+        // Enough for one missed deadline, and another call.
+        if timeout(call_timeout(self.shared.worker.lease) + 3 * DATABASE_RETRY_PAUSE, settle_rest).await.is_err() {
+            warn!(target: LOG_TARGET, "the broker cannot be reached, so jobs that are not settled run again when their leases end");
+        }
+    }
+}
+
+async fn may_have_work(broker: &dyn Backend, queues: &[String], group: &str) -> bool {
+    for queue in queues {
+        match broker.has_work(queue, group).await {
+            Ok(false) => continue,
+            Ok(true) => {}
+            Err(error) => {
+                warn!(target: LOG_TARGET, "cannot check whether the queue `{queue}` is empty: {}", error.for_log())
+            }
+        }
+        return true;
+    }
+    false
+}
+
+/// Waits until there may be messages, or until the `pause` of another queue is over.
+async fn wait(broker: Arc<dyn Backend>, group: String, queues: Vec<String>, pause: Option<Duration>) {
+    let (time, began) = (pause.unwrap_or(MAX_WAIT), Instant::now());
+    if queues.is_empty() {
+        return sleep(time).await;
+    }
+    loop {
+        match broker.wait(&queues, &group, time).await {
+            Ok(Waited::NoMessages) if pause.is_none() && began.elapsed() < IDLE_POP_INTERVAL => {}
+            Ok(_) => return,
+            Err(error) => {
+                warn!(target: LOG_TARGET, "cannot wait for messages: {}", error.for_log());
+                return sleep(DATABASE_RETRY_PAUSE).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Keeps a worker's schedules and rate limits declared while it runs. The broker decides whose version holds if workers
+//! differ, and when each must call again.
+//!
+//! A schedule is declared for its next two runs. The database stores one job for each time, so the workers need no
+//! leader, and a schedule that no worker has any more ends by itself.
+
+use super::setup::wait_for_primary;
+use crate::backend::statement::{Claimant, Statement};
+use crate::backend::{Backend, Kept, Rate};
+use crate::common::cron::Schedule;
+use crate::errors::Error;
+use crate::job::Job;
+use crate::producer::enqueue::body;
+use serde_json::value::RawValue;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use tracing::{info, warn};
+
+const LOG_TARGET: &str = "queen_jobs::worker::keep";
+
+/// The pause after a failed statement.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// How long a stopping worker waits for the calls that it has sent.
+const LAST_CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Has a task for each declaration, until it is stopped or dropped.
+pub(super) struct Keepers {
+    broker: Arc<dyn Backend>,
+    worker: String,
+    tasks: JoinSet<()>,
+    stop: watch::Sender<()>,
+}
+
+impl Keepers {
+    pub fn new(broker: Arc<dyn Backend>, worker: String) -> Self {
+        Self { broker, worker, tasks: JoinSet::new(), stop: watch::channel(()).0 }
+    }
+
+    /// Sets a rate limit, before which the worker must take no job. Returns `None` if `stop` is ready before.
+    pub async fn add_rate(
+        &mut self,
+        queue: &str,
+        rate: Rate,
+        stop: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<Option<()>, Error> {
+        let keeper = self.keeper(Declaration::Rate { queue: queue.to_owned(), rate });
+        let first = wait_for_primary(stop, || keeper.broker.keep_rate(&keeper.claimant, queue, rate)).await?;
+        Ok(first.map(|kept| self.spawn(keeper, Ok(kept))))
+    }
+
+    /// Declares a schedule. Fails only if the database refuses the schedule itself.
+    pub async fn add_schedule(&mut self, entry: CronEntry) -> Result<(), Error> {
+        let mut keeper = self.keeper(Declaration::Schedule(entry));
+        match keeper.call().await {
+            Err(error) if error.sqlstate().as_deref() == Some("22023") => {
+                Err(Error::Configuration(format!("{} is refused: {}", keeper.declaration, error.for_log())))
+            }
+            first => {
+                self.spawn(keeper, first);
+                Ok(())
+            }
+        }
+    }
+
+    /// Waits for the calls that are under way, so that none comes after the worker's last report.
+    pub async fn stop(mut self) {
+        drop(self.stop);
+        _ = timeout(LAST_CALL_TIMEOUT, async { while self.tasks.join_next().await.is_some() {} }).await;
+    }
+
+    fn keeper(&self, declaration: Declaration) -> Keeper {
+        let claimant = Claimant { worker: self.worker.clone(), is_start: true };
+        Keeper { broker: self.broker.clone(), claimant, declaration, is_superseded: false }
+    }
+
+    fn spawn(&mut self, mut keeper: Keeper, first: Result<Kept, Error>) {
+        let (mut pause, mut stop) = (keeper.pause_after(first), self.stop.subscribe());
+        self.tasks.spawn(async move {
+            while timeout(pause, stop.changed()).await.is_err() {
+                let result = keeper.call().await;
+                pause = keeper.pause_after(result);
+            }
+        });
+    }
+}
+
+enum Declaration {
+    Schedule(CronEntry),
+    Rate { queue: String, rate: Rate },
+}
+
+impl std::fmt::Display for Declaration {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Schedule(entry) => write!(f, "the schedule `{}`", entry.name),
+            Self::Rate { queue, .. } => write!(f, "the rate limit of `{queue}`"),
+        }
+    }
+}
+
+struct Keeper {
+    broker: Arc<dyn Backend>,
+    claimant: Claimant,
+    declaration: Declaration,
+    is_superseded: bool,
+}
+
+impl Keeper {
+    async fn call(&mut self) -> Result<Kept, Error> {
+        match &mut self.declaration {
+            Declaration::Schedule(entry) => entry.declare(&*self.broker, self.claimant.clone()).await,
+            Declaration::Rate { queue, rate } => self.broker.keep_rate(&self.claimant, queue, *rate).await,
+        }
+    }
+
+    /// Logs what a call has changed, and returns the pause until the next one.
+    fn pause_after(&mut self, result: Result<Kept, Error>) -> Duration {
+        let what = &self.declaration;
+        let kept = match result {
+            Ok(kept) => kept,
+            Err(error) => {
+                warn!(target: LOG_TARGET, "cannot declare {what}, trying again: {}", error.for_log());
+                return RETRY_PAUSE;
+            }
+        };
+        self.claimant.is_start = false;
+        match (kept.status.as_str(), self.is_superseded) {
+            ("superseded", false) => {
+                self.is_superseded = true;
+                let text = format!(
+                    "another worker has declared {what} differently, and later; its version holds while it runs"
+                );
+                match what {
+                    // The payloads of a schedule may vary, although all workers have the same code.
+                    Declaration::Schedule(_) => info!(target: LOG_TARGET, "{text}"),
+                    Declaration::Rate { .. } => warn!(
+                        target: LOG_TARGET, "{text}. Or an administrator has set the limit with queen.configure; null takes that back"
+                    ),
+                }
+            }
+            ("changed" | "created", true) => {
+                self.is_superseded = false;
+                info!(target: LOG_TARGET, "this worker's version of {what} holds again");
+            }
+            _ => {}
+        }
+        Duration::try_from_secs_f64(kept.again_in).unwrap_or(RETRY_PAUSE)
+    }
+}
+
+/// A payload is replaced after its run, or when it is this old.
+const MAX_PAYLOAD_AGE: Duration = Duration::from_secs(3600);
+/// How long a payload is kept while a run is overdue.
+const OVERDUE_PAYLOAD_AGE: Duration = Duration::from_secs(10);
+
+pub(super) struct CronEntry {
+    pub name: String,
+    pub skips_if_unfinished: bool,
+    queue: &'static str,
+    partition: Option<&'static str>,
+    cron: String,
+    new_body: Box<dyn Fn() -> Result<Box<RawValue>, Error> + Send + Sync>,
+    /// The last result of `new_body`, and until when it is used.
+    body: Option<(Box<RawValue>, Instant)>,
+}
+
+impl CronEntry {
+    /// Returns a text about the mistake if `schedule` is not valid.
+    pub fn new<J: Job>(
+        name: String,
+        schedule: &str,
+        job: impl Fn() -> J + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        Schedule::parse(schedule)
+            .map_err(|problem| format!("the schedule \"{schedule}\" of `{name}` is invalid: {problem}"))?;
+        let (cron, new_body) = (schedule.to_owned(), Box::new(move || body(&job(), None)));
+        Ok(Self {
+            name,
+            skips_if_unfinished: false,
+            queue: J::QUEUE,
+            partition: J::PRIORITY.partition(),
+            cron,
+            new_body,
+            body: None,
+        })
+    }
+
+    pub async fn declare(&mut self, broker: &dyn Backend, claimant: Claimant) -> Result<Kept, Error> {
+        let (body, until) = match self.body.take().filter(|(_, until)| *until > Instant::now()) {
+            Some(kept) => self.body.insert(kept),
+            None => {
+                // A panic of the function that returns the job must not end the schedule.
+                let body = crate::common::panic::catch(&self.new_body)
+                    .unwrap_or_else(|panic| Err(Error::Configuration(panic.to_string())))?;
+                self.body.insert((body, Instant::now() + MAX_PAYLOAD_AGE))
+            }
+        };
+        let statement = Statement::Schedule {
+            claimant,
+            queue: self.queue,
+            name: self.name.clone(),
+            cron: self.cron.clone(),
+            body: body.clone(),
+            partition: self.partition,
+            skips_if_unfinished: self.skips_if_unfinished,
+        };
+        let kept = Kept::parse(&broker.push(statement).await?)?;
+        let until_run = kept.until_run.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        *until = (*until).min(Instant::now() + until_run.unwrap_or(OVERDUE_PAYLOAD_AGE).min(MAX_PAYLOAD_AGE));
+        Ok(kept)
+    }
+}
