@@ -81,7 +81,7 @@ async def wait_until_settled(database: psycopg.Connection, queue: str) -> None:
 @pytest.fixture
 def warnings(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> pytest.LogCaptureFixture:
     """Return the log, with the warnings that an earlier test has used up."""
-    monkeypatch.setattr("queen_jobs.log._warned", set())
+    monkeypatch.setattr("queen_jobs._common.log._warned", set())
     return caplog
 
 

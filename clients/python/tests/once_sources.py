@@ -21,9 +21,9 @@ from sqlalchemy.orm import scoped_session, sessionmaker
 
 from conftest import URL
 from queen_jobs import once
-from queen_jobs.connections import is_sqlalchemy
-from queen_jobs.exactly_once import _run_without_loop
-from queen_jobs.transactions import resolved
+from queen_jobs._drivers.base import resolved
+from queen_jobs._drivers.sqlalchemy import is_sqlalchemy
+from queen_jobs._once.handler import _run_without_loop
 
 KINDS = [
     "psycopg pool",

@@ -7,7 +7,7 @@ from psycopg.conninfo import make_conninfo
 
 from conftest import URL, running, value, wait_until_settled
 from queen_jobs import JobError, Retry, Subscriber, Worker, current_job, job, publish
-from queen_jobs.defaults import delayed_jobs_are_linked
+from queen_jobs._worker.defaults import delayed_jobs_are_linked
 
 
 @pytest.fixture(autouse=True)

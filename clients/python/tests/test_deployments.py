@@ -12,7 +12,8 @@ import psycopg
 import pytest
 
 from conftest import URL, running, value, wait_for, wait_until_settled
-from queen_jobs import Retry, StuckError, Worker, current_job, hooks, job, job_state, log
+from queen_jobs import Retry, StuckError, Worker, current_job, hooks, job, job_state
+from queen_jobs._common import log
 from queen_jobs.testing import capture
 
 VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
@@ -129,8 +130,8 @@ async def test_a_thread_fails_at_its_time_limit_and_the_other_places_go_on(
 async def test_a_worker_ends_if_threads_hold_all_places_after_their_time_limit(
     database: psycopg.Connection, queue: str, gate: threading.Event, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("queen_jobs.places.STUCK_TIME", 0.05)
-    monkeypatch.setattr("queen_jobs.presence.LAST_REPORT_TIME", 60)
+    monkeypatch.setattr("queen_jobs._worker.slots.STUCK_TIME", 0.05)
+    monkeypatch.setattr("queen_jobs._worker.heartbeat.LAST_REPORT_TIME", 60)
     hang = job(queue, retry=Retry(first_pause=300))(lambda: gate.wait())
     hang.enqueue_many(database, [{}] * 3)
     with pytest.raises(StuckError):
@@ -155,7 +156,7 @@ async def test_an_attempt_fails_although_its_function_goes_on_and_its_key_waits_
     is_async: bool,
     ordered: bool,
 ) -> None:
-    monkeypatch.setattr("queen_jobs.attempt.ABANDON_TIME", 0.05)
+    monkeypatch.setattr("queen_jobs._worker.attempt.ABANDON_TIME", 0.05)
     dead, runs = [], []
 
     async def deaf() -> None:

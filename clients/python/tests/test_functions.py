@@ -16,7 +16,7 @@ import pytest
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Deferred, Fatal, Job, JobError, Retry, Worker, current_job, job
-from queen_jobs.policy import settle
+from queen_jobs._worker.settlement import settle
 
 ONCE = Retry(attempts=1)
 EXHAUSTED = "max attempts (1) exhausted after attempt 1: "
@@ -111,7 +111,7 @@ async def test_a_dead_letter_has_the_name_and_the_traceback_of_its_job(
     for name, traceback, _ in rows:
         assert f'test_functions.py", line {jobs[name == "invoice"].function.__code__.co_firstlineno + 1}' in traceback
         assert "loop.py" not in traceback
-        assert "places.py" not in traceback
+        assert "slots.py" not in traceback
     assert errors(database, queue) == [f"{EXHAUSTED}KeyError: 'EUR'"] * 2
 
 

@@ -12,8 +12,8 @@ import pytest
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import JobError, Worker, current_job, job
+from queen_jobs._worker.connection import WorkerConnection
 from queen_jobs.testing import capture
-from queen_jobs.worker_connection import WorkerConnection
 
 PRIORITIES = json.loads((Path(__file__).parents[3] / "crates/queen-jobs/vectors/priorities.json").read_text())
 
@@ -72,7 +72,7 @@ async def test_a_queue_at_its_limit_neither_holds_up_others_nor_makes_the_worker
         started[current_job().queue] += 1
 
     monkeypatch.setattr(WorkerConnection, "fetch", counting)
-    monkeypatch.setattr("queen_jobs.loop.WAIT_TIME", 0.25)
+    monkeypatch.setattr("queen_jobs._worker.main_loop.WAIT_TIME", 0.25)
     limited, free = job(queue, name="limited", rate=(3, timedelta(hours=1)))(count), job(f"{queue}-free")(count)
     limited.enqueue_many(database, [{}] * 10)
     free.enqueue_many(database, [{}] * 200)

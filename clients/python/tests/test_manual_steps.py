@@ -11,8 +11,8 @@ from psycopg.conninfo import make_conninfo
 from conftest import URL, drain, value
 from once_sources import open_source
 from queen_jobs import Fatal, Retry, Worker, current_job, hooks, job
-from queen_jobs.sources import borrow
-from queen_jobs.transactions import resolved
+from queen_jobs._drivers.base import resolved
+from queen_jobs._once.sources import borrow
 
 
 @pytest.mark.parametrize("ordered", [False, True])
@@ -95,7 +95,7 @@ async def test_replays_keep_the_idempotency_key_and_the_scheduled_time(
         raise Fatal("no")
 
     if not can_ask:
-        monkeypatch.setattr("queen_jobs.originals.ORIGINALS", "SELECT queen.missing_function()")
+        monkeypatch.setattr("queen_jobs._worker.replays.ORIGINALS", "SELECT queen.missing_function()")
     first = bill.with_options(transaction_id="cron:bill:2026-03-01T00:00:00Z").enqueue(database)
     for _ in range(3):
         await drain(database, Worker(bill))

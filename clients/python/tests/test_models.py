@@ -12,8 +12,8 @@ from pydantic import BaseModel, BeforeValidator, Field, RootModel, create_model,
 from typing_extensions import TypedDict
 
 from queen_jobs import publish
-from queen_jobs.convert import Parameters, converting
-from queen_jobs.number_texts import NumberTexts
+from queen_jobs._values.decode import Parameters, converting
+from queen_jobs._values.number_texts import NumberTexts
 from queen_jobs.testing import capture
 
 LONG = "0.12345678901234567890123"

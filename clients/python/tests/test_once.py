@@ -19,15 +19,15 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from conftest import URL, drain, running, value, wait_for, wait_until_settled
 from once_sources import KINDS, execute, main_or_long, open_source
 from queen_jobs import Deferred, JobError, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
-from queen_jobs.connections import is_sqlalchemy
-from queen_jobs.database import TRANSACTION_STATUS
-from queen_jobs.settler import Settler
-from queen_jobs.sources import borrow
+from queen_jobs._drivers.base import NO_OPERATION, resolved
+from queen_jobs._drivers.sqlalchemy import is_sqlalchemy
+from queen_jobs._once.sources import borrow
+from queen_jobs._once.statements import TRANSACTION_STATUS
+from queen_jobs._once.watchdog import Watched
+from queen_jobs._worker.connection import WorkerConnection
+from queen_jobs._worker.settler import Settler
+from queen_jobs._worker.threads import job_threads
 from queen_jobs.testing import adeliver, capture, use_transaction
-from queen_jobs.threads import job_threads
-from queen_jobs.transactions import NO_OPERATION, resolved
-from queen_jobs.watchdog import Watched
-from queen_jobs.worker_connection import WorkerConnection
 
 TWICE = Retry(attempts=2, first_pause=0)
 NO_RETRY = Retry(attempts=1)
@@ -206,7 +206,7 @@ async def test_an_early_commit_is_filed_although_the_handler_ignores_its_time_li
             with suppress(asyncio.CancelledError):
                 await resolved((asyncio.sleep if source.is_async else time.sleep)(0.01))
 
-    monkeypatch.setattr("queen_jobs.attempt.ABANDON_TIME", 0.01)
+    monkeypatch.setattr("queen_jobs._worker.attempt.ABANDON_TIME", 0.01)
     async with open_source(kind) as source:
         task = job(queue, retry=NO_RETRY, timeout=2)(source.once(body))
         task.enqueue(database, None)
@@ -362,7 +362,7 @@ def proxy(database: psycopg.Connection) -> Iterator[Proxy]:
 async def test_a_silent_connection_frees_its_slot_and_its_place_in_the_pool(
     kind: str, database: psycopg.Connection, queue: str, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("queen_jobs.watchdog.CHECK_INTERVAL", 0.02)
+    monkeypatch.setattr("queen_jobs._once.watchdog.CHECK_INTERVAL", 0.02)
     async with open_source(kind, proxy.url) as source:
         entry = job(queue, name="entry", retry=NO_RETRY)(source.once(book))
         async with running(Worker(entry, concurrency=1)):
@@ -373,7 +373,7 @@ async def test_a_silent_connection_frees_its_slot_and_its_place_in_the_pool(
                 if step == "handler":
                     cancel(database, queue, message_id)
                 with monkeypatch.context() as patch:
-                    patch.setattr("queen_jobs.watchdog.ANSWER_TIMEOUT", 0.2)
+                    patch.setattr("queen_jobs._once.watchdog.ANSWER_TIMEOUT", 0.2)
                     entry.enqueue(database, f"{step}, next")
                     await wait_until_settled(database, queue)
     assert booked(database) == ["begin", "begin, next", "commit", "commit, next", "handler, next"]
@@ -399,7 +399,7 @@ async def test_a_handler_that_is_cancelled_in_a_savepoint_cleans_up_and_frees_it
             await asyncio.sleep(0.2)
             cleaned_up.append(entry)
 
-    monkeypatch.setattr("queen_jobs.watchdog.CHECK_INTERVAL", 0.02)
+    monkeypatch.setattr("queen_jobs._once.watchdog.CHECK_INTERVAL", 0.02)
     database.execute(lock)
     async with open_source(kind, proxy.url) as source:
         entry = job(queue, name="entry", retry=NO_RETRY)(source.once(body))
@@ -424,8 +424,8 @@ async def test_an_ended_attempt_leaves_its_statement_although_the_cancel_request
     lock = f"SELECT pg_advisory_lock({database.info.backend_pid})"
     database.execute(lock)
     proxy.loses_cancels = True
-    monkeypatch.setattr("queen_jobs.watchdog.CHECK_INTERVAL", 0.02)
-    monkeypatch.setattr("queen_jobs.loop.CLEANUP_TIME", 0.1)
+    monkeypatch.setattr("queen_jobs._once.watchdog.CHECK_INTERVAL", 0.02)
+    monkeypatch.setattr("queen_jobs._worker.main_loop.CLEANUP_TIME", 0.1)
     monkeypatch.setattr(Watched, "__exit__", lambda *given, end=Watched.__exit__: ended.append(end(*given)))
     async with open_source(kind, proxy.url) as source:
         entry = job(queue, name="entry", retry=NO_RETRY)(source.once(lambda sql, tx: execute(tx, sql)))

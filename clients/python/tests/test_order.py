@@ -9,8 +9,8 @@ from psycopg.types.json import Jsonb
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Deferred, JobError, Retry, Worker, current_job, job
-from queen_jobs.database import TAKE, Message
-from queen_jobs.turns import Turns
+from queen_jobs._worker.queue_order import QueueOrder
+from queen_jobs._worker.statements import TAKE, Message
 
 CONSUMER_URL = f"{URL} options='-c role=queen_consumer'"
 
@@ -164,7 +164,7 @@ async def test_a_busy_queue_comes_first_only_if_it_is_ranked(
 
 
 def test_busy_queues_get_equal_shares_although_places_come_free_unevenly() -> None:
-    turns, started, empty_pops = Turns(["a", "b", "empty", "void"], [], turn=16), Counter[str](), 0
+    turns, started, empty_pops = QueueOrder(["a", "b", "empty", "void"], [], turn=16), Counter[str](), 0
     for places in [15, 1] * 500:
         for queue in turns.order():
             got = places if queue in "ab" else 0

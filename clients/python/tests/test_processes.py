@@ -15,7 +15,7 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg.types.json import Jsonb
 
 from conftest import URL, value, wait_for, wait_until_settled
-from queen_jobs.command import main
+from queen_jobs._worker.command import main
 
 JOBS = """
 import asyncio, multiprocessing, os, sys, threading, time
@@ -178,7 +178,8 @@ async def test_a_stop_waits_neither_for_threads_nor_for_tasks_that_ignore_it(
     database: psycopg.Connection, queue: str, tmp_path: Path
 ) -> None:
     push(database, queue, "to_thread", "own_executor", "stubborn")
-    program = "from jobs import *; import queen_jobs.loop as l; l.CLEANUP_TIME = 0.1; Worker(*ALL, grace=0).run(URL)"
+    program = "from jobs import *; import queen_jobs._worker.main_loop as l; l.CLEANUP_TIME = 0.1; "
+    program += "Worker(*ALL, grace=0).run(URL)"
     with python(tmp_path, queue, "-c", program) as process:
         assert [await next_line(process) for _ in range(3)] == ["started"] * 3
         process.terminate()
@@ -202,7 +203,7 @@ async def test_a_blocked_event_loop_ends_after_grace_or_at_the_second_signal(
     database: psycopg.Connection, queue: str, tmp_path: Path, grace: int
 ) -> None:
     push(database, queue, "block")
-    program = "from jobs import *; import queen_jobs.process as p; p.BLOCKED_LOOP_TIME = 0.1; "
+    program = "from jobs import *; import queen_jobs._worker.signals as p; p.BLOCKED_LOOP_TIME = 0.1; "
     with python(tmp_path, queue, "-c", f"{program}Worker(*ALL, grace={grace}).run(URL)") as process:
         assert await next_line(process) == "started"
         process.send_signal(signal.SIGINT)

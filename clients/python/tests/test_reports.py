@@ -68,9 +68,9 @@ async def test_an_attempt_that_is_retried_reports_its_error(database: psycopg.Co
 async def test_workers_report_their_leases_and_their_stop(
     database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("queen_jobs.presence.PERIOD", 0.02)
-    monkeypatch.setattr("queen_jobs.presence.LAST_REPORT_TIME", 60)
-    monkeypatch.setattr("queen_jobs.presence._numbers", {})
+    monkeypatch.setattr("queen_jobs._worker.heartbeat.PERIOD", 0.02)
+    monkeypatch.setattr("queen_jobs._worker.heartbeat.LAST_REPORT_TIME", 60)
+    monkeypatch.setattr("queen_jobs._worker.heartbeat._numbers", {})
     may_end = asyncio.Event()
 
     @job(queue)
@@ -89,7 +89,7 @@ async def test_workers_report_their_leases_and_their_stop(
 async def test_reports_that_fail_are_logged_once_and_stop_no_job(
     database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("queen_jobs.presence.PERIOD", 0.02)
+    monkeypatch.setattr("queen_jobs._worker.heartbeat.PERIOD", 0.02)
     task = job(queue)(lambda: None)
     with psycopg.connect(URL) as other:
         other.execute("LOCK queen.worker_report")

@@ -14,9 +14,10 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from conftest import URL, running, wait_for, wait_until_settled
-from queen_jobs import Fatal, JobError, NoResultError, Worker, cancel, current_job, job, job_result, progress
+from queen_jobs import Fatal, JobError, NoResultError, Worker, cancel, current_job, job, job_result
+from queen_jobs._worker import progress
+from queen_jobs._worker.connection import WorkerConnection
 from queen_jobs.testing import capture
-from queen_jobs.worker_connection import WorkerConnection
 
 
 @dataclass

@@ -17,7 +17,8 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from conftest import URL, running, value, wait_until_settled
-from queen_jobs import Retry, Worker, job, opentelemetry, process
+from queen_jobs import Retry, Worker, job, opentelemetry
+from queen_jobs._worker import signals as worker_signals
 
 
 async def run_all(database, queue, *jobs):
@@ -83,7 +84,7 @@ async def test_a_tracer_sees_a_failed_enqueue_but_no_statement_of_the_worker(dat
 def test_a_signal_that_a_launcher_passes_on_is_no_second_one(database, queue, monkeypatch):
     exits = []
     monkeypatch.setattr(os, "_exit", exits.append)
-    monkeypatch.setattr(process, "ECHO_TIME", 600)
+    monkeypatch.setattr(worker_signals, "ECHO_TIME", 600)
 
     @job(queue)
     async def stopped_twice():

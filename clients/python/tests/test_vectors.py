@@ -12,10 +12,10 @@ import pytest
 
 from conftest import running, wait_until_settled
 from queen_jobs import Deferred, Fatal, JobError, Retry, Worker, current_job, job
-from queen_jobs.context import read_job
-from queen_jobs.database import Message
-from queen_jobs.outages import Outages
-from queen_jobs.policy import DONE, MALFORMED, Settlement
+from queen_jobs._events.outages import Outages
+from queen_jobs._worker.message import read_job
+from queen_jobs._worker.settlement import DONE, MALFORMED, Settlement
+from queen_jobs._worker.statements import Message
 
 VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
 SECOND = 0.01

@@ -9,8 +9,8 @@ import pytest
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Worker, job
-from queen_jobs.database import SETTLE, TAKE
-from queen_jobs.worker_connection import DeadlineError, WorkerConnection
+from queen_jobs._worker.connection import DeadlineError, WorkerConnection
+from queen_jobs._worker.statements import SETTLE, TAKE
 
 
 async def test_statements_ignore_the_defaults_of_the_session_and_leave_them_alone() -> None:
@@ -67,7 +67,7 @@ async def test_the_server_gives_up_on_a_lock_before_the_worker_gives_up_on_the_s
 async def test_a_job_is_interrupted_when_the_clock_says_that_its_lease_is_over(
     database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("queen_jobs.leases.RENEW", "SELECT 1 / 0")
+    monkeypatch.setattr("queen_jobs._worker.leases.RENEW", "SELECT 1 / 0")
     interrupted = asyncio.Event()
 
     @job(queue)
@@ -86,7 +86,7 @@ async def test_a_settlement_that_the_broker_always_refuses_holds_up_no_others(
     database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     failing = "WHERE 1 / (strpos(%(items)s::json::text, 'poison') = 0)::int = 1 AND NOT success"
-    monkeypatch.setattr("queen_jobs.settler.SETTLE", SETTLE.replace("WHERE NOT success", failing))
+    monkeypatch.setattr("queen_jobs._worker.settler.SETTLE", SETTLE.replace("WHERE NOT success", failing))
     others: list[int] = []
 
     @job(queue)
@@ -107,9 +107,9 @@ async def test_a_settlement_that_the_broker_always_refuses_holds_up_no_others(
 async def test_a_queue_whose_pop_fails_rests_while_the_others_go_on(
     database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("queen_jobs.loop.RETRY_PAUSE", 1000)
+    monkeypatch.setattr("queen_jobs._worker.main_loop.RETRY_PAUSE", 1000)
     failing = "(1 / (right(%(queue)s, 1) <> '!')::int) * %(places)s"
-    monkeypatch.setattr("queen_jobs.loop.TAKE", TAKE.replace("%(places)s", failing))
+    monkeypatch.setattr("queen_jobs._worker.main_loop.TAKE", TAKE.replace("%(places)s", failing))
 
     @job(queue)
     async def task() -> None: ...

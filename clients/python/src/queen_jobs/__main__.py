@@ -1,6 +1,6 @@
 """`python -m queen_jobs app.jobs` runs the jobs of a module."""
 
-from .command import main
+from ._worker.command import main
 
 if __name__ == "__main__":
     main()

@@ -8,10 +8,11 @@ from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID, uuid4
 
+from ._events.batch import ALL_TYPES
+from ._values.encode import encode_event
+from ._values.event_types import type_in_http_header, type_of
 from .context import Context, current
-from .encode import encode_event
-from .event_lease import ALL_TYPES, BatchEvent
-from .event_types import type_in_http_header, type_of
+from .event_lease import BatchEvent
 from .subscriber import Subscriber
 
 

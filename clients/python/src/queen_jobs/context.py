@@ -5,43 +5,23 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime
-from types import NoneType
 from typing import Any, overload
 from uuid import UUID, uuid4
 
-from .connections import AsyncConnection, Connection, driver_of, is_idle
-from .database import Message
-from .encode import encode
-from .event_lease import COMPLETE_BATCH, COUNT_NEW, BatchEvent, EventLease
+from ._common.log import warn_once
+from ._drivers.registry import driver_of, is_idle
+from ._events.batch import COMPLETE_BATCH, COUNT_NEW, EventLease
+from ._once.statements import COMPLETE, COMPLETE_WITH_VALUES, FIRST_TIME
+from ._values.encode import encode
+from ._values.number_texts import NumberTexts
+from ._values.returned import KeptResult, to_json, with_result
+from ._worker.replays import Original, guess_original
+from ._worker.settlement import DONE
+from ._worker.statements import Message
+from .connections import AsyncConnection, Connection
+from .event_lease import BatchEvent
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowCounts, read_counts
-from .kept_value import MAX_BYTES, KeptResult, to_json, with_result
-from .log import warn_once
-from .number_texts import NumberTexts
-from .originals import Original, guess_original
-from .policy import DONE, JobError, Retry
-
-COMPLETE = """
-SELECT (a.success AND NOT a.noop)::text
-  FROM json_to_record(CAST(
-$1
-       AS text)::json) o (partition_id uuid, transaction_id text, lease_id uuid),
-       queen.ack(o.partition_id, o.transaction_id, lease_id => o.lease_id) a"""
-
-# The progress comes first, because it needs the lease. One that is too large must not abort the transaction.
-COMPLETE_WITH_VALUES = f"""
-SELECT (a.success AND NOT a.noop)::text
-  FROM json_to_record(CAST(
-$1
-       AS text)::json) o (transaction_id text, lease_id uuid, progress text, items text),
-       queen.ack_batch(CASE WHEN o.progress IS NULL OR octet_length(o.progress::jsonb::text) > {MAX_BYTES} THEN o.items
-                            WHEN queen.set_progress(o.lease_id, o.transaction_id, o.progress::jsonb) IS NOT NULL
-                            THEN o.items END::json) a"""
-
-FIRST_TIME = """
-SELECT queen.process_once(o.consumer, o.message_id, consumer_group => o.consumer_group)::text
-  FROM json_to_record(CAST(
-$1
-       AS text)::json) o (consumer text, message_id uuid, consumer_group text)"""
+from .policy import JobError, Retry
 
 NOTE = """
 SELECT to_json(queen.record_trace(o.partition_id, o.transaction_id, o.note::json, o.consumer_group))::text
@@ -288,52 +268,9 @@ def _address(message: Message) -> dict[str, object]:
     return {"partition_id": message.partition_id, "transaction_id": message.transaction_id}
 
 
-def set_original(context: Context, original: Original) -> None:
-    """Replace the guess of a job's first message with the broker's answer."""
-    # The last job of a flow has the id of its first message.
-    if not context.events and COUNTS_HEADER in context.headers and str(context.job_id) == context.idempotency_key:
-        context.job_id = original.message_id
-    context.original = original
-
-
 current: ContextVar[Context] = ContextVar("queen_jobs.current")
 
 
 def current_job() -> Context:
     """Return the context of the running job. Outside of a worker, for example in a test, return a new context."""
     return current.get(None) or Context()
-
-
-_OPTIONAL_MEMBERS = {"job_id": str, "attempt": int, "enqueued_at_ms": int, "deferrals": int, "correlation_id": str}
-
-
-def read_job(message: Message) -> Context:
-    """Read a message as a job. If the message is not a job, the result has no `job_type`."""
-    number_texts = NumberTexts()
-    try:
-        body = number_texts.read(message.body)
-        job_type, payload = body["job_type"], body["payload"]
-        # The last job of a flow keeps the flow's id through replays.
-        ends_flow = message.headers and COUNTS_HEADER in message.headers
-        own_id = guess_original(message).message_id if ends_flow else message.message_id
-        job_id = UUID(body["job_id"]) if body.get("job_id") else own_id
-        if type(job_type) is not str or any(
-            type(body.get(name)) not in (kind, NoneType) for name, kind in _OPTIONAL_MEMBERS.items()
-        ):
-            raise TypeError
-    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
-        body, job_type, payload, job_id = {}, None, message.body, message.message_id
-    return Context(
-        job_type=job_type,
-        payload=payload,
-        job_id=job_id,
-        queue=message.queue,
-        # The broker counts the failures of this message. The body has the attempts of earlier messages for the job.
-        attempt=max(1, body.get("attempt") or 1) + message.failures,
-        deferrals=(body.get("deferrals") or 0) + message.deferrals,
-        age=max(0, message.now_ms - (body.get("enqueued_at_ms") or message.stored_at_ms)) / 1000,
-        correlation_id=body.get("correlation_id"),
-        headers=message.headers or {},
-        message=message,
-        number_texts=number_texts,
-    )

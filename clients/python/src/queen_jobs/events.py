@@ -6,11 +6,13 @@ from typing import Any, TypedDict, Unpack, overload
 from uuid import UUID
 
 from . import hooks
-from .connections import AsyncConnection, Connection, Driver, driver_of
-from .encode import encode, encode_event
-from .enqueue import ONE_ID, push_statement, recorders
-from .keys import key_text
-from .sending import tell_outcome
+from ._drivers.base import Driver
+from ._drivers.registry import driver_of
+from ._producer.enqueue import ONE_ID, push_statement, tell_outcome
+from ._testing.recorder import recorders
+from ._values.encode import encode, encode_event
+from ._values.keys import key_text
+from .connections import AsyncConnection, Connection
 
 
 class PublishOptions(TypedDict, total=False):

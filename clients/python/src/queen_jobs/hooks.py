@@ -2,18 +2,16 @@
 
 import asyncio
 import inspect
-import logging
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
+from ._common.log import logger
 from .context import Context
 
 __all__ = ["Attempt", "NewJob", "Outcome", "after_attempt", "around_attempt", "before_enqueue", "remove"]
-
-logger = logging.getLogger("queen_jobs")
 
 Outcome: TypeAlias = Literal["done", "retry", "deferred", "dead", "given_back"]
 

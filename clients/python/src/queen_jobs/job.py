@@ -8,15 +8,18 @@ from datetime import timedelta
 from typing import Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
 from uuid import UUID
 
-from .connections import AsyncConnection, Connection, driver_of
+from ._common.input import UNSET, Unset, seconds
+from ._drivers.registry import driver_of
+from ._producer.enqueue import merge, push, schedule
+from ._producer.flow import open_flow
+from ._values.decode import Parameters
+from ._values.keys import Key
+from ._worker.schedules_and_rates import Rate, Schedule, read_rate
+from ._worker.settlement import Settlement, settle
+from .connections import AsyncConnection, Connection
 from .context import Context
-from .convert import Parameters
-from .cron import Schedule
-from .enqueue import Options, Priority, merge, push, schedule
-from .flow import open_flow
-from .keys import Key
-from .policy import UNSET, UNSET_RETRY, Fatal, Retry, Settlement, Unset, seconds, settle
-from .rate import Rate, read_rate
+from .enqueue import Options, Priority
+from .policy import UNSET_RETRY, Fatal, Retry
 from .result import JobResult, Reader, Timeout
 
 P = ParamSpec("P")
@@ -328,7 +331,7 @@ def job(
       so that workers can run the jobs that are waiting.
     - `retry` says how often a failing job is tried. By default, `queen.use_defaults` decides, or else `Retry()`.
     - `timeout` is the longest time of an attempt, as `timedelta` or in seconds. An async function is
-      interrupted. Any other sees `should_stop`, and keeps its place until it returns, also beside the next attempt.
+      interrupted. Any other sees `should_stop`, and keeps its slot until it returns, also beside the next attempt.
       `None` turns off the limit of `queen.use_defaults`, and `math.inf` also that of the worker.
     - `convert` says whether the worker converts and checks the arguments by their annotations. By default, the worker
       decides: the commands do, and `Worker` does not.

@@ -10,9 +10,9 @@ from opentelemetry.context import Context as TraceContext
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from . import hooks
+from ._worker.defaults import delayed_jobs_are_linked
+from ._worker.heartbeat import LIBRARY
 from .context import Context
-from .defaults import delayed_jobs_are_linked
-from .presence import LIBRARY
 
 NEW_TRACE_HEADER = "x-new-trace"
 BY_DEFAULTS = "by-defaults"

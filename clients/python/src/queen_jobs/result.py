@@ -8,12 +8,15 @@ from datetime import datetime, timedelta
 from typing import Any, Generic, Literal, TypeAlias, TypeVar, cast, overload
 from uuid import UUID
 
-from .connections import AsyncConnection, Connection, Driver, driver_of
-from .convert import converting
-from .encode import encode
-from .enqueue import read_id, recorders
-from .number_texts import NumberTexts
-from .policy import seconds
+from ._common.input import read_id, seconds
+from ._drivers.base import Driver
+from ._drivers.registry import driver_of
+from ._producer.result import RESULT, read_time
+from ._testing.recorder import recorders
+from ._values.decode import converting
+from ._values.encode import encode
+from ._values.number_texts import NumberTexts
+from .connections import AsyncConnection, Connection
 
 T = TypeVar("T")
 State: TypeAlias = Literal["scheduled", "waiting", "running", "ended", "unknown"]
@@ -22,13 +25,6 @@ Timeout: TypeAlias = timedelta | float | None
 
 MIN_POLL_PAUSE, MAX_POLL_PAUSE = 0.002, 0.25
 """Within these limits in seconds, a waiting caller looks again after a tenth of the time that it has waited."""
-
-RESULT = """
-SELECT (to_jsonb(r) - 'result')::text
-  FROM json_to_record(CAST(
-$1
-       AS text)::json) o (queue text, id uuid, consumer_group text),
-       queen.job_result(o.queue, o.id, o.consumer_group) r"""
 
 
 class NoResultError(Exception):
@@ -73,11 +69,6 @@ class JobResult(Generic[T]):
             return self.result_error or "it has kept none, which needs keep_result=True in the worker's code"
         actor, error = self.ended_by and f" by {self.ended_by}", self.error and f" ({self.error})"
         return f"it is {self.outcome or self.state}{actor or ''}{error or ''}"
-
-
-def read_time(text: str | None) -> datetime | None:
-    """Read a `timestamptz` in JSON."""
-    return None if text is None else datetime.fromisoformat(text)
 
 
 class Reader:

@@ -2,27 +2,21 @@
 
 import inspect
 import os
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import is_dataclass
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Any, ClassVar, TypedDict, TypeVar, Unpack, get_origin
-from weakref import WeakSet
+from typing import Any, TypedDict, TypeVar, Unpack
 
-from .call import Around
+from ._common.input import UNSET, Unset, read_timeout
+from ._events.subscriber import EventWorker, Handler, subscribed_functions
+from ._worker.call import Around
+from ._worker.schedules_and_rates import Rate, read_rate
 from .context import Context
-from .event_lease import ALL_TYPES
-from .job import Job
-from .log import warn_once
-from .policy import UNSET, UNSET_RETRY, Retry, Unset, read_timeout
-from .rate import Rate, read_rate
+from .policy import UNSET_RETRY, Retry
 from .worker import Worker
 
 F = TypeVar("F", bound=Callable[[Any], object])
 
 MAX_BATCH = 10_000
-
-subscribed_functions: WeakSet[Callable[..., Any]] = WeakSet()
-"""The functions that `on` has got. `once` refuses them, because the subscriber would not call its wrapper."""
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -40,39 +34,8 @@ class WorkerOptions(TypedDict, total=False):
     convert: bool
 
 
-class Handler(Job[..., Any]):
-    """A function for one type. Its first parameter gets the whole payload."""
-
-    batch: int | None = None
-
-    def check_parameters(self) -> None:
-        """Raise `TypeError` unless the function can be called with one argument."""
-        try:
-            self._parameters.signature.bind(None)
-        except TypeError:
-            if "tx" in self._parameters.signature.parameters:
-                raise TypeError(
-                    f"the handler of `{self.name}` has a parameter `tx`, so write `@once` below `@subscriber.on`"
-                ) from None
-            raise TypeError(f"the handler of `{self.name}` must have one parameter, for the event") from None
-        annotation = next(iter(self._parameters.signature.parameters.values())).annotation
-        if not self.batch and get_origin(annotation) is list and self.name != ALL_TYPES:
-            raise TypeError(f"the handler of `{self.name}` takes a list, so it needs `batch`")
-        if self.batch and (is_dataclass(annotation) or hasattr(annotation, "model_fields") or annotation is dict):
-            raise TypeError(f"with `batch`, the handler of `{self.name}` must take a list")
-
-    def arguments(self, payload: Any, *, convert: bool = False) -> dict[str, Any]:
-        """Raise `ValueError` if the payload does not fit the annotation."""
-        name = next(iter(self._parameters.signature.parameters))
-        return {name: self._parameters.convert(name, payload) if convert else payload}
-
-    def dropped_arguments(self, payload: Mapping[str, Any]) -> Iterable[str]:
-        """Return nothing: an event has members for other services."""
-        return ()
-
-
 class Subscriber:
-    """Handles the events of `queue` for the consumer group `group`, and passes those of other types.
+    """Handles the events of `queue` for the consumer group `group`, and ignores those of other types.
 
     A new group starts with the oldest event. No option changes what other groups get.
 
@@ -83,7 +46,7 @@ class Subscriber:
       group has discarded. It has no effect on a group that exists.
     - `key_concurrency`: without order, how many events of one key are handled at once.
     - `rate=(14, 1)`: at most 14 events in any second, over all processes of the group.
-    - `ignore`: types to pass, although the group has had a handler for them, or has one for `*`.
+    - `ignore`: types to ignore, although the group has had a handler for them, or has one for `*`.
     - `type_at`: where the payload has the type, such as `"meta.kind"` or `["meta", "kind"]`.
     - The other options are those of `Worker`. `convert` is true.
     """
@@ -149,7 +112,7 @@ class Subscriber:
         if not self.handlers:
             raise ValueError(f"the subscriber `{self.group}` has no handler; add one with its decorator `on`")
         chosen: WorkerOptions = {"convert": True, **self.options, **_checked(options)}
-        worker = _EventWorker(*self.handlers.values(), group=self.group, **chosen)
+        worker = EventWorker(*self.handlers.values(), group=self.group, **chosen)
         types = {"handlers": list(self._declared), "ignore": self.ignored, "typeAt": self.type_at}
         worker.declaration = {**types, **self._limits, **self._blocking, "rate": self._rate}
         return worker
@@ -161,41 +124,6 @@ class Subscriber:
     async def run_until(self, database: str, stop: Awaitable[object], **options: Unpack[WorkerOptions]) -> None:
         """Handle events until `stop` is done, in an event loop of yours."""
         await self.worker(**options).run_until(database, stop)
-
-
-class _EventWorker(Worker):
-    reads_events = True
-    declaration: dict[str, object]
-    _running: ClassVar[list["_EventWorker"]] = []
-
-    async def run_until(self, database: str, stop: Awaitable[object]) -> None:
-        self._running.append(self)
-        try:
-            for other in self._running.copy():
-                self._warn_of_rival(other)
-            await super().run_until(database, stop)
-        finally:
-            self._running.remove(self)
-
-    def _warn_of_rival(self, other: Worker) -> None:
-        if (self.queues, self.group) != (other.queues, other.group):
-            return
-        for name in [*self.jobs, *other.jobs]:
-            ours, theirs = self.find_job(name), other.find_job(name)
-            if ours and theirs and ours.function != theirs.function:
-                warn_once(
-                    "two subscribers of the group `%s` handle `%s` in this process, and each event reaches only one of "
-                    "them; give each subscriber a group of its own",
-                    self.group,
-                    name,
-                )
-                return
-
-    def find_job(self, name: str) -> Job[..., Any] | None:
-        return self.jobs.get(name) or self.jobs.get(ALL_TYPES)
-
-    def _settings(self, queue: str) -> dict[str, object]:
-        return {**self.declaration, "attempts": self.attempts}
 
 
 def _blocking_settings(block_on_dead_letter: object, rebuild_of: object) -> dict[str, object]:

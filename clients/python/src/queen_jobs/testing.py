@@ -12,20 +12,26 @@ from functools import partial
 from typing import Any, NoReturn
 from uuid import UUID, uuid4
 
-from .attempt import final_result
+from ._drivers.base import Driver
+from ._drivers.registry import driver_of
+from ._once.handler import test_connections
+from ._producer.enqueue import PARTITIONS
+from ._producer.result import Cancelled, JobState
+from ._producer.unique import warn_of_other_type
+from ._testing.flows import CapturedFlows
+from ._testing.recorder import recorders
+from ._values.decode import converting
+from ._values.number_texts import NumberTexts
+from ._values.returned import call_into
+from ._worker.attempt import final_result
 from .captured_events import CapturedEvent as CapturedEvent
 from .captured_events import adeliver as adeliver
 from .captured_events import calling_handler
-from .captured_flows import CapturedFlows
-from .connections import AsyncConnection, Connection, Driver, driver_of
+from .connections import AsyncConnection, Connection
 from .context import Context, current
-from .convert import converting
-from .enqueue import PARTITIONS, Cancelled, JobState, Priority, recorders, warn_of_other_type
-from .exactly_once import test_connections
+from .enqueue import Priority
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowState
 from .job import Job
-from .kept_value import call_into
-from .number_texts import NumberTexts
 from .subscriber import Subscriber
 
 MAX_FOLLOWING_JOBS = 10_000
@@ -352,7 +358,7 @@ def _run_in_new_loop(awaitable: Awaitable[object], instead: str = "jobs.arun()")
 
 
 def deliver(subscriber: Subscriber, event: object) -> bool:
-    """Call the handler for an event or a `CapturedEvent`, and raise what it does. Return false if it is passed."""
+    """Call the handler for an event or a `CapturedEvent`, and raise what it does. Return false if it is ignored."""
     with calling_handler(subscriber, event) as (is_handled, result):
         if inspect.isawaitable(result):
             _run_in_new_loop(result, "adeliver(…)")

@@ -1,7 +1,6 @@
-"""Configures and starts a worker. The module `loop` contains its loop."""
+"""Configures and starts a worker. The module `_worker.main_loop` contains its loop."""
 
 import asyncio
-import json
 import math
 import os
 import sys
@@ -9,45 +8,25 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
-import psycopg
-from psycopg import errors
-
-from .call import Around
+from ._common.input import MAX_PAUSE, UNSET, Unset, read_timeout, seconds
+from ._common.log import logger
+from ._worker.call import Around
+from ._worker.defaults import Defaults
+from ._worker.heartbeat import new_name
+from ._worker.main_loop import Loop
+from ._worker.probe import HealthFile, Readiness
+from ._worker.schedules_and_rates import Rate, Schedule, combine
+from ._worker.setup import declare_queues, set_up_worker
+from ._worker.signals import run_until_signal
 from .context import Context
-from .cron import Schedule
-from .database import CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, KEEP_RATE, RETRY_PAUSE, START_RATE
-from .defaults import Defaults, delayed_jobs_are_linked, read_defaults
-from .health import HealthFile, Readiness
 from .job import Job
-from .keep import Kept
-from .loop import Loop, logger
-from .policy import MAX_PAUSE, UNSET, Unset, read_timeout, seconds
-from .presence import new_name
-from .process import run_until_signal
-from .rate import Rate, combine
-from .worker_connection import LOST_SHARD, DeadlineError, WorkerConnection, explain, missing_grant
-
-T = TypeVar("T")
 
 MAX_LEASE = 604_800
 """The longest lease that the broker accepts: a week, in seconds."""
 
 COMMAND_KEEPS_FINISHED = timedelta(days=7)
-
-PASSING_AT_START = (
-    *LOST_SHARD,
-    DeadlineError,
-    errors.CannotConnectNow,
-    errors.ConnectionTimeout,
-    errors.DeadlockDetected,
-    errors.LockNotAvailable,
-    errors.QueryCanceled,
-    errors.ReadOnlySqlTransaction,
-    errors.SerializationFailure,
-)
-"""After these errors, a starting worker tries again. Others, such as a wrong password, are its caller's."""
 
 
 class JobLookup(Protocol):
@@ -161,7 +140,7 @@ class Worker:
         self.keep_finished = None if keep_finished is None else math.ceil(seconds(keep_finished))
         self.dead_suffix, self.on_dead_letter, self.command_defaults = dead_suffix, on_dead_letter, command_defaults
         self.around, self.convert = around, convert
-        self._ordered_queues: set[str] = set()
+        self.ordered_queues: set[str] = set()
         self.queue_settings: dict[str, str] = {}
         self.can_start_jobs: Callable[[], bool] = bool
         self.lacks_grant: Callable[[], bool] = bool
@@ -207,7 +186,7 @@ class Worker:
         The worker then waits for the running jobs, at most for the time `grace`, and gives the others back. A second
         signal ends the process at once. Outside of the main thread, the worker stops when the program ends.
 
-        Raises `StuckError` if threads that have passed their time limit hold all places.
+        Raises `StuckError` if threads that have passed their time limit hold all worker slots.
         """
         run_until_signal(partial(self.run_until, database), lambda: self.grace)
 
@@ -228,17 +207,17 @@ class Worker:
             f": {', '.join(self.jobs)}" if self.jobs else "",
         )
         _warn_of_shared_context()
-        declared = asyncio.create_task(self._start(database, name))
+        declared = asyncio.create_task(set_up_worker(self, database, name))
         try:
             await asyncio.wait([declared, stopped], return_when=asyncio.FIRST_COMPLETED)
             # A worker that is stopped at once still reports its errors, unless the database hangs.
             await asyncio.wait([declared], timeout=2)
             if declared.done():
-                ordered = set(self.queues) if self.ordered else self._ordered_queues
+                ordered = set(self.queues) if self.ordered else self.ordered_queues
                 kept = declared.result()
                 has_once = any(job.once for job in self.jobs.values())
                 loop = Loop(self, database, name, ordered=ordered, has_own_leases=has_once)
-                self.can_start_jobs = lambda: not loop.places.is_stuck()
+                self.can_start_jobs = lambda: not loop.slots.is_stuck()
                 self.readiness = lambda: loop.taker.readiness
                 self.lacks_grant = lambda: bool(loop.taker.forbidden)
                 if health:
@@ -253,134 +232,15 @@ class Worker:
             declared.cancel()
             await asyncio.wait([declared], timeout=1)
 
-    async def _start(self, database: str, name: str) -> list[Kept]:
-        """Return what the worker must keep."""
-        rates = {queue: _kept_rate(name, queue, *rate) for queue, rate in self.rates.items() if queue in self.queues}
-        declared = await self._declare_at_start(database, rates)
-        logger.info("the worker uses %s", self.defaults.description)
-        if self.defaults.links_delayed_jobs:
-            delayed_jobs_are_linked.set()
-        connection = WorkerConnection(database, self.lease)
-        try:
-            schedules = [await _start_schedule(connection, one, name) for one in self.schedules]
-        finally:
-            await connection.close()
-        return [*schedules, *(rate for queue, rate in rates.items() if queue in declared)]
-
-    async def _declare_at_start(self, database: str, rates: Mapping[str, Kept]) -> set[str]:
-        """Return the queues that the login may declare. A service waits until it may consume."""
-        has_waited = False
-        while True:
-            refused: dict[str, str | None] = {}
-            try:
-                try:
-                    await self._declare(database, rates, None if self.reads_events else refused)
-                except errors.InsufficientPrivilege:
-                    if self.reads_events:
-                        raise
-                    refused = dict.fromkeys(self.queues)
-                lacking = await self._read_setup(database, refused) if refused else {}
-                if refused and has_waited:
-                    # The grant that has ended the wait may have come after the refusals.
-                    has_waited = False
-                    continue
-                self._warn_of_refusals(lacking)
-                return set(self.queues).difference(refused)
-            except psycopg.Error as error:
-                if not (isinstance(error, PASSING_AT_START) or missing_grant(error)):
-                    raise
-                has_waited = has_waited or bool(missing_grant(error))
-                logger.warning("cannot set up the queues, trying again: %s", explain(error))
-                await asyncio.sleep(RETRY_PAUSE)
-
-    async def _read_setup(self, database: str, refused: Mapping[str, str | None]) -> dict[str, str | None]:
-        """Take these queues as they are, and return those that are not as this worker would declare them."""
-        connection, others = WorkerConnection(database, self.lease), list(refused)
-        try:
-            for queue in refused:
-                arguments = {"queue": queue, "group": self.group, "settings": json.dumps(self._settings(queue))}
-                [(answer,)] = await _set_up(queue, partial(connection.fetch, JOB_SETUP, arguments))
-                setup = json.loads(answer)
-                if setup["mode"] == "ordered":
-                    self._ordered_queues.add(queue)
-                if setup["isDeclared"] and self.rates.get(queue) in (
-                    None,
-                    (setup["rateLimit"], setup["ratePeriodSeconds"]),
-                ):
-                    others.remove(queue)
-        except errors.InsufficientPrivilege as error:
-            # If it lacks a role, its pops say which.
-            if missing_grant(error):
-                raise
-        finally:
-            await connection.close()
-        return {queue: refused[queue] for queue in others}
-
-    @staticmethod
-    def _warn_of_refusals(others: Mapping[str, str | None]) -> None:
-        """Warn of the queues that lack something. Each has its missing grant, or `None` if the login lacks a role."""
-        if grants := [grant for grant in others.values() if grant]:
-            text = "the worker may not set up its queues (%s), which lack its rate limits or options. %s"
-            logger.warning(text, ", ".join(others), " ".join(grants))
-        elif others:
-            logger.warning(
-                "without the role queen_admin, the worker cannot set up its queues (%s), which lack its rate limits or "
-                "options, such as parallel partitions or copies of dead letters. Declare them with the command's "
-                "option --declare, or with Worker.declare. Ordered partitions keep their order",
-                ", ".join(others),
-            )
-
     async def declare(self, database: str) -> None:
         """Create the queues, and set their options. Queues that a worker has set up before keep their options.
 
         A worker does this when it starts. If its login may not declare them, it uses the queues as they
         are, so call this when you deploy.
         """
-        await self._declare(database, {})
+        await declare_queues(self, database, {})
 
-    async def _declare(
-        self, database: str, kept_rates: Mapping[str, Kept], refused: dict[str, str | None] | None = None
-    ) -> None:
-        """With `refused`, skip the queues that a service may not declare, and note their missing grants there."""
-        connection, ordered = WorkerConnection(database, self.lease), set()
-        statement, role = (DECLARE_EVENTS, "queen_consumer") if self.reads_events else (DECLARE, "queen_admin")
-        try:
-            self.defaults = await read_defaults(connection)
-            for queue in self.queues:
-                settings = json.dumps(self._settings(queue))
-                arguments = {"queue": queue, "group": self.group, "settings": settings}
-                try:
-                    [(answer,)] = await _set_up(queue, partial(connection.fetch, statement, arguments))
-                except errors.InsufficientPrivilege as error:
-                    if refused is None or not missing_grant(error):
-                        raise
-                    refused[queue] = missing_grant(error)
-                    continue
-                result, self.queue_settings[queue] = json.loads(answer), settings
-                if "changes" in result:
-                    logger.info("%s", result["changes"])
-                if result["mode"] == "ordered":
-                    ordered.add(queue)
-                for note in result["notes"]:
-                    logger.warning("%s", note)
-                if queue in kept_rates:
-                    await _set_up(queue, partial(kept_rates[queue].declare, connection, START_RATE))
-                elif rate := self.rates.get(queue):
-                    options = json.dumps({"rateLimit": rate[0], "ratePeriodSeconds": rate[1]})
-                    await _set_up(queue, partial(connection.fetch, CONFIGURE, {"queue": queue, "options": options}))
-        except psycopg.ProgrammingError as error:
-            if isinstance(error, errors.InvalidSchemaName):
-                error.add_note("Add queen to this database: CREATE EXTENSION queen")
-            if isinstance(error, errors.InsufficientPrivilege) and not missing_grant(error):
-                error.add_note(f"Setting up queues needs the role {role}.")
-            if isinstance(error, errors.UndefinedFunction):
-                error.add_note("This library needs a newer queen: ALTER EXTENSION queen UPDATE")
-            raise
-        finally:
-            await connection.close()
-        self._ordered_queues = ordered
-
-    def _settings(self, queue: str) -> dict[str, object]:
+    def settings_for(self, queue: str) -> dict[str, object]:
         """Return the argument of `queen.declare_jobs`."""
         settings: dict[str, object] = {"attempts": self.attempts, "ordered": self.ordered}
         if self.command_defaults:
@@ -398,29 +258,3 @@ def _warn_of_shared_context() -> None:
             "a context of Flask is active, so all jobs share it, and with it one session of Flask-SQLAlchemy. Instead "
             "of pushing it, give each job its own: hooks.around_attempt(lambda job: app.app_context())"
         )
-
-
-async def _set_up(queue: str, change: Callable[[], Awaitable[T]]) -> T:
-    """Run a statement that changes a queue, and return its result."""
-    while True:
-        try:
-            return await change()
-        except errors.LockNotAvailable:
-            logger.warning("waiting for a transaction that has locked the queue `%s`", queue)
-
-
-def _kept_rate(worker: str, queue: str, jobs: int, period: int) -> Kept:
-    arguments = {"worker": worker, "queue": queue, "jobs": jobs, "seconds": period}
-    return Kept(f"the rate of the queue `{queue}`", "queen_admin", KEEP_RATE, arguments)
-
-
-async def _start_schedule(connection: WorkerConnection, schedule: Schedule, worker: str) -> Kept:
-    """Declare a schedule for the first time."""
-    kept = schedule.kept_by(worker)
-    try:
-        with schedule.explaining_refusals():
-            await kept.declare(connection)
-    except PASSING_AT_START:
-        # Jobs need not wait for this.
-        kept.pause = RETRY_PAUSE
-    return kept

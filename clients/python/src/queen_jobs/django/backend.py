@@ -11,10 +11,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils import timezone
 
-from ..encode import encode
+from .._common.input import read_timeout
+from .._values.encode import encode
+from .._worker.schedules_and_rates import read_rate
 from ..job import is_generator
-from ..policy import UNSET_RETRY, Retry, read_timeout
-from ..rate import read_rate
+from ..policy import UNSET_RETRY, Retry
 from . import api, results
 from .options import flow_options_of, options_of
 from .task_job import TaskJob, task_result

@@ -5,7 +5,7 @@ from typing import Any
 
 from django.utils.module_loading import import_string
 
-from ..cron import Schedule
+from .._worker.schedules_and_rates import Schedule
 from . import api
 from .backend import Backend
 

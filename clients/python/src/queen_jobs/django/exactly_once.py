@@ -8,7 +8,7 @@ from typing import Any, TypeVar, cast, overload
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from ..exactly_once import wrap
+from .._once.handler import wrap
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -6,8 +6,10 @@ from datetime import timedelta
 from functools import cache, partial
 from typing import Any, TypeVar, Unpack
 
-from ..enqueue import Options, merge
-from ..policy import UNSET, Retry, Unset, read_timeout
+from .._common.input import UNSET, Unset, read_timeout
+from .._producer.enqueue import merge
+from ..enqueue import Options
+from ..policy import Retry
 
 T = TypeVar("T")
 

@@ -10,9 +10,10 @@ from django.conf import settings
 from django.db import connections
 from django.utils import timezone
 
-from ..connections import driver_of
-from ..enqueue import read_id
-from ..result import Reader, read_time
+from .._common.input import read_id
+from .._drivers.registry import driver_of
+from .._producer.result import read_time
+from ..result import Reader
 from . import api
 from .errors import read_failure, unstored_result
 from .paths import find_task

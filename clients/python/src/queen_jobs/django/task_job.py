@@ -14,11 +14,12 @@ from uuid import UUID
 from asgiref.sync import async_to_sync, sync_to_async
 from django.utils import timezone
 
+from .._values.decode import Parameters
+from .._values.returned import KeptResult
+from .._worker.settlement import Settlement, settle
 from ..context import Context, current_job
-from ..convert import Parameters
 from ..job import ONCE_ATTRIBUTE, Job
-from ..kept_value import KeptResult
-from ..policy import Retry, Settlement, settle
+from ..policy import Retry
 from . import api
 from .database import is_in_event_loop
 from .errors import class_path, last_line, unstored_result

@@ -10,12 +10,12 @@ import psycopg
 from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
-from ....command import DECLARE_HELP, GRACE_HELP, SHARED_OPTIONS, add_shared_options, exit_soon, serve
+from ...._worker.command import DECLARE_HELP, GRACE_HELP, SHARED_OPTIONS, add_shared_options, exit_soon, serve
+from ...._worker.run_together import subscribers_among, workers_of
+from ...._worker.schedules_and_rates import combine
+from ...._worker.signals import obey_sigterm_as_init
 from ....job import Job
 from ....places import StuckError
-from ....process import obey_sigterm_as_init
-from ....rate import combine
-from ....team import subscribers_among, workers_of
 from ....worker import Worker
 from ...backend import Backend, backends
 from ...cron import schedules

@@ -1,0 +1,1 @@
+"""What a subscriber adds to a worker."""

@@ -1,0 +1,1 @@
+"""Commits a handler's work together with its completion. Begin with `handler`."""

@@ -1,0 +1,241 @@
+"""The wrapper around a handler. `sources` borrows its connection, and `run` has its part in an attempt."""
+
+import asyncio
+import functools
+import inspect
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import AsyncExitStack, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from .._common.log import warn_once
+from .._drivers.base import NO_OPERATION, Transaction, resolved
+from .._drivers.sqlalchemy import may_follow_ended_block
+from .._events.subscriber import subscribed_functions
+from .._values.decode import Parameters
+from ..context import current_job
+from ..job import ONCE_ATTRIBUTE, is_generator
+from ..policy import CommittedEarlyError
+from .run import DoneMeanwhileError, OnceRun, current_run, explain_aborted
+from .sources import borrow, check_source, close_idle, is_pool_exhausted, transaction_on
+from .watchdog import Step, Watched
+
+R = TypeVar("R")
+
+POOL_RETRY_PAUSE = 0.05
+"""The pause before a pool without a free connection is asked again, in seconds."""
+
+test_connections: list[object] = []
+"""The open blocks of `testing.use_transaction`. Like those of `capture`, they apply to all threads."""
+
+
+@dataclass
+class _Surrounding:
+    """The transaction of a running handler, which the functions that it calls with the same source join."""
+
+    source: object
+    transaction: Transaction | None
+
+
+_surrounding: ContextVar[_Surrounding | None] = ContextVar("queen_jobs.surrounding", default=None)
+
+
+def wrap(handler: Callable[..., Any], source: object, *, parameter: str | None) -> Callable[..., Any]:
+    """Return the handler without the parameter that gets the transaction."""
+    is_subscribed = inspect.isfunction(handler) and handler in subscribed_functions
+    if is_subscribed or hasattr(handler, "enqueue") or hasattr(handler, ONCE_ATTRIBUTE):
+        raise TypeError("write `@once` one time, below `@job`, `@task` or `@subscriber.on`")
+    if is_generator(inspect.unwrap(handler)):
+        raise TypeError("a handler under `once` cannot contain `yield`, because a call would not run it")
+    wrapped = _Handler(handler, source, parameter)
+
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        return await wrapped.run(wrapped.signature.bind(*args, **kwargs).arguments)
+
+    def call(*args: Any, **kwargs: Any) -> Any:
+        return _run_without_loop(wrapped.run(wrapped.signature.bind(*args, **kwargs).arguments))
+
+    wrapper = functools.wraps(handler)(call_async if wrapped.is_async else call)
+    vars(wrapper).update({"__signature__": wrapped.signature, ONCE_ATTRIBUTE: wrapped})
+    return wrapper
+
+
+def _run_without_loop(coroutine: Coroutine[Any, Any, R]) -> R:
+    """Run a coroutine that never suspends. So one implementation serves handlers with and without `async`."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: R = end.value
+        return result
+    coroutine.close()
+    raise TypeError("the source of `once` is async, so the handler needs `async def`")
+
+
+class _Handler:
+    def __init__(self, function: Callable[..., Any], source: object, parameter: str | None) -> None:
+        self._function, self._source, self._parameter = function, source, parameter
+        self._name = getattr(function, "__name__", type(function).__name__)
+        self.is_async = any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function))))
+        check_source(source, is_async=self.is_async)
+        self._whole_signature = whole = Parameters(function).signature
+        if parameter and parameter not in whole.parameters:
+            raise TypeError(f"under `once`, `{self._name}` needs a parameter named `{parameter}` for the transaction")
+        self.signature = whole.replace(parameters=[one for one in whole.parameters.values() if one.name != parameter])
+
+    async def run(self, arguments: dict[str, Any]) -> Any:
+        surrounding = _surrounding.get()
+        if surrounding and surrounding.transaction and surrounding.source == self._source:
+            return await self._run_in_savepoint(surrounding.transaction, arguments)
+        run = current_run.get()
+        if run and run.handler is self:
+            run.check_whole_batch(arguments)
+            while True:
+                with suppress(DoneMeanwhileError), run.watched:
+                    return await self._run_in_worker(run, arguments)
+        if current_job().message:
+            warn_once(
+                "`%s` is called by another job's function, so it commits on its own, and again in each attempt. Put "
+                "`@once` on the job itself. A decorator above it must use functools.wraps",
+                self._name,
+            )
+        if self._parameter is None:
+            # Django's `atomic` is a transaction or a savepoint, whichever the caller needs.
+            async with AsyncExitStack() as stack:
+                return await self._run_in_savepoint(await borrow(stack, self._source, is_async=False), arguments)
+        if test_connections:
+            return await self._run_in_test(transaction_on(test_connections[-1], is_async=self.is_async), arguments)
+        return await self._run_directly(arguments)
+
+    async def _run_in_worker(self, run: OnceRun, arguments: dict[str, Any]) -> Any:
+        async with AsyncExitStack() as stack:
+            transaction = await self._wait_for_connection(stack, run)
+            run.check_may_go_on()
+            stack.callback(run.end)
+            stack.push_async_exit(_watched_rollback_after_error(transaction, run.watched))
+            try:
+                await run.begin(transaction)
+            finally:
+                if run.watched.is_cut:
+                    await close_idle(transaction.source)
+            returned = None
+            if any(run.is_new):
+                returned = await self._call(transaction, arguments | run.drop_done_events())
+                await _prepare_commit(transaction)
+            with explain_aborted():
+                await run.commit(transaction, returned)
+            return returned
+
+    async def _run_directly(self, arguments: dict[str, Any]) -> Any:
+        async with AsyncExitStack() as stack:
+            transaction = await borrow(stack, self._source, is_async=self.is_async)
+            stack.push_async_exit(_rollback_after_error(transaction))
+            await transaction.begin(NO_OPERATION)
+            returned = await self._call(transaction, arguments)
+            await _prepare_commit(transaction)
+            with explain_aborted():
+                await transaction.commit(NO_OPERATION)
+            return returned
+
+    async def _run_in_savepoint(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+        async with AsyncExitStack() as stack:
+            await transaction.savepoint(stack)
+            return await self._call(transaction, arguments)
+
+    async def _run_in_test(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+        first_id, has_ended = "", False
+        try:
+            async with AsyncExitStack() as stack:
+                await transaction.savepoint(stack)
+                first_id = await transaction.join()
+                returned = await self._call(transaction, arguments)
+                with explain_aborted():
+                    has_ended = transaction.has_ended() or await transaction.status_of(first_id) != "in progress"
+                if has_ended:
+                    raise CommittedEarlyError
+                return returned
+        except CommittedEarlyError:
+            raise
+        except Exception as error:
+            # The savepoint has gone with the transaction, which drivers report in their own words.
+            if has_ended or (first_id and await _follows_commit(error, transaction, first_id)):
+                raise CommittedEarlyError from error
+            raise
+
+    async def _wait_for_connection(self, stack: AsyncExitStack, run: OnceRun) -> Transaction:
+        run.check_may_go_on()
+        run.limit.suspend()
+        try:
+            while True:
+                try:
+                    async with AsyncExitStack() as borrowed:
+                        transaction = await borrow(borrowed, self._source, is_async=self.is_async)
+                        stack.push_async_exit(borrowed.pop_all())
+                        return transaction
+                except Exception as error:
+                    if not is_pool_exhausted(error):
+                        raise
+                warn_once(
+                    "`%s` waits for a connection: its pool is too small, or cannot reach the database", self._name
+                )
+                await resolved((asyncio.sleep if self.is_async else time.sleep)(POOL_RETRY_PAUSE))
+                run.check_may_go_on()
+        finally:
+            run.limit.restart()
+
+    async def _call(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+        bound = self._whole_signature.bind_partial()
+        bound.arguments.update(arguments)
+        if self._parameter:
+            bound.arguments[self._parameter] = transaction.connection
+        surrounding = _Surrounding(self._source, transaction)
+        token = _surrounding.set(surrounding)
+        try:
+            returned = self._function(*bound.args, **bound.kwargs)
+            if self.is_async:
+                return await resolved(returned)
+            if inspect.isawaitable(returned):
+                raise TypeError(f"`{self._name}` returns an awaitable, so under `once` it needs `async def`")
+            return returned
+        finally:
+            # A task that the handler has started keeps the variable.
+            surrounding.transaction = None
+            _surrounding.reset(token)
+
+
+async def _prepare_commit(transaction: Transaction) -> None:
+    if transaction.has_ended():
+        raise CommittedEarlyError
+    with explain_aborted():
+        await transaction.flush()
+
+
+async def _follows_commit(error: Exception, transaction: Transaction, transaction_id: str) -> bool:
+    if may_follow_ended_block(error) and transaction.has_ended():
+        return True
+    with suppress(Exception):
+        return await transaction.status_of(transaction_id) == "committed"
+    return False
+
+
+def _rollback_after_error(transaction: Transaction) -> Callable[..., Awaitable[None]]:
+    async def end(error_type: object, *_: object) -> None:
+        if error_type:
+            # On a broken connection, this fails too. The first exception says why.
+            with suppress(Exception):
+                await transaction.rollback()
+
+    return end
+
+
+def _watched_rollback_after_error(transaction: Transaction, watched: Watched) -> Callable[..., Awaitable[None]]:
+    async def end(error_type: object, *_: object) -> None:
+        watched.enter(Step.ROLLING_BACK if error_type else Step.ENDING)
+        if error_type:
+            await _rollback_after_error(transaction)(error_type)
+            # The connection now returns to its pool, unless the user's block has yet to roll back.
+            if not transaction.is_nested:
+                watched.enter(Step.ENDING)
+
+    return end

@@ -1,0 +1,181 @@
+"""The transaction of one attempt under `once`, and what the handler and its worker share."""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from itertools import compress
+from typing import Any
+
+from .._drivers.base import SHARED_CONNECTION, Statement, Transaction
+from .._drivers.registry import sqlstate_of
+from .._values.encode import encode
+from .._values.returned import KeptResult, with_result
+from .._worker.call import TimeLimitError
+from .._worker.leases import Held
+from .._worker.settlement import DONE
+from .._worker.time_limit import TimeLimit
+from ..context import LEASE_LOST_TEXT, LeaseLostError
+from ..policy import CommittedEarlyError, JobError
+from .statements import (
+    ABORTED_TRANSACTION,
+    BEGIN,
+    DONE_MEANWHILE,
+    FINISH,
+    LEASE_AFTER_PROGRESS,
+    LEASE_ENDED,
+    OTHER_TRANSACTION,
+    UNSUPPORTED,
+)
+from .watchdog import Step, Watchdog, Watched
+
+
+class DoneMeanwhileError(Exception):
+    """Another transaction has done some of the work, so this one rolls back and begins again."""
+
+    __module__ = "queen_jobs.once_run"
+
+
+class OnceRun:
+    """`handler` is that of `Job.once`, and `arguments_of` makes its arguments from a payload.
+
+    `open_transactions` has the worker's runs by transaction id. It shows two sessions that hide one connection.
+    """
+
+    def __init__(
+        self,
+        handler: object,
+        held: Held,
+        limit: TimeLimit,
+        arguments_of: Callable[[Any], dict[str, Any]],
+        open_transactions: dict[str, "OnceRun"],
+        watchdog: Watchdog,
+    ) -> None:
+        self.watched = Watched(held, watchdog)
+        self._open_transactions = open_transactions
+        self.handler, self.limit, self._held, self._arguments_of = handler, limit, held, arguments_of
+        self.context = context = held.context
+        self._ids = context.events.ids if context.events else [context.idempotency_key]
+        self._marks = {"consumer": "event" if context.events else context.job_type, "consumer_group": context.group}
+        self._whole_payload, self._whole_batch = context.payload, context.batch
+        self._transaction: Transaction | None = None
+        self.transaction_id: str | None = None
+        self.is_new: list[bool] = []
+        self.is_committed = False
+        self.has_lost_lease = False
+
+    @property
+    def is_commit_sent(self) -> bool:
+        """Whether a commit of the transaction includes the completion."""
+        return self._transaction is not None and self._transaction.is_commit_sent
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the worker has lost the job, or gives it back."""
+        return self._held.is_interrupted
+
+    def check_may_go_on(self) -> None:
+        """Raise an exception if the worker has ended the attempt. A thread would not notice otherwise."""
+        if self._held.is_interrupted:
+            raise LeaseLostError(LEASE_LOST_TEXT)
+        if self.context.has_timed_out or time.monotonic() > self._held.overdue_at:
+            raise TimeLimitError(self.limit.seconds or 0)
+
+    def check_whole_batch(self, arguments: dict[str, Any]) -> None:
+        """Raise `TypeError` if a decorator has divided the batch, because the first part would complete it all."""
+        lengths = [len(value) for value in arguments.values() if isinstance(value, list | tuple)]
+        if self.context.is_batch and lengths and len(self._ids) not in lengths:
+            raise TypeError("`once` needs the whole batch, because it completes all its events")
+
+    async def begin(self, transaction: Transaction) -> None:
+        """Begin the transaction, and learn which messages are new."""
+        self._transaction, self.transaction_id = transaction, None
+        self.context.kept_result = None
+        self.watched.transaction = transaction
+        self.watched.enter(Step.BEGINNING)
+        try:
+            answer = await transaction.begin((BEGIN, encode({**self._marks, "ids": self._ids})))
+        except Exception as error:
+            if sqlstate_of(error) in UNSUPPORTED:
+                raise JobError(
+                    "`once` needs a connection to the worker's database, with queen 0.5 or later "
+                    "(ALTER EXTENSION queen UPDATE). It does not work through a router"
+                ) from error
+            raise
+        if self._open_transactions.setdefault(answer["transaction"], self) is not self:
+            raise TypeError(SHARED_CONNECTION)
+        self.transaction_id, self.is_new = answer["transaction"], answer["isNew"]
+        self.watched.names = {"id": answer["transaction"], "server": answer["server"]}
+        self.watched.enter(Step.WORKING)
+        self._held.handled_ids = list(compress(self._ids, self.is_new))
+
+    def end(self) -> None:
+        """Note that the transaction has ended in any way."""
+        self._open_transactions.pop(self.transaction_id or "", None)
+
+    def drop_done_events(self) -> dict[str, Any]:
+        """Leave only the new events of a batch in the context. Return the handler's arguments that this changes."""
+        if all(self.is_new):
+            return {}
+        self.context.payload = list(compress(self._whole_payload, self.is_new))
+        self.context.batch = list(compress(self._whole_batch, self.is_new))
+        return self._arguments_of(self.context.payload)
+
+    async def commit(self, transaction: Transaction, returned: object) -> None:
+        """Complete the job, and commit."""
+        context = self.context
+        if context.keeps_result and any(self.is_new):
+            context.kept_result = context.kept_result or KeptResult.of(returned)
+        statement = self._finish_statement()
+        self.watched.enter(Step.ENDING)
+        self.check_may_go_on()
+        # From here on, a renewal would wait for this transaction, and then take the lease for lost.
+        context.is_completed = True
+        try:
+            await transaction.commit(statement)
+        except BaseException as error:
+            context.is_completed = transaction.is_commit_sent
+            code = sqlstate_of(error)
+            if code == OTHER_TRANSACTION:
+                raise CommittedEarlyError from None
+            if code == DONE_MEANWHILE:
+                raise DoneMeanwhileError from None
+            if code == LEASE_ENDED:
+                self.has_lost_lease = True
+                raise LeaseLostError(LEASE_LOST_TEXT) from None
+            raise
+        self.is_committed = not transaction.is_nested
+
+    def _finish_statement(self) -> Statement:
+        context, message = self.context, self._held.message
+        argument: dict[str, object] = {
+            **self._marks,
+            "transaction": self.transaction_id,
+            "ids": self._held.handled_ids,
+            "lease_id": message.lease_id,
+            "messages": 1 + len(context.events.others) if context.events else 1,
+        }
+        # A job may share its lease with others.
+        if context.kept_result or not context.events:
+            argument["acks"] = f"[{with_result(DONE.acknowledgment(message, context.job_type), context.kept_result)}]"
+        if context.progress_json is None:
+            return FINISH.format(lease_id="o.lease_id"), encode(argument)
+        argument |= {"progress": context.progress_json, "transaction_id": message.transaction_id}
+        return FINISH.format(lease_id=LEASE_AFTER_PROGRESS), encode(argument)
+
+
+current_run: ContextVar[OnceRun | None] = ContextVar("queen_jobs.current_run", default=None)
+
+
+@contextmanager
+def explain_aborted() -> Iterator[None]:
+    """Surround the statements that `once` sends after its handler has returned."""
+    try:
+        yield
+    except Exception as error:
+        if sqlstate_of(error) != ABORTED_TRANSACTION:
+            raise
+        raise JobError(
+            "the handler has caught the error of a statement, but PostgreSQL has aborted the transaction, so its "
+            "work is rolled back. To go on after an error, run that statement in a savepoint"
+        ) from None

@@ -1,0 +1,1 @@
+"""Stores jobs and flows, and asks about them."""

@@ -1,0 +1,1 @@
+"""The parts of `queen_jobs.testing` that stand in for the broker."""

@@ -1,0 +1,1 @@
+"""Writes and reads the JSON of arguments, events and results."""

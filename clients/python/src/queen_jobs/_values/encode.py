@@ -1,0 +1,159 @@
+"""Writes the arguments of a job as JSON. The module `decode` reads them. No error quotes a value."""
+
+import dataclasses
+import json
+import re
+from collections.abc import Mapping, Sequence, Set
+from contextlib import suppress
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+from uuid import UUID
+
+from psycopg.abc import Dumper
+from psycopg.types.json import Jsonb
+
+from .._common.log import warn_once
+from .event_types import type_in_http_header, type_of
+
+_STRING = r'"[^"\\]*(?:\\.[^"\\]*)*"'
+_STRING_OR_SPECIAL_NUMBER = re.compile(rf"{_STRING}|(NaN|Infinity|\d+(?:\.\d+)?e\+\d+)")
+_ESCAPE = re.compile(r"\\ud[89ab]..\\ud[c-f]..|(\\u0000|\\ud[89a-f]..)|\\.")
+
+
+def encode(value: object, dumper: Dumper | None = None) -> str:
+    """Return JSON that `jsonb` accepts. Raise `TypeError` or `ValueError` if there is none."""
+    text = None
+    if dumper is not None:
+        with suppress(TypeError):
+            text = bytes(dumper.dump(Jsonb(value)) or b"").decode()
+    text = text or json.dumps(_plain(value))
+    if "\\u" in text and any(_ESCAPE.findall(text)):
+        raise ValueError("PostgreSQL cannot store a text with the character NUL or with half of a surrogate pair")
+    if "e+" in text or "NaN" in text or "Infinity" in text:
+        text = _STRING_OR_SPECIAL_NUMBER.sub(_keep_float, text)
+    return text
+
+
+def encode_event(event: object, headers: Mapping[str, Any] | None = None) -> str:
+    """Like `encode`, but other programs read an event, so it has all its fields, under the names that it chooses."""
+    plain = _plain(event, is_event=True)
+    if isinstance(plain, dict) and "type" not in plain and (class_type := class_type_of(type(event))) is not None:
+        plain = _with_class_type(plain, class_type, type(event), dict(headers or {}))
+    return encode(plain)
+
+
+def class_type_of(kind: object) -> object:
+    """Return the class attribute `type` as JSON has it, or `None`."""
+    class_type = getattr(kind, "type", None)
+    if isinstance(class_type, str | Enum):
+        # The value of an enum can be anything.
+        with suppress(TypeError, ValueError):
+            return _plain(class_type)
+    return None
+
+
+def _with_class_type(plain: dict[str, Any], class_type: object, kind: type, headers: dict[str, Any]) -> dict[str, Any]:
+    """Add the member `type`, unless the event has a type without it, and the member would do harm."""
+    headers = {name: value.value if isinstance(value, Enum) else value for name, value in headers.items()}
+    typed = {**plain, "type": class_type}
+    other_type = type_of(plain, headers, [])
+    if other_type and other_type != type_of(typed, headers, []):
+        warn_once(
+            "an event of the class %s has its `job_type` as its type; to publish the class attribute `type`, make "
+            "that a field",
+            kind.__qualname__,
+        )
+        return plain
+    config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", None)
+    forbids_extras = isinstance(config, dict) and config.get("extra") == "forbid"
+    return plain if forbids_extras and (other_type or type_in_http_header(headers)) else typed
+
+
+def _warn_of_aliases(value: Any, dumped: Any) -> None:
+    """Warn of the pydantic models in a value whose aliases other services may expect.
+
+    It follows only what was dumped, because the rest can have cycles, as the relationships of SQLModel do.
+    """
+    if isinstance(dumped, dict | list | tuple) and getattr(type(value), "__pydantic_root_model__", False):
+        _warn_of_aliases(value.root, dumped)
+    elif isinstance(dumped, list | tuple) and isinstance(value, list | tuple):
+        for pair in zip(value, dumped, strict=False):
+            _warn_of_aliases(*pair)
+    elif isinstance(dumped, dict) and isinstance(value, dict):
+        for name, member in dumped.items():
+            _warn_of_aliases(value.get(name), member)
+    elif isinstance(dumped, dict) and hasattr(type(value), "__pydantic_serializer__"):
+        fields = getattr(type(value), "model_fields", {})
+        has_aliases = any(field.serialization_alias not in (None, name) for name, field in fields.items())
+        if has_aliases and "serialize_by_alias" not in value.model_config:
+            warn_once(
+                "the model %s is published with the names of its fields, not with their aliases; choose with "
+                "`serialize_by_alias` in its model_config",
+                type(value).__qualname__,
+            )
+        for name, field in fields.items():
+            _warn_of_aliases(vars(value).get(name), dumped.get(name, dumped.get(field.serialization_alias)))
+
+
+def _keep_float(match: re.Match[str]) -> str:
+    """Write a large float with a decimal place. `jsonb` would turn 6.022e+23 into an integer of another value."""
+    if not match[1]:
+        return match[0]
+    if match[1] in ("NaN", "Infinity"):
+        raise ValueError("JSON has no number for NaN or infinity")
+    digits = f"{Decimal(match[1]):f}"
+    return digits if "." in digits else f"{digits}.0"
+
+
+def _plain(value: Any, *, is_event: bool = False) -> Any:
+    match value:
+        case Enum():
+            return _plain(value.value)
+        case None | str() | int() | float():
+            return value
+        case UUID() | Decimal():
+            return str(value)
+        case date() | time():
+            return value.isoformat()
+        case timedelta():
+            return value.total_seconds()
+        case bytes():
+            with suppress(UnicodeDecodeError):
+                return value.decode()
+            raise ValueError("a job can have bytes only if they are UTF-8; encode others, for example as Base64")
+        case Mapping():
+            return {_plain_key(key): _plain(member, is_event=is_event) for key, member in value.items()}
+        case Sequence() | Set():
+            return [_plain(element, is_event=is_event) for element in value]
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        fields = (field.name for field in dataclasses.fields(value) if field.init or is_event)
+        return {name: _plain(getattr(value, name), is_event=is_event) for name in fields}
+    if hasattr(type(value), "model_dump"):
+        dumped = value.model_dump()
+        json.dumps(dumped, default=_refuse_secret, skipkeys=True)
+        if is_event:
+            _warn_of_aliases(value, dumped)
+        return value.model_dump(mode="json", by_alias=None if is_event else False, round_trip=not is_event)
+    _refuse_secret(value)
+    if hasattr(type(value), "__get_pydantic_core_schema__"):
+        from pydantic import TypeAdapter
+
+        return TypeAdapter(type(value)).dump_python(value, mode="json")
+    raise TypeError(
+        f"a job cannot have a value of the type {type(value).__qualname__}; it can have JSON, dataclasses, pydantic "
+        "models, enums, UUID, Decimal, dates, times and timedelta"
+    )
+
+
+def _plain_key(key: object) -> object:
+    plain = _plain(key)
+    if isinstance(plain, list | dict):
+        raise TypeError(f"a job cannot have a dict with keys of the type {type(key).__qualname__}")
+    return plain
+
+
+def _refuse_secret(value: object) -> None:
+    if hasattr(value, "get_secret_value"):
+        raise TypeError(f"a job cannot have a {type(value).__qualname__}, because pydantic would store asterisks")

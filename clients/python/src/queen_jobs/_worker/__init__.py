@@ -1,0 +1,1 @@
+"""Takes, runs and settles jobs. Begin with `main_loop`."""

@@ -1,0 +1,322 @@
+"""Runs one attempt of a job, and decides what becomes of the job."""
+
+import asyncio
+import decimal
+import inspect
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Collection, Coroutine
+from dataclasses import replace
+from functools import partial
+from typing import Any, Protocol
+
+from .. import hooks
+from .._common.log import logger, printable, warn_once
+from .._events.outages import Outages
+from .._once.outcome import has_committed, outcome_of
+from .._once.run import OnceRun, current_run
+from .._once.watchdog import Watchdog
+from .._values.decode import converting
+from .._values.returned import KeptResult, call_into
+from ..context import Context, current
+from ..job import Job
+from ..policy import CommittedEarlyError, Fatal
+from .call import TimeLimitError, stack_of_task, unwrap
+from .leases import Held, IfUndone, Leases
+from .settings import WorkerSettings
+from .settlement import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, is_expected, settle, undone
+from .time_limit import TimeLimit
+from .unknown_jobs import UnknownJobs
+
+ABANDON_TIME = 5.0
+"""How long an async function may go on after its time limit before the attempt fails without it, in seconds."""
+
+THREAD_CHECK_INTERVAL = 0.05
+
+DEFERRALS_BEFORE_WARNING = 20
+"""A broker that halves deferred batches has made single events of the largest one by then."""
+
+
+class Host(Protocol):
+    """The worker slots in which the attempts run."""
+
+    ordered: Collection[str]
+    leases: Leases
+
+    def is_ending(self) -> bool:
+        """Return whether the program cancels all tasks."""
+
+    def note_overdue(self, held: Held) -> None:
+        """Note that a function goes on after its time limit."""
+
+    def settle(self, held: Held, settlement: Settlement) -> None:
+        """Hand a result over to the settler."""
+
+
+class Attempts:
+    """Runs the attempts of one worker."""
+
+    def __init__(self, worker: WorkerSettings, unknown: UnknownJobs, host: Host) -> None:
+        self._worker, self._unknown, self._host = worker, unknown, host
+        self._outages = Outages()
+        self._announcements: set[asyncio.Task[None]] = set()
+        self._open_transactions: dict[str, OnceRun] = {}
+        self.watchdog = Watchdog(host.leases.connection)
+
+    async def run(self, held: Held) -> Settlement | None:
+        """Run one attempt, and return its result, or `None` if it was interrupted."""
+        # A task copies the variables, but not the objects in them.
+        decimal.setcontext(decimal.getcontext().copy())
+        # Sentry keeps the user, the tags and the breadcrumbs in a scope that all jobs would share.
+        isolation_scope = getattr(sys.modules.get("sentry_sdk"), "isolation_scope", None)
+        if isolation_scope is None:
+            return await self._run(held)
+        with isolation_scope() as scope:
+            scope.clear_breadcrumbs()
+            scope.set_new_propagation_context()
+            return await self._run(held)
+
+    async def _run(self, held: Held) -> Settlement | None:
+        context, began = held.context, time.monotonic()
+        job: Job[..., Any] | None = None
+        error: BaseException | None = None
+        try:
+            job = None if context.job_type is None else self._worker.find_job(context.job_type)
+            if job is None:
+                settlement = await self._unknown.without_function(context)
+            else:
+                job = job.for_payload(context.payload)
+                settlement = await self._call(held, job)
+        except BaseException as raised:
+            if held.verdict:
+                return held.verdict
+            must_not_repeat = isinstance(raised, CommittedEarlyError) and self._host.leases.has(held)
+            if not must_not_repeat and self._is_interruption(held, raised):
+                _tell_hooks(context, GIVEN_BACK, None, began)
+                return None
+            error = unwrap(raised)
+            if job:
+                settlement = job.settle_failure(context, error)
+            else:
+                retry = replace(self._worker.defaults.retry, attempts=self._worker.attempts)
+                settlement = settle(error, context.attempt, retry)
+        if job and settlement is COMPLETED_BY_FUNCTION:
+            held.if_undone = self._if_undone(context, job, began)
+        if job:
+            settlement = self._outages.judge(job.function, settlement, context.attempt, is_batch=context.is_batch)
+        elif context.is_batch:
+            settlement = settlement.for_batch()
+        try:
+            if not await self._announce(held, job, settlement, error, began):
+                return None
+        finally:
+            # The traceback has this frame.
+            del error
+        # The next job of an ordered partition must not start beside a function that has timed out.
+        while context.has_timed_out and held.has_thread and context.queue in self._host.ordered:
+            await asyncio.sleep(THREAD_CHECK_INTERVAL)
+        if settlement.status == "retry" and settlement.after is not None and context.queue in self._host.ordered:
+            # In an ordered partition, a deferral would count towards `maxDeliveries`.
+            return replace(settlement, status="release")
+        return settlement
+
+    async def _call(self, held: Held, job: Job[..., Any]) -> Settlement:
+        """Call the function of a job, and return the result unless it raises an exception."""
+        context, worker = held.context, self._worker
+        context.retry = worker.defaults.retry_for(job.retry)
+        context.max_attempts, context.keeps_result = context.retry.attempts, job.keep_result
+        try:
+            arguments = self._arguments(context, job, context.payload)
+        except ValueError as error:
+            return await self._unknown.with_other_arguments(context, str(error))
+        for name in job.dropped_arguments(context.payload):
+            warn_once("the job `%s` runs without its argument `%s`, which its function does not have", job.name, name)
+        if context.number_texts.has_lost_digits:
+            warn_once("`%s` gets a number with more digits than a float keeps; annotate its field as Decimal", job.name)
+        current.set(context)
+        abandon = partial(self._abandon, held, job) if job.is_async else None
+        limit = TimeLimit(held, worker.time_limit(job), abandon, ABANDON_TIME)
+        if job.once is None:
+            return await self._call_function(held, job, arguments, limit)
+        return await self._call_once(held, job, arguments, limit)
+
+    def _arguments(self, context: Context, job: Job[..., Any], payload: Any) -> dict[str, Any]:
+        with converting(context.number_texts, all_annotations=self._worker.defaults.converts_all_annotations):
+            return job.arguments(payload, convert=True) if self._worker.convert else job.arguments(payload)
+
+    async def _call_once(
+        self, held: Held, job: Job[..., Any], arguments: dict[str, Any], limit: TimeLimit
+    ) -> Settlement:
+        """Call a function that has the decorator `once`, whose transaction decides the result."""
+        run = OnceRun(
+            job.once, held, limit, partial(self._arguments, held.context, job), self._open_transactions, self.watchdog
+        )
+        connection = self._host.leases.connection
+        current_run.set(run)
+        held.context.is_under_once = True
+        try:
+            settlement = await self._call_function(held, job, arguments, limit)
+        except BaseException as error:
+            is_decided = held.verdict or self._host.is_ending() or (held.has_thread and held.context.is_completed)
+            if not is_decided and (outcome := await outcome_of(run, unwrap(error), connection)):
+                return outcome
+            raise
+        finally:
+            current_run.set(None)
+        # A thread that is still committing at its time limit is left to its transaction.
+        return settlement if held.has_thread else await outcome_of(run, None, connection) or settlement
+
+    async def _call_function(
+        self, held: Held, job: Job[..., Any], arguments: dict[str, Any], limit: TimeLimit
+    ) -> Settlement:
+        context, worker = held.context, self._worker
+        returned: list[object] = []
+        function = partial(job.function, **arguments)
+        try:
+            await held.call(
+                partial(call_into, returned, function) if job.keep_result else function,
+                is_async=job.is_async,
+                limit=limit.seconds,
+                around=worker.around,
+                hooks=[partial(hooks.Entered, hook, context) for hook in hooks.around],
+            )
+        except TimeLimitError:
+            if held.has_thread:
+                self._host.note_overdue(held)
+                if context.is_completed:
+                    # Its transaction decides.
+                    return COMPLETED_BY_FUNCTION
+            context.has_timed_out = context.should_stop = True
+            raise
+        finally:
+            limit.close()
+        if held.verdict:
+            raise TimeLimitError(limit.seconds or 0)
+        result = final_result(context, returned)
+        if context.is_completed:
+            return COMPLETED_BY_FUNCTION
+        return replace(DONE, result=result) if result else DONE
+
+    def _abandon(self, held: Held, job: Job[..., Any], limit: float) -> None:
+        """Fail the attempt of an async function that its time limit has not ended. It keeps its slot."""
+        context, error = held.context, TimeLimitError(limit).with_traceback(stack_of_task(held.task))
+        self._host.note_overdue(held)
+        if context.is_completed or held.is_interrupted:
+            return
+        context.should_stop = context.has_timed_out = True
+        failure = job.settle_failure(context, error)
+        held.verdict = timed_out = self._outages.judge(
+            job.function, failure, context.attempt, is_batch=context.is_batch
+        )
+        run = next((one for one in self._open_transactions.values() if one.context is context), None)
+
+        async def announce() -> None:
+            verdict = timed_out
+            if run and await has_committed(run, self._host.leases.connection):
+                held.verdict = verdict = job.settle_failure(context, CommittedEarlyError())
+            is_announced = await self._announce(held, job, verdict, error, held.overdue_at - limit)
+            if is_announced and context.queue not in self._host.ordered:
+                self._host.settle(held, verdict)
+
+        self._start_announcement(announce())
+
+    def _if_undone(self, context: Context, job: Job[..., Any], began: float) -> IfUndone:
+        # The events of a batch come again one by one, and use their attempts then.
+        uses_attempt = self._worker.defaults.undone_completion_fails and not context.is_batch
+        settlement = undone(context.attempt, context.retry or job.retry, uses_attempt=uses_attempt)
+
+        async def announce(held: Held) -> None:
+            await self._announce(held, job, settlement, None, began)
+
+        return IfUndone(settlement, lambda held: self._start_announcement(announce(held)))
+
+    def _start_announcement(self, announce: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(announce)
+        self._announcements.add(task)
+        task.add_done_callback(self._announcements.discard)
+        return task
+
+    async def _announce(
+        self, held: Held, job: Job[..., Any] | None, settlement: Settlement, error: BaseException | None, began: float
+    ) -> bool:
+        """Tell the hooks, the log, and the functions that want to hear of a failure. Return false if interrupted."""
+        context, worker = held.context, self._worker
+        _tell_hooks(context, settlement, error, began)
+        _log(context, settlement, error)
+        if context.is_batch and context.deferrals >= DEFERRALS_BEFORE_WARNING and _outcome(settlement) == "deferred":
+            warn_once(
+                "a batch of the group `%s` in `%s` keeps being deferred, and all its events wait. If one event is the "
+                "cause, raise another error while the batch has several events: that splits it",
+                context.group,
+                context.queue,
+            )
+        calls: list[tuple[Callable[[], object], dict[str, Any]]] = []
+        if job and job.on_failure_outside and (context.has_timed_out or (settlement.dead and error is None)):
+            outside = partial(job.on_failure_outside, context, error or Fatal(settlement.error or ""))
+            calls.append((outside, {"is_async": False, "around": worker.around}))
+        if settlement.dead and (hook := worker.on_dead_letter):
+            is_async = inspect.iscoroutinefunction(hook)
+            calls.append((partial(hook, context, settlement.error or ""), {"is_async": is_async}))
+        for function, options in calls:
+            try:
+                await held.call(function, **options)
+            except BaseException as raised:
+                if self._is_interruption(held, raised):
+                    return False
+                logger.error("the function for dead letters failed", exc_info=unwrap(raised))
+        return True
+
+    def _is_interruption(self, held: Held, error: BaseException) -> bool:
+        """Return whether an exception comes from outside of the function, so that it is no failure of the job.
+
+        Raise it again if it may be the user's Ctrl+C.
+        """
+        if (
+            isinstance(error, KeyboardInterrupt)
+            and threading.current_thread() is threading.main_thread()
+            and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+        ):
+            raise error
+        return held.is_interrupted or self._host.is_ending()
+
+
+def final_result(context: Context, returned: list[object]) -> KeptResult | None:
+    """Return the result of a function that has returned. The list has its value if the job keeps it."""
+    result, name = context.kept_result, context.job_type or ""
+    if returned and not context.is_completed:
+        result = result or KeptResult.of(returned[0])
+    elif returned and returned[0] is not None and result == KeptResult("null"):
+        warn_once("the job `%s` returns a value after `complete`, too late; pass it as complete(…, result=…)", name)
+    if result and result.problem:
+        logger.warning("job %s (%s) is done, but keeps no result: %s", context.job_id, printable(name), result.problem)
+    return result
+
+
+def _outcome(settlement: Settlement) -> hooks.Outcome:
+    if settlement.status == "completed" or settlement is COMPLETED_BY_FUNCTION:
+        return "done"
+    if settlement.status == "failed" or settlement.splits_batch or settlement.repeats_batch:
+        return "dead" if settlement.dead else "retry"
+    return "deferred" if settlement.status == "retry" else "given_back"
+
+
+def _tell_hooks(context: Context, settlement: Settlement, error: BaseException | None, began: float) -> None:
+    if hooks.after:
+        duration = time.monotonic() - began
+        hooks.tell(hooks.Attempt(context, _outcome(settlement), duration, context.age, error, settlement.error))
+
+
+def _log(context: Context, settlement: Settlement, error: BaseException | None) -> None:
+    level, text = settlement.log_entry()
+    if logger.isEnabledFor(level):
+        name = (context.job_id, context.job_type and printable(context.job_type), context.queue, context.attempt)
+        logger.log(
+            level,
+            "job %s (%s in %s), attempt %d: %s",
+            *name,
+            printable(text),
+            exc_info=None if error is None or is_expected(error) else error,
+            extra={"queen_outcome": _outcome(settlement)},
+        )

@@ -1,0 +1,203 @@
+"""Runs a worker as a command. `python -m queen_jobs` and Django's `queen_worker` share `serve`."""
+
+import argparse
+import asyncio
+import importlib
+import logging
+import os
+import sys
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+import psycopg
+
+from .._common.log import logger
+from ..job import Job
+from ..places import StuckError
+from ..worker import Worker
+from .reload import is_supervised, supervise
+from .run_together import run_together, subscribers_among, workers_of
+from .signals import obey_sigterm_as_init
+
+EXIT_TIME = 5.0
+"""How long `python -m queen_jobs` waits at its end for threads that jobs have started, in seconds."""
+
+SHARED_OPTIONS = ("group", "ordered", "unknown_jobs_wait", "timeout", "until_empty", "health_file", "dead_suffix")
+"""The arguments of `Worker` that `add_shared_options` describes."""
+
+GRACE_HELP = "wait so long for running jobs at a stop (default: 25 with queen.use_defaults, else 30)"
+
+DECLARE_HELP = "set up the queues and rate limits, check the schedules, and exit; needs the role queen_admin"
+
+
+def serve(worker: Worker | Sequence[Worker], database: str, *, reload: bool = False, declare: bool = False) -> None:
+    """Run workers until the process is told to stop, and log to standard error unless logging is set up.
+
+    With `reload`, the command runs in a child process, which starts again when a Python file below the current folder
+    changes. With `declare`, it only sets up the queues and checks the schedules.
+    """
+    if not logger.hasHandlers():
+        logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+        logging.getLogger().handlers[-1].addFilter(_is_not_printed_yet)
+    workers = worker if isinstance(worker, Sequence) else [worker]
+    if declare:
+        for one in workers:
+            asyncio.run(_declare(one, database))
+            logger.info("the queues are set up: %s", ", ".join(one.queues))
+    elif reload and not is_supervised():
+        supervise()
+    elif len(workers) == 1:
+        workers[0].run(database)
+    else:
+        run_together(workers, database)
+
+
+def _is_not_printed_yet(record: logging.LogRecord) -> bool:
+    """Return false if a logger below the root has written the record to standard error, as Django's does with DEBUG."""
+    below = logging.getLogger(record.name)
+    while below.parent:
+        for handler in below.handlers:
+            if (
+                getattr(handler, "stream", None) is sys.stderr
+                and handler.level <= record.levelno
+                and handler.filter(record)
+            ):
+                return False
+        below = below.parent
+    return True
+
+
+async def _declare(worker: Worker, database: str) -> None:
+    await worker.declare(database)
+    for schedule in worker.schedules:
+        await schedule.check(database)
+
+
+def main(arguments: Sequence[str] | None = None) -> None:
+    """Run `python -m queen_jobs`."""
+    parser = _parser()
+    options = vars(parser.parse_args(arguments))
+    modules, reload, level = options.pop("modules"), options.pop("reload"), options.pop("log_level", None)
+    database, declare = options.pop("database", None), options.pop("declare")
+    obey_sigterm_as_init()
+    members = [member for name in modules for member in _members(parser, name)]
+    jobs, queues = _find_jobs(parser, members)
+    # After the imports, which may have read a file with the environment.
+    database = database or os.environ.get("DATABASE_URL", "").strip()
+    if not database:
+        parser.error("set DATABASE_URL, or pass --database")
+    if level:
+        logger.setLevel(level)
+    try:
+        workers = workers_of(subscribers_among(members), options, has_jobs=bool(jobs))
+        if jobs:
+            workers.append(worker := Worker(*jobs, command_defaults=True, **{"convert": True, **options}))
+            worker.queues += sorted(queues.difference(worker.queues))
+        elif "queues" in options:
+            parser.error("--queue applies to jobs, but the command runs only subscribers")
+        serve(workers, database, reload=reload, declare=declare)
+    except (psycopg.Error, ValueError) as error:
+        sys.exit("\n".join([f"error: {error}".strip(), *getattr(error, "__notes__", ())]))
+    except StuckError as error:
+        exit_soon(1)
+        sys.exit(f"error: {error}")
+    exit_soon(0)
+
+
+def exit_soon(status: int) -> None:
+    """Keep threads that jobs have left behind from keeping the process alive."""
+    timer = threading.Timer(EXIT_TIME, _exit, [status])
+    timer.daemon = True
+    timer.start()
+
+
+def _exit(status: int) -> None:
+    """End the process, whose remaining threads belong to jobs that other workers may run."""
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(OSError, ValueError):
+            stream.flush()
+    os._exit(status)
+
+
+def _parser() -> argparse.ArgumentParser:
+    """Return the parser. The options that are not given keep the defaults of `Worker`."""
+    parser = argparse.ArgumentParser(
+        prog="python -m queen_jobs",
+        description="Run the jobs and subscribers of Python modules until SIGINT or SIGTERM.",
+        argument_default=argparse.SUPPRESS,
+        allow_abbrev=False,
+    )
+    add = parser.add_argument
+    add("modules", nargs="+", metavar="MODULE[:JOB]", help="run all that a module such as app.jobs has, or one")
+    add("--database", metavar="URL", help="connect to this database (default: $DATABASE_URL)")
+    add("--concurrency", type=int, metavar="N", help="run so many jobs at once (default: 16)")
+    add("--queue", dest="queues", action="append", metavar="NAME", help="ask this queue before the others; repeatable")
+    add("--lease", type=int, metavar="SECONDS", help="let others have a dead worker's jobs after this (default: 60)")
+    add("--grace", type=_seconds, metavar="SECONDS", help=GRACE_HELP)
+    add("--keep-finished", type=_seconds, metavar="SECONDS", help="keep finished jobs so long (new queues: 7 days)")
+    add("--no-convert", dest="convert", action="store_false", help="pass arguments as plain JSON values")
+    add_shared_options(parser)
+    add("--reload", action="store_true", default=False, help="start again when a Python file changes")
+    add("--declare", action="store_true", default=False, help=DECLARE_HELP)
+    return parser
+
+
+def add_shared_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that both commands describe alike. They are `log_level`, and those in `SHARED_OPTIONS`."""
+    add = parser.add_argument
+    add("--group", metavar="NAME", help="work for this consumer group")
+    add("--ordered", action="store_true", help="run the jobs of a key one after the other")
+    wait = "let jobs that are unknown, or whose arguments do not fit, wait so long for other code"
+    add("--unknown-jobs-wait", type=_seconds, metavar="SECONDS", help=wait)
+    add(
+        "--timeout",
+        type=_seconds,
+        metavar="SECONDS",
+        help="fail an attempt after this time, unless its job has a limit; inf means never",
+    )
+    add("--until-empty", action="store_true", help="stop when no job waits or runs")
+    add("--health-file", metavar="PATH", help="touch this file every second while jobs can start")
+    add("--dead-suffix", metavar="SUFFIX", help="copy dead letters to the queue with this suffix")
+    add("--log-level", type=str.upper, choices=["DEBUG", "INFO", "WARNING", "ERROR"], help="log from this level on")
+
+
+def _seconds(text: str) -> float:
+    with suppress(ValueError):
+        if float(text) >= 0:
+            return float(text)
+    raise argparse.ArgumentTypeError(f"expected a number of seconds such as 30 or 0.5, but got {text!r}")
+
+
+def _members(parser: argparse.ArgumentParser, name: str) -> list[Any]:
+    """Import a module, and return the jobs and subscribers that it defines or imports."""
+    module_name, _, only = name.partition(":")
+    if module_name.endswith(".py") or not all(part and "/" not in part for part in module_name.split(".")):
+        parser.error(f"expected the name of a module such as app.jobs, but got {module_name!r}")
+    try:
+        module = importlib.import_module(module_name)
+    except ModuleNotFoundError as error:
+        # If the module exists and lacks another one, the traceback helps.
+        if not f"{module_name}.".startswith(f"{error.name}."):
+            raise
+        parser.error(f"there is no module {module_name} in {os.getcwd()} or among the installed packages")
+    named = [value for key, value in vars(module).items() if only in ("", key)]
+    # `isinstance` would wake lazy objects, such as Django's settings.
+    members = [value for value in named if issubclass(type(value), Job)] + subscribers_among(named)
+    if not members:
+        advice = "mark a function with @job(QUEUE), or create a Subscriber"
+        parser.error(f"the module {module_name} has no job{only and f' {only}'}; {advice}")
+    return members
+
+
+def _find_jobs(parser: argparse.ArgumentParser, members: Sequence[Any]) -> tuple[list[Job[..., Any]], set[str]]:
+    """Return each job once, and their queues. With `with_options(queue=…)`, one job can have several."""
+    found: dict[str, Job[..., Any]] = {}
+    jobs = [member for member in members if isinstance(member, Job)]
+    for job in jobs:
+        first = found.setdefault(job.name, job)
+        if first.function is not job.function:
+            places = " and ".join(f"{one.__module__}.{one.function.__name__}" for one in (first, job))
+            parser.error(f"{places} are both the job `{job.name}`; give one of them @job(…, name=…)")
+    return list(found.values()), {job.queue for job in jobs}

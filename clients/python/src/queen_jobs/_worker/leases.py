@@ -1,0 +1,184 @@
+"""The jobs that a worker holds: renews their leases, and interrupts those whose lease is over."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from uuid import UUID
+
+import psycopg
+
+from .._common.log import logger
+from ..context import Context
+from .call import Caller
+from .connection import LOST_SHARD, WorkerConnection, explain, missing_grant
+from .settlement import Settlement
+from .statements import BRIEF_LOCK_TIMEOUT, RENEW, RETRY_PAUSE, Message
+
+CHECK_INTERVAL = 0.5
+"""How often a worker asks whether its jobs are cancelled, once they have run so long, in seconds."""
+
+
+@dataclass(frozen=True)
+class IfUndone:
+    """What becomes of a job whose function has called `complete` in a transaction that does not commit."""
+
+    settlement: Settlement
+    announce: Callable[["Held"], asyncio.Task[None]]
+
+
+@dataclass(eq=False)
+class Held(Caller):
+    """A message that this worker has taken and not settled."""
+
+    message: Message
+    context: Context
+    expires_at: float
+    """The earliest time at which the lease can end, by `time.monotonic`."""
+    task: asyncio.Task[None] | None = None
+    settlement: Settlement | None = None
+    is_interrupted: bool = False
+    """Whether the worker has cancelled the task. `Task.cancelling` cannot tell: a `TaskGroup` raises it, too."""
+    overdue_at: float = math.inf
+    """When the time limit of the function ends, by `time.monotonic`."""
+    verdict: Settlement | None = None
+    """The failure of an async function that the worker has given up, because it ignores its time limit."""
+    is_cancelled: bool = False
+    """Whether the broker has ended the lease before its time."""
+    lost_at: float = math.inf
+    """When the worker has given the job up, by `time.monotonic`."""
+    sent_progress: str | None = None
+    waits_for_connection: bool = False
+    """Whether `once` waits for its pool, so that the handler has not begun."""
+    handled_ids: Sequence[str] = ()
+    """The events of a batch that the handler has got under `once`."""
+    if_undone: IfUndone | None = None
+    may_be_settled: bool = False
+    """Whether a pop that was to complete it has got no answer."""
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether the function goes on after its cancellation or its time limit."""
+        return self.is_cancelled or time.monotonic() > self.overdue_at
+
+    def interrupt(self) -> None:
+        """Interrupt an async function, and tell any other to stop."""
+        self.context.should_stop = True
+        if self.task and not self.is_interrupted:
+            self.is_interrupted = True
+            self.task.cancel()
+
+
+def by_queue(jobs: Iterable[Held]) -> list[list[Held]]:
+    """Divide jobs so that each part needs only one shard of a router."""
+    parts: dict[str, list[Held]] = {}
+    for held in jobs:
+        parts.setdefault(held.message.queue, []).append(held)
+    return list(parts.values())
+
+
+def lease_ids(jobs: Iterable[Held]) -> str:
+    """Return the text of a `uuid[]`, which costs psycopg less than a list."""
+    return "{" + ",".join(held.message.lease_id.hex for held in jobs) + "}"
+
+
+class Leases:
+    """The held messages, by id."""
+
+    def __init__(self, connection: WorkerConnection, seconds: int) -> None:
+        self.connection, self.seconds = connection, seconds
+        self.held: dict[UUID, Held] = {}
+        self.changed = asyncio.Event()
+        """Is set when a job may have made room for another."""
+
+    def add(self, held: Held) -> None:
+        """Hold a message, instead of an earlier delivery of it."""
+        if earlier := self.held.get(held.message.message_id):
+            self.drop(earlier, "it was delivered again")
+        self.held[held.message.message_id] = held
+
+    def has(self, held: Held) -> bool:
+        """Return whether this delivery is still held."""
+        return self.held.get(held.message.message_id) is held
+
+    def remove(self, held: Held) -> None:
+        """Stop renewing the lease for a message."""
+        if self.has(held):
+            del self.held[held.message.message_id]
+            self.changed.set()
+
+    def drop(self, held: Held, cause: str) -> None:
+        """Give up a message that another worker may get, or that was cancelled."""
+        if held.task and not held.task.done():
+            logger.warning("job %s is interrupted: %s", held.context.job_id, cause)
+            held.lost_at = time.monotonic()
+            held.interrupt()
+        self.remove(held)
+
+    def _leased(self) -> list[Held]:
+        # A job that its function has completed is no longer in the lease, but the function may go on.
+        return [held for held in self.held.values() if not held.context.is_completed]
+
+    async def renew(self) -> None:
+        """Renew the leases three times in their duration, for ever."""
+        pause = self.seconds / 3
+        while True:
+            await asyncio.sleep(pause)
+            is_renewed = await self._try_to_renew(self._leased())
+            pause = self.seconds / 3 if is_renewed else min(RETRY_PAUSE, self.seconds / 6)
+
+    async def watch_cancels(self) -> None:
+        """Interrupt the jobs that are cancelled, for ever."""
+        while True:
+            before = set(self.held.values())
+            await asyncio.sleep(CHECK_INTERVAL)
+            for part in by_queue(held for held in self._leased() if held in before and held.settlement is None):
+                # The renewals report failures. One for a second changes no lease that lasts longer.
+                with suppress(psycopg.Error):
+                    await self._renew_unlocked(part, 1)
+
+    async def _try_to_renew(self, asked: list[Held]) -> bool:
+        try:
+            return await self._renew_unlocked(asked, self.seconds)
+        except psycopg.Error as error:
+            if (isinstance(error, LOST_SHARD) or missing_grant(error)) and len(parts := by_queue(asked)) > 1:
+                return all([await self._try_to_renew(part) for part in parts])
+            logger.warning("cannot renew leases: %s", explain(error))
+            return False
+
+    async def _renew_unlocked(self, asked: list[Held], seconds: int) -> bool:
+        """Return false if a lease is locked, which does not keep the others from their renewal."""
+        with suppress(psycopg.errors.LockNotAvailable):
+            await self._renew_once(asked, seconds)
+            return True
+        by_lease: dict[UUID, list[Held]] = {}
+        for held in asked:
+            by_lease.setdefault(held.message.lease_id, []).append(held)
+        return len(by_lease) > 1 and all([await self._renew_unlocked(part, seconds) for part in by_lease.values()])
+
+    async def _renew_once(self, asked: list[Held], seconds: int) -> None:
+        if not asked:
+            return
+        arguments = {"leases": list({held.message.lease_id for held in asked}), "lease": seconds}
+        rows = await self.connection.fetch(RENEW, {**arguments, "lock_timeout": BRIEF_LOCK_TIMEOUT})
+        leased = {(*lease, offset) for *lease, first, last in rows for offset in range(first, last + 1)}
+        for held in asked:
+            if (held.message.lease_id, held.message.partition_id, held.message.offset) in leased:
+                held.expires_at = max(held.expires_at, self.connection.sent_at + seconds)
+            elif self.has(held) and not held.context.is_completed:
+                held.is_cancelled = time.monotonic() < held.expires_at
+                self.drop(held, "its lease has ended, or it was cancelled")
+
+    async def watch_clock(self) -> None:
+        """Interrupt the jobs whose lease has run out without an answer from the database, for ever."""
+        while True:
+            now = time.monotonic()
+            wake_at = now + self.seconds / 3
+            for held in self._leased():
+                if held.expires_at > now:
+                    wake_at = min(wake_at, held.expires_at)
+                elif held.settlement is None:
+                    self.drop(held, "its lease could not be renewed in time")
+            await asyncio.sleep(wake_at - now)

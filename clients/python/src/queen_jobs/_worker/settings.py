@@ -1,0 +1,50 @@
+"""What the parts of a running worker read from its `Worker`."""
+
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from ..context import Context
+from ..job import Job
+from .call import Around
+from .defaults import Defaults
+from .schedules_and_rates import Schedule
+
+
+class WorkerSettings(Protocol):
+    """The jobs and the checked options of a `Worker`, which explains them. Times are seconds."""
+
+    queues: list[str]
+    ranked_queues: list[str]
+    queue_settings: dict[str, str]
+    """What the worker has declared for each queue. With that, a pop sets a dropped one up again."""
+    ordered_queues: set[str]
+    rates: dict[str, tuple[int, int]]
+    schedules: list[Schedule]
+    reads_events: bool
+    group: str
+    concurrency: int
+    lease: int
+    grace: float
+    defaults: Defaults
+    unknown_jobs_wait: float | None
+    until_empty: bool
+    convert: bool
+    around: Around | None
+    on_dead_letter: Callable[[Context, str], object] | None
+
+    @property
+    def attempts(self) -> int:
+        """The highest number of attempts that a job has."""
+
+    @property
+    def job_types(self) -> list[str]:
+        """The names of the jobs that the worker is known to have."""
+
+    def time_limit(self, job: Job[..., Any]) -> float | None:
+        """Return the seconds that an attempt of this job may take."""
+
+    def find_job(self, name: str) -> Job[..., Any] | None:
+        """Return the job with this name, if the worker knows it."""
+
+    def settings_for(self, queue: str) -> dict[str, object]:
+        """Return what the worker declares for a queue."""

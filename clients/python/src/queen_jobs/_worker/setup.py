@@ -1,0 +1,183 @@
+"""Declares the queues, rate limits and schedules of a worker."""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import TypeVar
+
+import psycopg
+from psycopg import errors
+
+from .._common.log import logger
+from .connection import LOST_SHARD, DeadlineError, WorkerConnection, explain, missing_grant
+from .defaults import delayed_jobs_are_linked, read_defaults
+from .schedules_and_rates import Kept, Schedule
+from .settings import WorkerSettings
+from .statements import CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, KEEP_RATE, RETRY_PAUSE, START_RATE
+
+T = TypeVar("T")
+
+TRANSIENT_AT_START = (
+    *LOST_SHARD,
+    DeadlineError,
+    errors.CannotConnectNow,
+    errors.ConnectionTimeout,
+    errors.DeadlockDetected,
+    errors.LockNotAvailable,
+    errors.QueryCanceled,
+    errors.ReadOnlySqlTransaction,
+    errors.SerializationFailure,
+)
+"""After these errors, a starting worker tries again. Others, such as a wrong password, are its caller's."""
+
+
+async def set_up_worker(worker: WorkerSettings, database: str, name: str) -> list[Kept]:
+    """Return what the worker must keep."""
+    rates = {queue: _kept_rate(name, queue, *rate) for queue, rate in worker.rates.items() if queue in worker.queues}
+    declared = await _declare_at_start(worker, database, rates)
+    logger.info("the worker uses %s", worker.defaults.description)
+    if worker.defaults.links_delayed_jobs:
+        delayed_jobs_are_linked.set()
+    connection = WorkerConnection(database, worker.lease)
+    try:
+        schedules = [await _start_schedule(connection, one, name) for one in worker.schedules]
+    finally:
+        await connection.close()
+    return [*schedules, *(rate for queue, rate in rates.items() if queue in declared)]
+
+
+async def _declare_at_start(worker: WorkerSettings, database: str, rates: Mapping[str, Kept]) -> set[str]:
+    """Return the queues that the login may declare. A service waits until it may consume."""
+    has_waited = False
+    while True:
+        refused: dict[str, str | None] = {}
+        try:
+            try:
+                await declare_queues(worker, database, rates, None if worker.reads_events else refused)
+            except errors.InsufficientPrivilege:
+                if worker.reads_events:
+                    raise
+                refused = dict.fromkeys(worker.queues)
+            lacking = await _read_setup(worker, database, refused) if refused else {}
+            if refused and has_waited:
+                # The grant that has ended the wait may have come after the refusals.
+                has_waited = False
+                continue
+            _warn_of_refusals(lacking)
+            return set(worker.queues).difference(refused)
+        except psycopg.Error as error:
+            if not (isinstance(error, TRANSIENT_AT_START) or missing_grant(error)):
+                raise
+            has_waited = has_waited or bool(missing_grant(error))
+            logger.warning("cannot set up the queues, trying again: %s", explain(error))
+            await asyncio.sleep(RETRY_PAUSE)
+
+
+async def _read_setup(
+    worker: WorkerSettings, database: str, refused: Mapping[str, str | None]
+) -> dict[str, str | None]:
+    """Take these queues as they are, and return those that are not as this worker would declare them."""
+    connection, others = WorkerConnection(database, worker.lease), list(refused)
+    try:
+        for queue in refused:
+            arguments = {"queue": queue, "group": worker.group, "settings": json.dumps(worker.settings_for(queue))}
+            [(answer,)] = await _set_up(queue, partial(connection.fetch, JOB_SETUP, arguments))
+            setup = json.loads(answer)
+            if setup["mode"] == "ordered":
+                worker.ordered_queues.add(queue)
+            if setup["isDeclared"] and worker.rates.get(queue) in (
+                None,
+                (setup["rateLimit"], setup["ratePeriodSeconds"]),
+            ):
+                others.remove(queue)
+    except errors.InsufficientPrivilege as error:
+        # If it lacks a role, its pops say which.
+        if missing_grant(error):
+            raise
+    finally:
+        await connection.close()
+    return {queue: refused[queue] for queue in others}
+
+
+def _warn_of_refusals(others: Mapping[str, str | None]) -> None:
+    """Warn of the queues that lack something. Each has its missing grant, or `None` if the login lacks a role."""
+    if grants := [grant for grant in others.values() if grant]:
+        text = "the worker may not set up its queues (%s), which lack its rate limits or options. %s"
+        logger.warning(text, ", ".join(others), " ".join(grants))
+    elif others:
+        logger.warning(
+            "without the role queen_admin, the worker cannot set up its queues (%s), which lack its rate limits or "
+            "options, such as parallel partitions or copies of dead letters. Declare them with the command's "
+            "option --declare, or with Worker.declare. Ordered partitions keep their order",
+            ", ".join(others),
+        )
+
+
+async def declare_queues(
+    worker: WorkerSettings, database: str, kept_rates: Mapping[str, Kept], refused: dict[str, str | None] | None = None
+) -> None:
+    """With `refused`, skip the queues that a service may not declare, and note their missing grants there."""
+    connection, ordered = WorkerConnection(database, worker.lease), set()
+    statement, role = (DECLARE_EVENTS, "queen_consumer") if worker.reads_events else (DECLARE, "queen_admin")
+    try:
+        worker.defaults = await read_defaults(connection)
+        for queue in worker.queues:
+            settings = json.dumps(worker.settings_for(queue))
+            arguments = {"queue": queue, "group": worker.group, "settings": settings}
+            try:
+                [(answer,)] = await _set_up(queue, partial(connection.fetch, statement, arguments))
+            except errors.InsufficientPrivilege as error:
+                if refused is None or not missing_grant(error):
+                    raise
+                refused[queue] = missing_grant(error)
+                continue
+            result, worker.queue_settings[queue] = json.loads(answer), settings
+            if "changes" in result:
+                logger.info("%s", result["changes"])
+            if result["mode"] == "ordered":
+                ordered.add(queue)
+            for note in result["notes"]:
+                logger.warning("%s", note)
+            if queue in kept_rates:
+                await _set_up(queue, partial(kept_rates[queue].declare, connection, START_RATE))
+            elif rate := worker.rates.get(queue):
+                options = json.dumps({"rateLimit": rate[0], "ratePeriodSeconds": rate[1]})
+                await _set_up(queue, partial(connection.fetch, CONFIGURE, {"queue": queue, "options": options}))
+    except psycopg.ProgrammingError as error:
+        if isinstance(error, errors.InvalidSchemaName):
+            error.add_note("Add queen to this database: CREATE EXTENSION queen")
+        if isinstance(error, errors.InsufficientPrivilege) and not missing_grant(error):
+            error.add_note(f"Setting up queues needs the role {role}.")
+        if isinstance(error, errors.UndefinedFunction):
+            error.add_note("This library needs a newer queen: ALTER EXTENSION queen UPDATE")
+        raise
+    finally:
+        await connection.close()
+    worker.ordered_queues = ordered
+
+
+async def _set_up(queue: str, change: Callable[[], Awaitable[T]]) -> T:
+    """Run a statement that changes a queue, and return its result."""
+    while True:
+        try:
+            return await change()
+        except errors.LockNotAvailable:
+            logger.warning("waiting for a transaction that has locked the queue `%s`", queue)
+
+
+def _kept_rate(worker: str, queue: str, jobs: int, period: int) -> Kept:
+    arguments = {"worker": worker, "queue": queue, "jobs": jobs, "seconds": period}
+    return Kept(f"the rate of the queue `{queue}`", "queen_admin", KEEP_RATE, arguments)
+
+
+async def _start_schedule(connection: WorkerConnection, schedule: Schedule, worker: str) -> Kept:
+    """Declare a schedule for the first time."""
+    kept = schedule.kept_by(worker)
+    try:
+        with schedule.explaining_refusals():
+            await kept.declare(connection)
+    except TRANSIENT_AT_START:
+        # Jobs need not wait for this.
+        kept.pause = RETRY_PAUSE
+    return kept

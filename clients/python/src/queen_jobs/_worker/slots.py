@@ -1,0 +1,180 @@
+"""The slots of a worker. Each holds a job, which runs in a task of its own.
+
+Whichever way the task ends, the job gets one settlement, unless the worker has lost its lease.
+"""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable, Collection
+from functools import partial
+from uuid import UUID
+
+from .._common.log import logger
+from ..places import StuckError
+from .attempt import Attempts
+from .leases import Held, Leases
+from .settings import WorkerSettings
+from .settlement import GIVEN_BACK, Settlement
+from .settler import Settler
+from .unknown_jobs import UnknownJobs
+
+STUCK_TIME = 10.0
+"""How long functions may hold all slots after their time limits before the worker ends, in seconds."""
+
+TIME_TO_END = 2.0
+"""How long a function may go on after the loss of its lease before it counts as stuck, in seconds."""
+
+MAX_UNSETTLED = 16
+"""The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
+after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any."""
+
+SUSPECT_LOSSES = 2
+SUSPECT_TIME = 5.0
+"""A job that was lost with its worker more than `SUSPECT_LOSSES` times may kill this process, too. The worker then
+takes no other jobs for `SUSPECT_TIME` seconds, or until the job is settled. Otherwise the same jobs would be lost with
+it again and again, and become dead letters like it."""
+
+
+class Slots:
+    """Starts the jobs that a worker has taken, and knows how many more can start."""
+
+    def __init__(
+        self,
+        worker: WorkerSettings,
+        leases: Leases,
+        settler: Settler,
+        unknown: UnknownJobs,
+        *,
+        ordered: Collection[str],
+        has_own_leases: bool,
+        is_ending: Callable[[], bool],
+    ) -> None:
+        self.worker, self.leases, self.settler, self.changed = worker, leases, settler, leases.changed
+        self.attempts = Attempts(worker, unknown, self)
+        self._is_ending = is_ending
+        self.own_stop: asyncio.Future[StuckError | None] = asyncio.get_running_loop().create_future()
+        """Is done when the worker stops by itself."""
+        self.running: set[Held] = set()
+        """The jobs that take a slot. A function in a thread does until it returns, even without a lease."""
+        self.is_stopping = False
+        self._reported_at = -math.inf
+        self.suspect: UUID | None = None
+        self.ordered = ordered
+        """The queues in which the worker is in ordered mode."""
+        self.has_own_leases = has_own_leases
+        """Whether each message gets a lease of its own in all queues. This is needed once a function has
+        completed its job, because the transaction of such a function makes the other messages of its lease wait."""
+
+    def is_ending(self) -> bool:
+        """Return whether the program cancels all tasks."""
+        return self._is_ending()
+
+    def free_slots(self) -> int:
+        """Return how many jobs can start now."""
+        held = self.leases.held
+        limit = MAX_UNSETTLED * self.worker.concurrency * (2 if self.settler.postponed else 1)
+        if self.suspect in held or len(held) >= limit:
+            return 0
+        return self.worker.concurrency - len(self.running)
+
+    def start(self, held: Held) -> None:
+        """Run a job in a task of its own."""
+        message = held.message
+        self.leases.add(held)
+        if self.is_stopping:
+            self.give_back(held)
+            return
+        if message.deliveries > message.failures + SUSPECT_LOSSES:
+            self.suspect = message.message_id
+            asyncio.get_running_loop().call_later(SUSPECT_TIME, self.end_suspicion, message.message_id)
+        self.running.add(held)
+        held.task = asyncio.create_task(self.run_job(held))
+        held.task.add_done_callback(partial(self.end_task, held))
+
+    async def run_job(self, held: Held) -> None:
+        """Run one attempt of a job, and hand the result over to the settler. Without one, the job is given back."""
+        try:
+            settlement = await self.attempts.run(held)
+        finally:
+            self.has_own_leases |= held.context.is_completed
+        if settlement is not None:
+            self.settle(held, settlement)
+
+    def settle(self, held: Held, settlement: Settlement) -> None:
+        """Hand a result over to the settler. A thread that has completed its job is left to its transaction."""
+        if not (held.context.is_completed and held.has_thread):
+            self.settler.add(held, settlement)
+
+    def end_task(self, held: Held, task: asyncio.Task[None]) -> None:
+        """Make sure that a job has a settlement, and free its slot."""
+        held.task = None
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, Exception):
+            # This counts as a delivery, so the job cannot come back for ever.
+            self.leases.remove(held)
+            logger.error("job %s is delivered again, because the worker failed", held.context.job_id, exc_info=error)
+        elif held.settlement is None:
+            self.give_back(held)
+        if held.has_thread:
+            held.on_thread_end = partial(self.free_slot, held)
+            if held.is_cancelled:
+                self.note_overdue(held)
+            self.changed.set()
+        else:
+            self.free_slot(held)
+
+    def free_slot(self, held: Held) -> None:
+        """Let another job start, because one has ended."""
+        self.running.discard(held)
+        self.changed.set()
+
+    def give_back(self, held: Held) -> None:
+        """Let another worker have a job that has not ended."""
+        if held.context.is_completed and held.has_thread:
+            # The broker would wait for the function's transaction.
+            self.leases.remove(held)
+        elif self.leases.has(held):
+            self.settler.add(held, GIVEN_BACK)
+
+    def end_suspicion(self, message_id: UUID) -> None:
+        """Let other jobs start, because a suspicious job has run for long enough."""
+        if self.suspect == message_id:
+            self.suspect = None
+            self.changed.set()
+
+    def has_no_tasks(self) -> bool:
+        """Return whether all jobs have ended, except functions in threads that were interrupted."""
+        return all(held.task is None for held in self.running)
+
+    def stuck_slots(self) -> int:
+        """Return how many slots are held by functions that should have ended."""
+        return self._count_stuck(lost_before=time.monotonic())
+
+    def _count_stuck(self, *, lost_before: float) -> int:
+        return sum(held.is_stuck or held.lost_at + TIME_TO_END <= lost_before for held in self.running)
+
+    def note_answered_report(self) -> None:
+        """Let lost leases count for the probe, which must not restart all workers while an outage lasts."""
+        if self.worker.defaults.lost_leases_fail_probe:
+            was_stuck = self.is_stuck()
+            self._reported_at = time.monotonic()
+            if self.is_stuck() and not was_stuck:
+                logger.error("the worker cannot start jobs, because functions without a lease hold all its places")
+
+    def is_stuck(self) -> bool:
+        """Return whether no slot can be expected to become free."""
+        return self._count_stuck(lost_before=self._reported_at) >= self.worker.concurrency
+
+    def note_overdue(self, held: Held) -> None:
+        """Look at a function again that goes on although it should have ended."""
+        asyncio.get_running_loop().call_later(STUCK_TIME, self.check_stuck, held)
+
+    def check_stuck(self, held: Held) -> None:
+        """Say so if this function and others keep the worker stuck. After a time limit, also stop."""
+        if held not in self.running or not self.is_stuck() or self.own_stop.done():
+            return
+        problem = "the worker cannot start jobs, because all its places are held by functions that should have ended"
+        logger.error(problem)
+        if any(one.context.has_timed_out for one in self.running):
+            self.own_stop.set_result(StuckError(problem))

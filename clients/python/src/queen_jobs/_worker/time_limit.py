@@ -1,0 +1,78 @@
+"""The time limit of an attempt. It does not run while `once` waits for a connection."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+from .._common.log import logger
+from .leases import Held
+
+LONG_WAIT_TIME = 30.0
+"""A job that waits for a connection says so in the log at this interval, in seconds."""
+
+
+class TimeLimit:
+    """Calls `abandon` if the attempt goes on for `abandon_after` seconds beyond its limit."""
+
+    def __init__(
+        self, held: Held, seconds: float | None, abandon: Callable[[float], None] | None, abandon_after: float
+    ) -> None:
+        self.seconds = seconds
+        self._held, self._loop = held, asyncio.get_running_loop()
+        self._abandon, self._abandon_after = abandon, abandon_after
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
+        self._set_deadline()
+        self._set_timers()
+
+    def suspend(self) -> None:
+        """Note that the job waits for a connection. Any thread may call this."""
+        self._held.waits_for_connection = True
+        self._held.overdue_at = math.inf
+        self._tell_loop()
+
+    def restart(self) -> None:
+        """Give the job its whole time, because the wait is over. Any thread may call this."""
+        self._held.waits_for_connection = False
+        self._set_deadline()
+        self._tell_loop()
+
+    def close(self) -> None:
+        """Note that the attempt has ended."""
+        self._is_closed = True
+        if self._timer:
+            self._timer.cancel()
+
+    def _set_deadline(self) -> None:
+        if self.seconds is not None:
+            self._held.overdue_at = time.monotonic() + self.seconds
+
+    def _tell_loop(self) -> None:
+        # The loop is closed if the worker has stopped.
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._set_timers)
+
+    def _set_timers(self) -> None:
+        if self._is_closed:
+            return
+        if self._timer:
+            self._timer.cancel()
+        held = self._held
+        if held.waits_for_connection:
+            held.move_time_limit(None)
+            self._timer = self._loop.call_later(LONG_WAIT_TIME, self._warn_of_wait)
+            if held.context.should_stop:
+                held.interrupt()
+        elif self.seconds is not None:
+            held.move_time_limit(self._loop.time() + self.seconds)
+            if self._abandon:
+                self._timer = self._loop.call_later(self.seconds + self._abandon_after, self._abandon, self.seconds)
+
+    def _warn_of_wait(self) -> None:
+        logger.warning(
+            "job %s still waits for a connection: the pool of `once` is too small, or cannot reach its database",
+            self._held.context.job_id,
+        )
+        self._set_timers()
