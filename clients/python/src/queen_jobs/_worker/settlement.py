@@ -135,7 +135,7 @@ def undone(attempt: int, retry: Retry, *, uses_attempt: bool) -> Settlement:
 
 def no_handler(job_type: str, *, is_event: bool = False) -> Settlement:
     """Return the result for a job type that the worker does not know."""
-    advice = "the group has had a handler for it or for `*`; to pass such events, name that type in `ignore`"
+    advice = "the group has had a handler for it or for `*`; to ignore such events, name that type in `ignore`"
     text = f"no handler for event type `{job_type}`: {advice}" if is_event else f"no handler for job type `{job_type}`"
     return Settlement("failed", text, dead=("permanent", "no_handler"))
 

@@ -160,7 +160,7 @@ class Slots:
             was_stuck = self.is_stuck()
             self._reported_at = time.monotonic()
             if self.is_stuck() and not was_stuck:
-                logger.error("the worker cannot start jobs, because functions without a lease hold all its places")
+                logger.error("the worker cannot start jobs, because functions without a lease hold all its slots")
 
     def is_stuck(self) -> bool:
         """Return whether no slot can be expected to become free."""
@@ -174,7 +174,7 @@ class Slots:
         """Say so if this function and others keep the worker stuck. After a time limit, also stop."""
         if held not in self.running or not self.is_stuck() or self.own_stop.done():
             return
-        problem = "the worker cannot start jobs, because all its places are held by functions that should have ended"
+        problem = "the worker cannot start jobs, because all its slots are held by functions that should have ended"
         logger.error(problem)
         if any(one.context.has_timed_out for one in self.running):
             self.own_stop.set_result(StuckError(problem))
