@@ -1,13 +1,14 @@
 """Workers and subscribers take from `queen.use_defaults` what their program has not chosen."""
 
 import math
+from dataclasses import asdict, replace
 
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import URL, running, value, wait_until_settled
+from conftest import URL, drain, running, value, wait_until_settled
 from queen_jobs import JobError, Retry, Subscriber, Worker, current_job, job, publish
-from queen_jobs._worker.defaults import delayed_jobs_are_linked
+from queen_jobs._worker.defaults import Defaults, delayed_jobs_are_linked
 
 
 @pytest.fixture(autouse=True)
@@ -74,3 +75,31 @@ async def test_the_time_limit_of_the_database_applies_unless_one_is_chosen(queue
     for worker in [Worker(job(queue, **of_job)(failing({})), **of_worker), subscriber.worker()]:
         await worker.declare(URL)
         assert (worker.time_limit(worker.jobs["fail"]), worker.grace) == (limit, 25)
+
+
+@pytest.mark.parametrize(("version", "most", "longest"), [("0.5", 5, 300), ("0.6", 13, 3600)])
+async def test_omitted_members_of_a_retry_inherit_from_0_6_on(database, queue, version, most, longest):
+    database.execute("SELECT queen.use_defaults(%s)", [version])
+    retries = {"pause": Retry(max_pause=600), "few": Retry(attempts=2), "both": Retry(attempts=5, max_pause=300)}
+    of_jobs, of_events, subscriber = {}, {}, Subscriber(f"{queue}-events", "g")
+    jobs = [job(queue, name=name, retry=retry)(failing(of_jobs)) for name, retry in retries.items()]
+    for one in jobs:
+        one.enqueue(database)
+        subscriber.on(one.name, retry=one.retry)(failing(of_events))
+        publish(database, subscriber.queue, {"type": one.name}, key=one.name)
+    for worker in (Worker(*jobs), subscriber.worker()):
+        await drain(database, worker)
+        assert worker.attempts == most
+    assert of_jobs == of_events == {"pause": (most, 600), "few": (2, longest), "both": (5, 300)}
+
+
+def test_inheriting_keeps_the_class_of_a_retry_and_leaves_the_original_alone():
+    class Slow(Retry):
+        def __init__(self):
+            super().__init__(first_pause=600, jitter=0)
+
+    own = Slow()
+    inherited = Defaults(Retry(attempts=13, max_pause=3600), retries_inherit=True).retry_for(own)
+    assert (type(inherited), inherited.attempts, inherited.pause(1)) == (Slow, 13, 600)
+    assert asdict(own) == {"attempts": 5, "first_pause": 600, "factor": 2, "max_pause": 300, "jitter": 0}
+    assert Retry() == Retry(attempts=5, max_pause=300) == replace(Retry())

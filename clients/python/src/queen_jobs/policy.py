@@ -58,6 +58,9 @@ class Retry:
 
     The default pauses are 1, 2, 4, 8 seconds and so on, at most 300 seconds. Each pause varies randomly by up to 20 %,
     so that jobs that failed together are not tried again together.
+
+    With `queen.use_defaults('0.6')`, a worker takes an omitted `attempts` or `max_pause` from its database: 13 attempts
+    and an hour. `current_job().retry` has the result. `dataclasses.replace` passes all members, so it omits none.
     """
 
     attempts: int = 5
@@ -69,19 +72,25 @@ class Retry:
     def __init__(
         self,
         *,
-        attempts: int = attempts,
+        attempts: int | None = None,
         first_pause: float | timedelta = first_pause,
         factor: float = factor,
         max_pause: float | timedelta | None = None,
         jitter: float = jitter,
     ) -> None:
+        omitted = tuple(name for name, given in [("attempts", attempts), ("max_pause", max_pause)] if given is None)
+        if attempts is None:
+            attempts = Retry.attempts
         if max_pause is None:
             max_pause = Retry.max_pause
             if seconds(first_pause) > max_pause:
-                warning = "a first_pause of %s s is cut to the default max_pause of %s s; pass a max_pause, too"
+                warning = (
+                    "a first_pause of %s s is cut to the default max_pause of %s s; pass a max_pause, too. "
+                    "With queen.use_defaults('0.6'), only a pause above an hour is cut"
+                )
                 warn_once(warning, f"{seconds(first_pause):g}", f"{max_pause:g}")
         pauses = {"first_pause": seconds(first_pause), "max_pause": seconds(max_pause)}
-        vars(self).update(pauses, attempts=attempts, factor=factor, jitter=jitter)
+        vars(self).update(pauses, attempts=attempts, factor=factor, jitter=jitter, _omitted=omitted)
 
     def pause(self, attempt: int) -> float:
         """Return the pause after an attempt, which counts from 1."""

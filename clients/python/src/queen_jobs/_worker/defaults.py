@@ -1,6 +1,7 @@
 """The settings that a worker takes from its database, where `queen.use_defaults` has chosen them."""
 
 import json
+from copy import copy
 from dataclasses import dataclass
 from threading import Event
 
@@ -27,10 +28,18 @@ class Defaults:
     converts_all_annotations: bool = False
     lost_leases_fail_probe: bool = False
     gathers_events: bool = False
+    retries_inherit: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
-        return self.retry if own is UNSET_RETRY else own
+        if own is UNSET_RETRY:
+            return self.retry
+        if not self.retries_inherit or not (omitted := getattr(own, "_omitted", ())):
+            return own
+        # Unlike `replace`, this suits a subclass with other parameters.
+        inherited = copy(own)
+        vars(inherited).update({name: getattr(self.retry, name) for name in omitted})
+        return inherited
 
 
 async def read_defaults(connection: WorkerConnection) -> Defaults:
@@ -54,4 +63,5 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         converts_all_annotations=found.get("convertAllAnnotations", False),
         lost_leases_fail_probe=found.get("lostLeasesFailProbe", False),
         gathers_events=found.get("gatherEvents", False),
+        retries_inherit=found.get("retriesInherit", False),
     )
