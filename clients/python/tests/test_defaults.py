@@ -7,7 +7,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from conftest import URL, drain, running, value, wait_until_settled
-from queen_jobs import JobError, Retry, Subscriber, Worker, current_job, job, publish
+from queen_jobs import Fatal, JobError, Retry, Subscriber, Worker, current_job, job, publish
 from queen_jobs._worker.defaults import Defaults, delayed_jobs_are_linked
 
 
@@ -103,3 +103,23 @@ def test_inheriting_keeps_the_class_of_a_retry_and_leaves_the_original_alone():
     assert (type(inherited), inherited.attempts, inherited.pause(1)) == (Slow, 13, 600)
     assert asdict(own) == {"attempts": 5, "first_pause": 600, "factor": 2, "max_pause": 300, "jitter": 0}
     assert Retry() == Retry(attempts=5, max_pause=300) == replace(Retry())
+
+
+async def test_a_dead_letter_shows_the_retries_of_its_job(database, queue):
+    async def fail():
+        raise Fatal("no")
+
+    retries = {
+        "own": Retry(attempts=1, first_pause=0.5, factor=1, max_pause=7, jitter=0.1),
+        "endless": Retry(attempts=2, max_pause=math.inf, jitter=math.nan),
+        "text": Retry(jitter="0.1"),
+    }
+    jobs = [job(queue, name=name, retry=retry)(fail) for name, retry in retries.items()]
+    for one in jobs:
+        one.enqueue(database)
+    await drain(database, Worker(*jobs))
+    shown = dict(database.execute("SELECT job, retry_policy FROM queen.dlq(%s)", [queue]).fetchall())
+    assert shown.keys() == retries.keys()
+    own = {"retryLimit": 0, "retryBackoff": "fixed", "retryDelay": 500, "retryMaxDelay": 7000, "retryJitter": 0.1}
+    assert own.items() <= shown["own"].items()
+    assert (shown["endless"]["retryLimit"], shown["endless"]["retryBackoff"]) == (1, "exponential")

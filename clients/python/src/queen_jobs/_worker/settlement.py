@@ -70,8 +70,8 @@ class Settlement:
             return logging.INFO, f"deferred for {self.after:g} s: {self.error}"
         return logging.WARNING, f"failed, next attempt in {self.after:.1f} s: {self.error}"
 
-    def acknowledgment(self, message: Message, job: str | None) -> dict[str, Any]:
-        """Return the element for `queen.ack_batch`."""
+    def acknowledgment(self, message: Message, job: str | None, retry: Retry | None = None) -> dict[str, Any]:
+        """Return the element for `queen.ack_batch`. `retry` is `None` for a message without a function."""
         acknowledgment: dict[str, Any] = {
             "transactionId": message.transaction_id,
             "partitionId": str(message.partition_id),
@@ -91,7 +91,28 @@ class Settlement:
         if self.dead:
             reason = _storable((self.error or "")[:MAX_TEXT])
             acknowledgment |= {"class": self.dead[0], "code": self.dead[1], "reason": reason}
+            if retry and (policy := _retry_policy(retry)):
+                acknowledgment["retryPolicy"] = policy
         return acknowledgment
+
+
+def _retry_policy(retry: Retry) -> dict[str, object] | None:
+    """Describe retries in the words of a queue's options. JSON has no infinity or NaN, so each number is limited."""
+
+    def limited(number: float, most: float) -> float:
+        return float(min(max(0, number), most))
+
+    try:
+        return {
+            "retryLimit": limited(retry.attempts - 1, 2**31 - 1),
+            "retryBackoff": "fixed" if retry.factor == 1 else "exponential",
+            "retryDelay": 1000 * limited(retry.first_pause, MAX_PAUSE),
+            "retryMaxDelay": 1000 * limited(retry.max_pause, MAX_PAUSE),
+            "retryJitter": limited(retry.jitter, 1),
+        }
+    except Exception:
+        # Nothing checks the members of a `Retry`, and one that is no number must not end the worker.
+        return None
 
 
 def _storable(text: str) -> str:

@@ -180,7 +180,7 @@ class Settler:
 
     async def _fail_whole_batch(self, held: Held) -> None:
         """Make a dead letter of each event that the handler has got. An ack ends an ordered lease at the first."""
-        failure = self._ended[held].acknowledgment(held.message, held.context.job_type)
+        failure = self._ended[held].acknowledgment(held.message, held.context.job_type, held.context.retry)
         arguments = {"lease_id": held.message.lease_id, "ids": held.handled_ids, "failure": json.dumps(failure)}
         await self._leases.connection.fetch(FAIL_ONCE, arguments | self._lock_timeout(held))
 
@@ -215,6 +215,6 @@ def _acknowledgments(held: Held, settlement: Settlement) -> list[str]:
     if settlement is COMPLETED_BY_FUNCTION and held.if_undone:
         settlement = held.if_undone.settlement
     context = held.context
-    item = settlement.acknowledgment(held.message, context.job_type)
+    item = settlement.acknowledgment(held.message, context.job_type, context.retry)
     others = context.events.others if context.events else ()
     return [with_result(item, settlement.result), *(with_result(item | other, None) for other in others)]
