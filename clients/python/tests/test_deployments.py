@@ -192,3 +192,11 @@ async def test_a_thread_that_has_completed_its_job_does_not_fail_at_its_time_lim
         async with running(Worker(book)):
             await wait_for(lambda: outcomes)
     assert (outcomes, job_state(database, queue, job_id)) == (["done"], "done")
+
+
+@pytest.mark.parametrize(("jitter", "is_share"), [(0, True), (1, True), (20, False), (-0.1, False)])
+def test_a_jitter_that_is_no_share_gets_a_warning(
+    jitter: float, is_share: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    assert Retry(jitter=jitter).jitter == jitter
+    assert ("from 0 to 1" not in caplog.text) == is_share

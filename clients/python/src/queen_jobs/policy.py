@@ -89,6 +89,8 @@ class Retry:
                     "With queen.use_defaults('0.6'), only a pause above an hour is cut"
                 )
                 warn_once(warning, f"{seconds(first_pause):g}", f"{max_pause:g}")
+        if isinstance(jitter, int | float) and not 0 <= jitter <= 1:
+            warn_once("a jitter is a share of the pause from 0 to 1, such as 0.2 for 20 %%, but got %s", str(jitter))
         pauses = {"first_pause": seconds(first_pause), "max_pause": seconds(max_pause)}
         vars(self).update(pauses, attempts=attempts, factor=factor, jitter=jitter, _omitted=omitted)
 
