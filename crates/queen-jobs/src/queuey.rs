@@ -152,7 +152,7 @@ impl Backend for QueenBackend {
             leases: leases.clone(),
             queue: queue.name.clone(),
             mode,
-            places: Arc::new(Semaphore::new(prefetch)),
+            slots: Arc::new(Semaphore::new(prefetch)),
             unknown_jobs_wait: self.unknown_jobs_wait,
         };
         let mut is_closed = self.is_closed.subscribe();
@@ -180,7 +180,7 @@ struct Consumer {
     queue: String,
     mode: Mode,
     /// A permit for each job that may be taken and not settled.
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     unknown_jobs_wait: Option<Duration>,
 }
 
@@ -189,17 +189,17 @@ type Sender = mpsc::Sender<Result<Box<dyn Delivery>>>;
 impl Consumer {
     async fn deliver(&self, sender: &Sender) {
         loop {
-            // Wait for one place, and use all that are free.
-            let Ok(first) = self.places.clone().acquire_owned().await else { return };
+            // Wait for one worker slot, and use all that are free.
+            let Ok(first) = self.slots.clone().acquire_owned().await else { return };
             let mut permits = vec![first];
-            while let Ok(permit) = self.places.clone().try_acquire_owned() {
+            while let Ok(permit) = self.slots.clone().try_acquire_owned() {
                 permits.push(permit);
             }
             let request = Take {
                 reads_events: false,
                 queue: &self.queue,
                 group: GROUP,
-                places: permits.len(),
+                slots: permits.len(),
                 lease: LEASE,
                 has_own_leases: false,
                 settings: None,

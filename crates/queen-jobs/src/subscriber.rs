@@ -33,7 +33,7 @@ impl<const N: usize> EventTypes for [&'static str; N] {
     }
 }
 
-/// Handles the events of a queue for one consumer group, and passes those of other types. The events of a key come one after
+/// Handles the events of a queue for one consumer group, and ignores those of other types. The events of a key come one after
 /// the other. A new group starts with the oldest event, and no option changes what other groups get.
 ///
 /// ```no_run
@@ -108,7 +108,7 @@ impl Subscriber {
         Self { retry, ..self }
     }
 
-    /// Passes these types, although the group has had a handler for them, or has one for `"*"`.
+    /// Ignores these types, although the group has had a handler for them, or has one for `"*"`.
     pub fn ignore(mut self, types: impl EventTypes) -> Self {
         self.ignored.extend(types.names());
         self

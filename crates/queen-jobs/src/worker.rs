@@ -374,7 +374,7 @@ impl Worker {
     /// Touches this file every second while the worker can start jobs, and removes it at the end. A liveness probe checks
     /// the age of the file. It appears once the worker has read one of its queues, even an empty one.
     ///
-    /// The file ages if the runtime is blocked, or if all places are stuck: their handlers block their threads after
+    /// The file ages if the runtime is blocked, or if all worker slots are stuck: their handlers block their threads after
     /// [`Self::timeout`], or after their jobs were cancelled. It stays fresh during an outage of the database.
     /// With the defaults 0.5, handlers that have lost their leases also count once the database answers again.
     pub fn health_file(self, path: impl Into<PathBuf>) -> Self {

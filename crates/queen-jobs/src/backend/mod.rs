@@ -117,7 +117,7 @@ pub(crate) trait Backend: Send + Sync {
     /// Runs a [`Statement::Push`] or a [`Statement::Schedule`].
     fn push(&self, push: Statement) -> BoxFuture<'_, Result<String, Error>>;
     /// Reports that a worker is alive, or has stopped.
-    fn report<'a>(&'a self, presence: &'a Presence) -> BoxFuture<'a, Result<(), Error>>;
+    fn report<'a>(&'a self, heartbeat: &'a Heartbeat) -> BoxFuture<'a, Result<(), Error>>;
     /// Sets the rate limit of a running worker, unless that of a newer one holds.
     fn keep_rate<'a>(
         &'a self,
@@ -147,7 +147,7 @@ pub(crate) struct Take<'a> {
     pub queue: &'a str,
     pub group: &'a str,
     /// The largest number of messages.
-    pub places: usize,
+    pub slots: usize,
     pub lease: Duration,
     /// Whether each message gets a lease of its own. Otherwise, a transaction that completes a message makes the other
     /// messages of its lease wait. The broker also does so in a queue with ordered partitions.
@@ -220,7 +220,7 @@ pub(crate) struct Rate {
     pub period: Duration,
 }
 
-/// The broker's answer to such a declaration. Times are seconds.
+/// The broker's answer to the declaration of a schedule or a rate limit. Times are seconds.
 #[derive(Deserialize)]
 pub(crate) struct Kept {
     /// `created`, `changed`, `unchanged` or `superseded`.
@@ -254,12 +254,12 @@ pub(crate) struct Refusal<'a> {
 
 /// What a worker reports about itself.
 #[derive(Clone)]
-pub(crate) struct Presence {
+pub(crate) struct Heartbeat {
     pub worker: String,
     pub job_types: Vec<&'static str>,
     /// The settings of a subscriber, whose claim to them the report keeps alive.
     pub subscriber: Option<serde_json::Value>,
-    /// The number of places whose handlers should have ended.
+    /// The number of worker slots whose handlers should have ended.
     pub stuck: usize,
     pub group: String,
     pub queues: Vec<String>,

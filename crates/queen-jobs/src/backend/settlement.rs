@@ -216,7 +216,7 @@ pub(crate) fn settle(outcome: Outcome, attempt: u32, retry: &Retry, random: f64)
         }
         Outcome::NoEventHandler(name) => {
             let advice =
-                "the group has had a handler for it or for `*`; to pass such events, name that type in `ignore`";
+                "the group has had a handler for it or for `*`; to ignore such events, name that type in `ignore`";
             Settlement::Dead(Death::new(
                 "permanent",
                 "no_handler",

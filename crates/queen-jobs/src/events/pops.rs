@@ -56,7 +56,7 @@ impl EventPops {
                 taken => taken?,
             }
         };
-        let is_full = taken.len() >= request.places && taken.iter().any(|one| !freed.contains(&one.key.partition_id));
+        let is_full = taken.len() >= request.slots && taken.iter().any(|one| !freed.contains(&one.key.partition_id));
         self.full_pops = if is_full { self.full_pops.saturating_add(1) } else { 0 };
         Ok(Some(taken))
     }
@@ -108,11 +108,11 @@ impl Pace {
     }
 
     /// Begins a pause if the result of a pop says that more events are about to come.
-    pub fn note_taken(&mut self, taken: &[Delivered], places: usize) {
+    pub fn note_taken(&mut self, taken: &[Delivered], slots: usize) {
         let events: usize = taken.iter().filter_map(|one| one.key.event.as_ref()).map(|lease| lease.ids.len()).sum();
         let are_new = taken.iter().all(|one| one.now_ms.saturating_sub(one.stored_at_ms) < MAX_STREAM_AGE_MS);
         let is_stream = self.gathers_events && are_new && events > 1;
-        if taken.len() < places && (is_stream || taken.iter().any(|one| one.key.has_more())) {
+        if taken.len() < slots && (is_stream || taken.iter().any(|one| one.key.has_more())) {
             let time = if self.gathers_events { GATHER_TIME } else { HANDLER_TIME };
             self.pause = Some((Instant::now() + time, if is_stream { Next::Pop } else { Next::Wait }));
             self.after_handler = None;

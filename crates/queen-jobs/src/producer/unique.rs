@@ -1,4 +1,4 @@
-//! Turns the key of a unique job into the keys that the broker knows.
+//! QueueOrder the key of a unique job into the keys that the broker knows.
 
 use crate::backend::statement::{DEFAULT_PARTITION, Push};
 use crate::common::log::Warned;

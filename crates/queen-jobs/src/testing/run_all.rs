@@ -11,7 +11,7 @@ use crate::errors::Error;
 use crate::values::outcomes::Attempt;
 use crate::worker::Worker;
 use crate::worker::attempt::Shared;
-use crate::worker::connection::{Driver, Line};
+use crate::worker::connection::{Executor, Line};
 use crate::worker::setup::declare_on;
 use futures_util::future::BoxFuture;
 use std::collections::{BTreeMap, HashSet};
@@ -133,7 +133,7 @@ async fn take_all(broker: &dyn Backend, worker: &Worker, queues: &[Queue]) -> Re
         let request = Take {
             queue: name,
             group: &worker.group,
-            places: BATCH,
+            slots: BATCH,
             lease: worker.lease,
             has_own_leases: worker.uses_once(),
             settings: settings.as_ref().filter(|_| worker.events.is_some()),
@@ -153,7 +153,7 @@ async fn take_all(broker: &dyn Backend, worker: &Worker, queues: &[Queue]) -> Re
 /// Runs the statements of [`crate::testing::run_all`] on the connection of a test.
 struct Borrowed<C>(tokio::sync::Mutex<C>);
 
-impl<C: Connection> Driver for Borrowed<C> {
+impl<C: Connection> Executor for Borrowed<C> {
     fn push(&self, push: Statement) -> BoxFuture<'_, Result<String, Error>> {
         Box::pin(async { self.0.lock().await.run(push).await })
     }

@@ -54,7 +54,7 @@ pub enum JobOutcome {
     Completed,
     /// It was cancelled.
     Cancelled,
-    /// Its consumer group has passed over it.
+    /// Its consumer group has skipped it.
     Skipped,
     /// Its time was over before it could run.
     Expired,

@@ -44,11 +44,11 @@ SELECT json_build_object(
 
 pub(crate) fn database<P: Pool>(pool: P) -> Database {
     let timeout_ms = AtomicU64::new(call_timeout(DEFAULT_LEASE).as_millis() as u64);
-    let place = || Mutex::new(Place { session: None, doublings: 0 });
+    let state = || Mutex::new(LineState { session: None, doublings: 0 });
     Database(Arc::new(Connections {
         pool,
-        taking: place(),
-        settling: place(),
+        taking: state(),
+        settling: state(),
         timeout_ms,
         last_silence: None.into(),
         can_ack_leases: true.into(),
@@ -61,18 +61,18 @@ fn keeps_session(error: &Error) -> bool {
     error.is_shard_lost() || error.is_locked() || error.missing_grant().is_some()
 }
 
-/// A call takes its connection out of its place, and puts it back only if it succeeds. So after an error, a missed
+/// A call takes its connection out of its line, and puts it back only if it succeeds. So after an error, a missed
 /// deadline or a dropped future, the next call has a new connection. [`keeps_session`] has the exceptions.
 struct Connections<P: Pool> {
     pool: P,
-    taking: Mutex<Place<P>>,
-    settling: Mutex<Place<P>>,
+    taking: Mutex<LineState<P>>,
+    settling: Mutex<LineState<P>>,
     timeout_ms: AtomicU64,
     last_silence: std::sync::Mutex<Option<Instant>>,
     can_ack_leases: AtomicBool,
 }
 
-struct Place<P: Pool> {
+struct LineState<P: Pool> {
     session: Option<Session<P>>,
     doublings: u32,
 }
@@ -110,8 +110,8 @@ impl<P: Pool> Connections<P> {
         Duration::from_millis(self.timeout_ms.load(Relaxed))
     }
 
-    async fn take_out(&self, place: &mut Place<P>) -> Result<Session<P>, Error> {
-        match place.session.take().filter(|session| !P::is_closed(&session.connection)) {
+    async fn take_out(&self, state: &mut LineState<P>) -> Result<Session<P>, Error> {
+        match state.session.take().filter(|session| !P::is_closed(&session.connection)) {
             Some(session) => Ok(session),
             // A login's future is large, and would otherwise be a part of each call's.
             None => Box::pin(self.open()).await,
@@ -144,19 +144,19 @@ fn application_name() -> String {
     format!("queen-jobs {} {}", &host[..host.floor_char_boundary(44)], std::process::id())
 }
 
-impl<P: Pool> Driver for Connections<P> {
+impl<P: Pool> Executor for Connections<P> {
     fn push(&self, push: Statement) -> BoxFuture<'_, Result<String, Error>> {
         Box::pin(self.within(CONNECT_TIMEOUT + self.timeout(), self.pool.push(push)))
     }
 
     fn query<'a>(&'a self, line: Line, sql: &'a str, argument: &'a str) -> BoxFuture<'a, Result<Vec<String>, Error>> {
         Box::pin(async move {
-            let mut place = match line {
+            let mut state = match line {
                 Line::Taking => self.taking.lock().await,
                 Line::Settling | Line::SettlingWithData => self.settling.lock().await,
             };
-            let mut session = self.take_out(&mut place).await?;
-            let (timeout, sent) = (self.timeout() * (1 << place.doublings), Instant::now());
+            let mut session = self.take_out(&mut state).await?;
+            let (timeout, sent) = (self.timeout() * (1 << state.doublings), Instant::now());
             let settings = session.settings(timeout);
             let (connection, settings) = (&mut session.connection, settings.as_deref());
             let rows = match line {
@@ -169,9 +169,9 @@ impl<P: Pool> Driver for Connections<P> {
                 *self.last_silence.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
             }
             if rows.as_ref().err().is_none_or(keeps_session) {
-                *place = Place { session: Some(Session { is_new: false, ..session }), doublings: 0 };
+                *state = LineState { session: Some(Session { is_new: false, ..session }), doublings: 0 };
             } else if sent.elapsed() >= timeout.mul_f64(STATEMENT_SHARE) {
-                place.doublings = (place.doublings + 1).min(MAX_DOUBLINGS);
+                state.doublings = (state.doublings + 1).min(MAX_DOUBLINGS);
             }
             rows
         })
@@ -179,8 +179,8 @@ impl<P: Pool> Driver for Connections<P> {
 
     fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<Waited, Error>> {
         Box::pin(async move {
-            let mut place = self.taking.lock().await;
-            let mut session = self.take_out(&mut place).await?;
+            let mut state = self.taking.lock().await;
+            let mut session = self.take_out(&mut state).await?;
             let time = match session.defaults.statement_timeout_ms {
                 0 => time,
                 limit => time.min(Duration::from_millis(limit / 2)),
@@ -194,7 +194,7 @@ impl<P: Pool> Driver for Connections<P> {
                 Ok(queues) if queues.is_empty() => Ok(Waited::NoMessages),
                 _ => Ok(Waited::MayHaveMessages),
             };
-            place.session = Some(session);
+            state.session = Some(session);
             waited
         })
     }
@@ -217,7 +217,7 @@ impl<P: Pool> Driver for Connections<P> {
 }
 
 /// Runs the worker's statements, outside of a transaction block.
-pub(crate) trait Driver: Send + Sync {
+pub(crate) trait Executor: Send + Sync {
     /// Runs a [`Statement::Push`] or a [`Statement::Schedule`] on a connection of the pool.
     fn push(&self, push: Statement) -> BoxFuture<'_, Result<String, Error>>;
     /// Runs a statement, and returns the first column of each row.

@@ -2,7 +2,7 @@
 
 use super::Worker;
 use super::leases::{CountLost, Leases};
-use crate::backend::{Backend, Presence, Queue, process_name};
+use crate::backend::{Backend, Heartbeat, Queue, process_name};
 use crate::events::blocked_keys::BlockedKeys;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::warn;
 
-const LOG_TARGET: &str = "queen_jobs::worker::presence";
+const LOG_TARGET: &str = "queen_jobs::worker::heartbeat";
 
 const PERIOD: Duration = Duration::from_secs(10);
 /// How long a stopping worker waits for its last report.
@@ -28,14 +28,14 @@ pub(super) fn new_name() -> String {
 }
 
 /// Reports until it is stopped or dropped. One task makes all reports, so that none can overtake the last one.
-pub(super) struct Reporter {
+pub(super) struct HeartbeatSender {
     task: JoinSet<()>,
     stop: oneshot::Sender<()>,
 }
 
-impl Reporter {
+impl HeartbeatSender {
     pub fn start(worker: &Worker, queues: &[Queue], name: String, broker: Arc<dyn Backend>, leases: Leases) -> Self {
-        let mut presence = Presence {
+        let mut heartbeat = Heartbeat {
             worker: name,
             job_types: worker.job_types(),
             subscriber: worker.events.clone(),
@@ -52,21 +52,21 @@ impl Reporter {
         task.spawn(async move {
             let mut has_warned = false;
             loop {
-                presence.leases = Vec::from_iter(leases.live());
-                presence.stuck = leases.stuck(time_limit, CountLost::All);
-                let answer = broker.report(&presence).await.inspect(|()| leases.note_answered_report());
+                heartbeat.leases = Vec::from_iter(leases.live());
+                heartbeat.stuck = leases.stuck(time_limit, CountLost::All);
+                let answer = broker.report(&heartbeat).await.inspect(|()| leases.note_answered_report());
                 if let Err(error) = &answer
                     && !std::mem::replace(&mut has_warned, true)
                 {
                     warn!(target: LOG_TARGET, "cannot report this worker, so the console may not list it: {}", error.for_log());
                 }
-                if presence.is_stopped {
+                if heartbeat.is_stopped {
                     return;
                 }
                 if answer.is_ok() {
                     blocked_keys.log_changes(&*broker).await;
                 }
-                presence.is_stopped = timeout(PERIOD, &mut stopped).await.is_ok();
+                heartbeat.is_stopped = timeout(PERIOD, &mut stopped).await.is_ok();
             }
         });
         Self { task, stop }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 use uuid::Uuid;
 
-/// How long a handler that must end may take to reach its next `await`, before its place counts as stuck.
+/// How long a handler that must end may take to reach its next `await`, before its worker slot counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_millis(500);
 
 /// How often a worker asks whether its jobs are cancelled, once they have run so long.
@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Leases {
     /// The messages by id.
     held: Arc<Mutex<HashMap<Uuid, Held>>>,
-    /// Messages that have left their lease, but whose tasks may still have a place.
+    /// Messages that have left their lease, but whose tasks may still have a worker slot.
     lost: Arc<Mutex<Vec<Held>>>,
 }
 

@@ -13,7 +13,7 @@ use super::Worker;
 use super::attempt::Shared;
 use super::leases::{Held, Leases};
 use super::probe::Probe;
-use super::queue_order::Turns;
+use super::queue_order::QueueOrder;
 use super::settler::Settler;
 use super::setup::Setup;
 use crate::backend::defaults::ORIGINAL_GRACE;
@@ -89,7 +89,7 @@ pub(super) async fn run(
     };
     let mut run = Run {
         blocked_keys: BlockedKeys::new(&setup.queues, &worker.group),
-        turns: Turns::new(setup.queues, worker.queues.len()),
+        queue_order: QueueOrder::new(setup.queues, worker.queues.len()),
         pace: Pace::new(setup.defaults.gather_events),
         pops: EventPops::new(broker.clone()),
         settler: Settler {
@@ -169,12 +169,12 @@ struct Run {
     shared: Arc<Shared>,
     broker: Arc<dyn Backend>,
     blocked_keys: BlockedKeys,
-    turns: Turns,
+    queue_order: QueueOrder,
     pace: Pace,
     pops: EventPops,
     leases: Leases,
     settler: Settler,
-    /// A job keeps its place until its task has ended, also if its handler was to be dropped.
+    /// A job keeps its worker slot until its task has ended, also if its handler was to be dropped.
     jobs: JoinSet<Ended>,
     settling: JoinSet<Vec<Ended>>,
     waiting: JoinSet<()>,
@@ -216,20 +216,20 @@ impl Run {
             && self.leases.len() < max_unsettled.saturating_mul(concurrency)
     }
 
-    /// Starts jobs until no place is free. If the queues have too few, begins to wait for more.
+    /// Starts jobs until no worker slot is free. If the queues have too few, begins to wait for more.
     async fn take(&mut self, probe: &Probe) {
         let shared = self.shared.clone();
         let Worker { group, lease, concurrency, has_own_leases, stops_when_empty, .. } = &shared.worker;
         let mut empty_queues = 0;
-        for index in self.turns.begin_round() {
-            let Queue { name, mode, settings } = self.turns.queue(index);
-            let (mode, places) = (*mode, concurrency - self.jobs.len());
+        for index in self.queue_order.begin_round() {
+            let Queue { name, mode, settings } = self.queue_order.queue(index);
+            let (mode, slots) = (*mode, concurrency - self.jobs.len());
             let has_own_leases = has_own_leases.load(Relaxed);
             let ends = Instant::now() + *lease;
             let request = Take {
                 queue: name,
                 group,
-                places,
+                slots,
                 lease: *lease,
                 has_own_leases,
                 settings: settings.as_ref(),
@@ -241,11 +241,11 @@ impl Run {
                 Ok(Some(messages)) => {
                     // A completion that the pop has left over goes to the settler without a pause.
                     if self.pops.kept.is_empty() {
-                        self.pace.note_taken(&messages, places);
+                        self.pace.note_taken(&messages, slots);
                     }
                     probe.note_successful_pop(name);
                     empty_queues += usize::from(messages.is_empty());
-                    self.turns.record(index, messages.len(), places);
+                    self.queue_order.record(index, messages.len(), slots);
                     messages.into_iter().for_each(|message| self.start(message, mode, ends));
                 }
                 Err(error) => {
@@ -253,7 +253,7 @@ impl Run {
                     if error.missing_grant().is_some() {
                         probe.note_missing_grant(name);
                     }
-                    self.turns.pause(index);
+                    self.queue_order.pause(index);
                     // The next pop may also last until its deadline, so let the loop settle jobs first. A worker that
                     // is not ready has none, and must reach its other queues even if they are empty.
                     if probe.is_ready() && error.missing_grant().is_none() {
@@ -279,7 +279,7 @@ impl Run {
 
     fn begin_to_wait(&mut self, probe: &Probe) {
         let Worker { group, stops_when_empty, .. } = &self.shared.worker;
-        let (queues, mut pause) = self.turns.to_wait_for();
+        let (queues, mut pause) = self.queue_order.to_wait_for();
         if *stops_when_empty {
             pause = Some(pause.map_or(EMPTY_CHECK_INTERVAL, |pause| pause.min(EMPTY_CHECK_INTERVAL)));
         }

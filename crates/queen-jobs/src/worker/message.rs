@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Turns the result `m` of `pop` into three parts, separated by line breaks: a [`Message`], the headers and the body. The
+/// QueueOrder the result `m` of `pop` into three parts, separated by line breaks: a [`Message`], the headers and the body. The
 /// last two come from the producer, so a parser that fails on them, in PostgreSQL or here, must not fail the batch.
 const MESSAGE: &str = "\
 SELECT concat(json_build_object(
@@ -26,11 +26,11 @@ pub(super) fn take_statement(reads_events: bool) -> String {
         return format!(
             "{MESSAGE} FROM (SELECT *, (SELECT $1::json ->> 'queue') AS queue
                                FROM queen.pop_events($1::json ->> 'queue', $1::json ->> 'group', $1::json ->> 'settings',
-                                                     ($1::json ->> 'places')::int, ($1::json ->> 'lease')::int)) m"
+                                                     ($1::json ->> 'slots')::int, ($1::json ->> 'lease')::int)) m"
         );
     }
     format!(
-        "{MESSAGE} FROM queen.pop_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'places')::int,
+        "{MESSAGE} FROM queen.pop_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'slots')::int,
                                 ($1::json ->> 'lease')::int, ($1::json ->> 'ownLeases')::boolean, $1::json ->> 'settings') m,
                  (SELECT NULL::json) e (event)"
     )
@@ -38,7 +38,7 @@ pub(super) fn take_statement(reads_events: bool) -> String {
 
 pub(super) fn take_argument(request: &Take<'_>) -> Value {
     json!({
-        "group": request.group, "queue": request.queue, "places": request.places.min(i32::MAX as usize),
+        "group": request.group, "queue": request.queue, "slots": request.slots.min(i32::MAX as usize),
         "lease": request.lease.as_secs(), "ownLeases": request.has_own_leases, "settings": request.settings,
     })
 }

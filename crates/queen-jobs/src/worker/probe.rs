@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Probe {
     file: Option<HealthFile>,
     leases: Leases,
-    places: usize,
+    slots: usize,
     is_ready: AtomicBool,
     has_warned: AtomicBool,
     /// The queues for which the login lacks a grant. While there is one, the file is gone.
@@ -35,7 +35,7 @@ impl Probe {
         Ok(Self {
             file,
             leases,
-            places: worker.concurrency,
+            slots: worker.concurrency,
             is_ready: false.into(),
             has_warned: false.into(),
             forbidden: Mutex::default(),
@@ -80,16 +80,16 @@ impl Probe {
         }
     }
 
-    /// Touches the file of a worker that is ready, unless all places are stuck.
+    /// Touches the file of a worker that is ready, unless all worker slots are stuck.
     pub async fn watch(&self, timeout: Option<Duration>, count_lost: CountLost) -> Infallible {
         let mut was_stuck = false;
         loop {
-            let is_stuck = self.leases.stuck(timeout, count_lost) >= self.places;
+            let is_stuck = self.leases.stuck(timeout, count_lost) >= self.slots;
             if is_stuck && !was_stuck {
                 error!(
                     "all {} places are stuck: their handlers block their threads after their time limit, their \
                      cancellation or the loss of their lease, so the worker can start no job",
-                    self.places
+                    self.slots
                 );
             }
             was_stuck = is_stuck;

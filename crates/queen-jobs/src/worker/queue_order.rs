@@ -11,7 +11,7 @@ const EMPTY_TIME: Duration = Duration::from_millis(5);
 
 /// Queues that the user has ranked come first. Among the others, the turn passes from each one that has delivered to
 /// the next, so busy queues get equally many turns.
-pub(super) struct Turns {
+pub(super) struct QueueOrder {
     queues: Vec<Entry>,
     /// The number of ranked queues, which are the first ones.
     ranked: usize,
@@ -34,7 +34,7 @@ impl Entry {
     }
 }
 
-impl Turns {
+impl QueueOrder {
     pub fn new(queues: Vec<Queue>, ranked: usize) -> Self {
         let queues = queues.into_iter().map(|queue| Entry { queue, emptied: None, paused_until: None }).collect();
         Self { queues, ranked, next: ranked, round: 0 }
@@ -56,9 +56,9 @@ impl Turns {
         order
     }
 
-    /// Records that a queue has delivered `taken` messages when the worker had room for `places`.
-    pub fn record(&mut self, index: usize, taken: usize, places: usize) {
-        self.queues[index].emptied = (taken < places).then(|| (self.round, Instant::now()));
+    /// Records that a queue has delivered `taken` messages when the worker had room for `slots`.
+    pub fn record(&mut self, index: usize, taken: usize, slots: usize) {
+        self.queues[index].emptied = (taken < slots).then(|| (self.round, Instant::now()));
         if taken > 0 && index >= self.ranked {
             self.next = index + 1;
         }

@@ -28,14 +28,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 const LAST_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Has a task for each declaration, until it is stopped or dropped.
-pub(super) struct Keepers {
+pub(super) struct SchedulesAndRates {
     broker: Arc<dyn Backend>,
     worker: String,
     tasks: JoinSet<()>,
     stop: watch::Sender<()>,
 }
 
-impl Keepers {
+impl SchedulesAndRates {
     pub fn new(broker: Arc<dyn Backend>, worker: String) -> Self {
         Self { broker, worker, tasks: JoinSet::new(), stop: watch::channel(()).0 }
     }
@@ -47,20 +47,20 @@ impl Keepers {
         rate: Rate,
         stop: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<Option<()>, Error> {
-        let keeper = self.keeper(Declaration::Rate { queue: queue.to_owned(), rate });
-        let first = wait_for_primary(stop, || keeper.broker.keep_rate(&keeper.claimant, queue, rate)).await?;
-        Ok(first.map(|kept| self.spawn(keeper, Ok(kept))))
+        let declarer = self.declarer(Declaration::Rate { queue: queue.to_owned(), rate });
+        let first = wait_for_primary(stop, || declarer.broker.keep_rate(&declarer.claimant, queue, rate)).await?;
+        Ok(first.map(|kept| self.spawn(declarer, Ok(kept))))
     }
 
     /// Declares a schedule. Fails only if the database refuses the schedule itself.
     pub async fn add_schedule(&mut self, entry: CronEntry) -> Result<(), Error> {
-        let mut keeper = self.keeper(Declaration::Schedule(entry));
-        match keeper.call().await {
+        let mut declarer = self.declarer(Declaration::Schedule(entry));
+        match declarer.call().await {
             Err(error) if error.sqlstate().as_deref() == Some("22023") => {
-                Err(Error::Configuration(format!("{} is refused: {}", keeper.declaration, error.for_log())))
+                Err(Error::Configuration(format!("{} is refused: {}", declarer.declaration, error.for_log())))
             }
             first => {
-                self.spawn(keeper, first);
+                self.spawn(declarer, first);
                 Ok(())
             }
         }
@@ -72,17 +72,17 @@ impl Keepers {
         _ = timeout(LAST_CALL_TIMEOUT, async { while self.tasks.join_next().await.is_some() {} }).await;
     }
 
-    fn keeper(&self, declaration: Declaration) -> Keeper {
+    fn declarer(&self, declaration: Declaration) -> Declarer {
         let claimant = Claimant { worker: self.worker.clone(), is_start: true };
-        Keeper { broker: self.broker.clone(), claimant, declaration, is_superseded: false }
+        Declarer { broker: self.broker.clone(), claimant, declaration, is_superseded: false }
     }
 
-    fn spawn(&mut self, mut keeper: Keeper, first: Result<Kept, Error>) {
-        let (mut pause, mut stop) = (keeper.pause_after(first), self.stop.subscribe());
+    fn spawn(&mut self, mut declarer: Declarer, first: Result<Kept, Error>) {
+        let (mut pause, mut stop) = (declarer.pause_after(first), self.stop.subscribe());
         self.tasks.spawn(async move {
             while timeout(pause, stop.changed()).await.is_err() {
-                let result = keeper.call().await;
-                pause = keeper.pause_after(result);
+                let result = declarer.call().await;
+                pause = declarer.pause_after(result);
             }
         });
     }
@@ -102,14 +102,14 @@ impl std::fmt::Display for Declaration {
     }
 }
 
-struct Keeper {
+struct Declarer {
     broker: Arc<dyn Backend>,
     claimant: Claimant,
     declaration: Declaration,
     is_superseded: bool,
 }
 
-impl Keeper {
+impl Declarer {
     async fn call(&mut self) -> Result<Kept, Error> {
         match &mut self.declaration {
             Declaration::Schedule(entry) => entry.declare(&*self.broker, self.claimant.clone()).await,

@@ -1,9 +1,9 @@
 //! Starts and ends what surrounds the loop of a worker: its probe, its queues, its reports and its declarations.
 
-use super::heartbeat::{Reporter, new_name};
+use super::heartbeat::{HeartbeatSender, new_name};
 use super::leases::{CountLost, Leases};
 use super::probe::Probe;
-use super::schedules_and_rates::Keepers;
+use super::schedules_and_rates::SchedulesAndRates;
 use super::setup::{Setup, declare_at_start};
 use super::{Worker, main_loop};
 use crate::backend::Database;
@@ -40,9 +40,9 @@ async fn serve(
         crate::opentelemetry::defaults_link_delayed_jobs();
     }
     let name = new_name();
-    let reporter = Reporter::start(&worker, &setup.queues, name.clone(), broker.clone(), leases.clone());
-    let mut keepers = Keepers::new(broker, name.clone());
-    let declared = declare(&mut worker, &setup, &mut keepers, stop.as_mut()).await;
+    let heartbeats = HeartbeatSender::start(&worker, &setup.queues, name.clone(), broker.clone(), leases.clone());
+    let mut declarations = SchedulesAndRates::new(broker, name.clone());
+    let declared = declare(&mut worker, &setup, &mut declarations, stop.as_mut()).await;
     if let Ok(Some(())) = declared {
         let count_lost = if setup.defaults.lost_leases_fail_probe { CountLost::Reported } else { CountLost::None };
         // The probe has no task of its own, so that it fails if the worker's task is held up.
@@ -54,8 +54,8 @@ async fn serve(
     }
     drop(probe);
     // The last report also hands this worker's declarations over to the others.
-    keepers.stop().await;
-    reporter.stop().await;
+    declarations.stop().await;
+    heartbeats.stop().await;
     declared.map(drop)
 }
 
@@ -63,11 +63,11 @@ async fn serve(
 async fn declare(
     worker: &mut Worker,
     setup: &Setup,
-    keepers: &mut Keepers,
+    declarations: &mut SchedulesAndRates,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<Option<()>, Error> {
     for (queue, rate) in &worker.rates {
-        if setup.may_declare(queue) && keepers.add_rate(queue, *rate, stop.as_mut()).await?.is_none() {
+        if setup.may_declare(queue) && declarations.add_rate(queue, *rate, stop.as_mut()).await?.is_none() {
             return Ok(None);
         }
     }
@@ -79,7 +79,7 @@ async fn declare(
         tokio::select! {
             biased;
             () = &mut stop => return Ok(None),
-            result = keepers.add_schedule(entry) => result?,
+            result = declarations.add_schedule(entry) => result?,
         }
     }
     Ok(Some(()))

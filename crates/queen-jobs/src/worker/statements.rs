@@ -1,10 +1,10 @@
-//! The worker's SQL statements. A driver only has to run a statement with one argument: see [`Driver`].
+//! The worker's SQL statements. A driver only has to run a statement with one argument: see [`Executor`].
 //!
 //! Each statement gets one JSON text as `$1`, and each row of its result is one JSON text. So all drivers share the
 //! statements, and no statement needs a type of queen. No statement relies on earlier ones of the same connection, so
 //! PgBouncer works in transaction mode.
 
-use super::connection::{Driver, Line};
+use super::connection::{Executor, Line};
 use super::message::{read_message, take_argument, take_statement};
 use super::replays::add_originals;
 use crate::backend::defaults::Defaults;
@@ -12,7 +12,7 @@ use crate::backend::delivery::{Delivered, Leased, MessageKey};
 use crate::backend::settlement::{Acknowledgment, MAX_PAUSE, Mode, Settlement, acknowledgment, of_others, text};
 use crate::backend::statement::{Claimant, Statement};
 use crate::backend::{
-    BRIEF_LOCK_TIMEOUT, Backend, Kept, Presence, QueueSetup, Rate, Refusal, Settling, Take, Taken, Waited, broken,
+    BRIEF_LOCK_TIMEOUT, Backend, Heartbeat, Kept, QueueSetup, Rate, Refusal, Settling, Take, Taken, Waited, broken,
 };
 use crate::errors::Error;
 use futures_util::future::BoxFuture;
@@ -121,7 +121,7 @@ fn refused_rate(error: Error) -> Error {
     if error.is_about_data() { Error::Configuration(error.for_log()) } else { error }
 }
 
-impl<D: Driver> Backend for D {
+impl<D: Executor> Backend for D {
     fn take<'a>(&'a self, request: &'a Take<'a>) -> BoxFuture<'a, Result<Vec<Delivered>, Error>> {
         Box::pin(async move {
             let argument = take_argument(request);
@@ -135,7 +135,7 @@ impl<D: Driver> Backend for D {
     }
 
     fn can_ack_leases(&self) -> bool {
-        Driver::can_ack_leases(self)
+        Executor::can_ack_leases(self)
     }
 
     fn complete_and_take<'a>(
@@ -197,7 +197,7 @@ impl<D: Driver> Backend for D {
                 Settlements { group: settling.group, leases: settling.completed_leases, settlements: acknowledgments };
             let argument = serde_json::to_string(&argument).map_err(Error::Encode)?;
             let has_events = whole.iter().any(|&n| settling.settlements[n].0.event.is_some());
-            let complete = if has_events && Driver::can_ack_leases(self) { ACK_LEASES } else { COMPLETE_LEASES };
+            let complete = if has_events && Executor::can_ack_leases(self) { ACK_LEASES } else { COMPLETE_LEASES };
             let mut rows = self.query(line, &sql(complete), &argument).await;
             if complete == ACK_LEASES && rows.as_ref().is_err_and(Error::lacks_function) {
                 self.give_up_ack_leases();
@@ -221,7 +221,7 @@ impl<D: Driver> Backend for D {
         group: &'a str,
         time: Duration,
     ) -> BoxFuture<'a, Result<Waited, Error>> {
-        Box::pin(async move { Driver::wait(self, &format!("{group}\n{}", queues.join("\n")), time).await })
+        Box::pin(async move { Executor::wait(self, &format!("{group}\n{}", queues.join("\n")), time).await })
     }
 
     fn renew<'a>(&'a self, leases: &'a [Uuid], lease: Duration) -> BoxFuture<'a, Result<Vec<Leased>, Error>> {
@@ -242,7 +242,7 @@ impl<D: Driver> Backend for D {
     }
 
     fn last_silence(&self) -> Option<Instant> {
-        Driver::last_silence(self)
+        Executor::last_silence(self)
     }
 
     fn ends_leases(&self) -> bool {
@@ -250,7 +250,7 @@ impl<D: Driver> Backend for D {
     }
 
     fn limit_calls(&self, timeout: Duration) {
-        Driver::limit_calls(self, timeout);
+        Executor::limit_calls(self, timeout);
     }
 
     fn defaults(&self) -> BoxFuture<'_, Result<Defaults, Error>> {
@@ -286,13 +286,13 @@ impl<D: Driver> Backend for D {
     }
 
     fn push(&self, push: Statement) -> BoxFuture<'_, Result<String, Error>> {
-        Driver::push(self, push)
+        Executor::push(self, push)
     }
 
-    fn report<'a>(&'a self, presence: &'a Presence) -> BoxFuture<'a, Result<(), Error>> {
+    fn report<'a>(&'a self, heartbeat: &'a Heartbeat) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let Presence { worker, job_types, subscriber, stuck, group, queues, concurrency, leases, is_stopped } =
-                presence;
+            let Heartbeat { worker, job_types, subscriber, stuck, group, queues, concurrency, leases, is_stopped } =
+                heartbeat;
             let details = json!({
                 "library": concat!("rust ", env!("CARGO_PKG_VERSION")), "concurrency": concurrency, "leases": leases,
                 "stopped": is_stopped, "jobTypes": job_types, "stuck": stuck, "subscriber": subscriber,

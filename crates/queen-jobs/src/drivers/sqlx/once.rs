@@ -67,7 +67,7 @@ impl PooledConnection for Pooled {
 }
 
 impl Drop for Pooled {
-    /// sqlx tests a returned connection without a deadline, so a silent one would use up a place of the pool for ever.
+    /// sqlx tests a returned connection without a deadline, so a silent one would count towards the pool's size for ever.
     fn drop(&mut self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(tokio::time::timeout(ANSWER_TIMEOUT, self.0.return_to_pool()));

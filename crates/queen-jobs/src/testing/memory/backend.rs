@@ -5,7 +5,7 @@ use crate::backend::delivery::{Delivered, Leased, MessageKey};
 use crate::backend::driver::Connection;
 use crate::backend::settlement::Mode;
 use crate::backend::statement::{Claimant, Statement};
-use crate::backend::{Backend, Database, Kept, Presence, QueueSetup, Rate, Refusal, Settling, Take, Waited};
+use crate::backend::{Backend, Database, Heartbeat, Kept, QueueSetup, Rate, Refusal, Settling, Take, Waited};
 use crate::errors::Error;
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
@@ -24,8 +24,8 @@ impl Backend for MemoryBackend {
     fn take<'a>(&'a self, request: &'a Take<'a>) -> BoxFuture<'a, Result<Vec<Delivered>, Error>> {
         Box::pin(async {
             match request.settings.filter(|_| request.reads_events) {
-                Some(settings) => self.take_events(request.queue, request.places, settings),
-                None => Ok(self.take_now(&mut self.lock(), request.queue, request.places)),
+                Some(settings) => self.take_events(request.queue, request.slots, settings),
+                None => Ok(self.take_now(&mut self.lock(), request.queue, request.slots)),
             }
         })
     }
@@ -94,8 +94,8 @@ impl Backend for MemoryBackend {
         })
     }
 
-    fn report<'a>(&'a self, presence: &'a Presence) -> BoxFuture<'a, Result<(), Error>> {
-        self.lock().workers.record(presence);
+    fn report<'a>(&'a self, heartbeat: &'a Heartbeat) -> BoxFuture<'a, Result<(), Error>> {
+        self.lock().workers.record(heartbeat);
         Box::pin(async { Ok(()) })
     }
 

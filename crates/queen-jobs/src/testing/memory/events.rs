@@ -39,8 +39,8 @@ impl Settings {
             return text(self.type_at.iter().fold(&payload, |value, name| &value[name]));
         }
         let headers = event.headers.clone().unwrap_or_default();
-        let places = [headers.get("ce-type"), headers.get("ce_type"), payload.get("type"), payload.get("job_type")];
-        let literal = places.into_iter().flatten().find_map(text);
+        let candidates = [headers.get("ce-type"), headers.get("ce_type"), payload.get("type"), payload.get("job_type")];
+        let literal = candidates.into_iter().flatten().find_map(text);
         if literal.as_ref().is_some_and(|name| self.named(name).is_some()) {
             return literal;
         }
@@ -136,7 +136,7 @@ impl Queues {
         followers
     }
 
-    /// Turns a taken message into the lease of an event or a batch.
+    /// QueueOrder a taken message into the lease of an event or a batch.
     fn lease_events(&mut self, message: &mut Delivered, settings: &Settings) -> serde_json::Result<()> {
         let Some((lease, first)) = self.taken.get(&message.key.message_id).cloned() else { return Ok(()) };
         let followers = self.take_followers(&first, settings);
@@ -170,7 +170,7 @@ impl Queues {
 }
 
 impl MemoryBackend {
-    pub(super) fn take_events(&self, queue: &str, places: usize, settings: &Value) -> Result<Vec<Delivered>, Error> {
+    pub(super) fn take_events(&self, queue: &str, slots: usize, settings: &Value) -> Result<Vec<Delivered>, Error> {
         let settings = Settings::deserialize(settings).map_err(broken)?;
         let queues = &mut *self.lock();
         let ignored = queues.waiting.extract_if(.., |event| event.queue == queue && settings.ignores(event));
@@ -180,7 +180,7 @@ impl MemoryBackend {
             event.partition.get_or_insert_with(|| DEFAULT_PARTITION.to_owned());
         }
         let mut leases = Vec::new();
-        while leases.len() < places
+        while leases.len() < slots
             && let Some(mut message) = self.take_now(queues, queue, 1).pop()
         {
             queues.lease_events(&mut message, &settings).map_err(Error::Encode)?;

@@ -444,7 +444,7 @@ impl MemoryBackend {
         true
     }
 
-    fn take_now(&self, queues: &mut Queues, queue: &str, places: usize) -> Vec<Delivered> {
+    fn take_now(&self, queues: &mut Queues, queue: &str, slots: usize) -> Vec<Delivered> {
         let (now, now_ms) = (Instant::now(), self.now_ms());
         queues.admit_due(now);
         queues.next_id += 1;
@@ -458,9 +458,9 @@ impl MemoryBackend {
         }
         let held_back = queues.held_back(now);
         let is_due = |job: &mut Stored| job.queue == queue && job.due <= now && !held_back.contains(&job.id);
-        let places = queues.windows.get_mut(queue).map_or(places, |window| window.room(now).min(places));
+        let slots = queues.windows.get_mut(queue).map_or(slots, |window| window.room(now).min(slots));
         queues.waiting.sort_by_key(Stored::rank);
-        let taken: Vec<Stored> = queues.waiting.extract_if(.., is_due).take(places).collect();
+        let taken: Vec<Stored> = queues.waiting.extract_if(.., is_due).take(slots).collect();
         if let Some(window) = queues.windows.get_mut(queue) {
             window.record(now, taken.len());
         }

@@ -1,6 +1,6 @@
 //! The workers that have reported themselves to a [`MemoryBackend`](super::MemoryBackend).
 
-use crate::backend::{Presence, Refusal};
+use crate::backend::{Heartbeat, Refusal};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -15,13 +15,13 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Workers {
     /// The last report of each worker, by name.
-    reports: BTreeMap<String, (Presence, Instant)>,
+    reports: BTreeMap<String, (Heartbeat, Instant)>,
     first_refusals: BTreeMap<uuid::Uuid, Instant>,
 }
 
 impl Workers {
-    pub fn record(&mut self, presence: &Presence) {
-        self.reports.insert(presence.worker.clone(), (presence.clone(), Instant::now()));
+    pub fn record(&mut self, heartbeat: &Heartbeat) {
+        self.reports.insert(heartbeat.worker.clone(), (heartbeat.clone(), Instant::now()));
     }
 
     /// Returns the result of `queen.refuse_job`.
@@ -34,7 +34,7 @@ impl Workers {
     }
 
     fn have(&self, wanted: &Refusal<'_>, queue: &str) -> bool {
-        let is_able = |one: &Presence| !one.is_stopped && one.stuck < one.concurrency;
+        let is_able = |one: &Heartbeat| !one.is_stopped && one.stuck < one.concurrency;
         let mut alive = self.reports.values().filter(|(one, seen)| is_able(one) && seen.elapsed() < SILENCE);
         alive.any(|(one, _)| {
             (one.worker != wanted.worker && one.group == wanted.group)
