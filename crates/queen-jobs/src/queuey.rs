@@ -29,8 +29,9 @@ use crate::backend::statement::{Push, Statement};
 use crate::backend::{
     DATABASE_RETRY_PAUSE, DEFAULT_LEASE as LEASE, Database, MAX_WAIT, QueueSetup, Refusal, Settling, Take, process_name,
 };
+use crate::common::lock;
 use crate::producer::enqueue::submit;
-use crate::values::envelope::{Envelope as Parsed, Origin};
+use crate::values::envelope::Envelope as Parsed;
 use crate::worker::setup::warn_of_unchecked_queues;
 use crate::worker::unknown_jobs;
 use async_trait::async_trait;
@@ -38,7 +39,7 @@ use futures_util::stream;
 use queuey::{Backend, Delivery, DeliveryStream, Envelope, Error, QueueConfig, Result};
 use serde_json::json;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::sleep;
@@ -62,10 +63,6 @@ pub struct QueenBackend {
 
 /// The leases of jobs that are not settled, by message id.
 type Leases = Arc<Mutex<HashMap<Uuid, Uuid>>>;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl QueenBackend {
     /// Returns a backend on a connection pool or on a [`MemoryBackend`](crate::MemoryBackend).
@@ -255,14 +252,7 @@ impl Consumer {
 
     /// Returns the job, or why the message becomes a dead letter.
     fn read(&self, message: &Delivered) -> std::result::Result<Envelope, Outcome> {
-        let origin = Origin {
-            message_id: message.key.message_id,
-            queue: &self.queue,
-            stored_at_ms: message.stored_at_ms,
-            failures: message.failures,
-            deferrals: message.deferrals,
-        };
-        let job = Parsed::parse(message.body.get(), &origin).ok_or(Outcome::MalformedEnvelope)?;
+        let job = Parsed::parse(message.body.get(), &message.origin()).ok_or(Outcome::MalformedEnvelope)?;
         let payload: serde_json::Value = serde_json::from_str(job.payload.get()).map_err(Outcome::Undecodable)?;
         let envelope = json!({
             "job_id": job.job_id, "job_type": job.job_type, "queue": job.queue, "attempt": job.attempt,

@@ -1,11 +1,14 @@
 //! A message that a worker has taken, and what the worker shares with its handler.
 
+use crate::common::lock;
+use crate::values::envelope::Origin;
 use crate::values::headers::{Headers, deserialize_headers};
 use crate::values::returned::Returned;
 use serde::Deserialize;
+use serde_json::json;
 use serde_json::value::RawValue;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -36,6 +39,11 @@ pub(crate) struct Original {
 }
 
 impl MessageKey {
+    /// Returns the members by which an acknowledgment names the message.
+    pub fn ids(&self) -> serde_json::Value {
+        json!({"transactionId": self.transaction_id, "partitionId": self.partition_id, "leaseId": self.lease})
+    }
+
     pub fn looks_like_replay(&self) -> bool {
         ["dlq:", "repair:"].iter().any(|prefix| self.transaction_id.starts_with(prefix))
     }
@@ -135,16 +143,16 @@ enum Clock {
 
 impl Progress {
     pub fn stop_clock(&self) {
-        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Clock::Stopped;
+        *lock(&self.clock) = Clock::Stopped;
     }
 
     pub fn restart_clock(&self) {
-        *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Clock::Since(Instant::now());
+        *lock(&self.clock) = Clock::Since(Instant::now());
     }
 
     /// Returns how much of its time limit the handler has used.
     pub fn time_used(&self, delivered: Instant) -> Duration {
-        match *self.clock.lock().unwrap_or_else(PoisonError::into_inner) {
+        match *lock(&self.clock) {
             Clock::SinceDelivery => delivered.elapsed(),
             Clock::Stopped => Duration::ZERO,
             Clock::Since(start) => start.elapsed(),
@@ -237,4 +245,11 @@ pub(crate) struct Delivered {
     pub stored_at_ms: u64,
     /// The time at the database, in milliseconds since 1970.
     pub now_ms: u64,
+}
+
+impl Delivered {
+    pub fn origin(&self) -> Origin<'_> {
+        let Self { stored_at_ms, failures, deferrals, .. } = *self;
+        Origin { message_id: self.key.message_id, queue: &self.queue, stored_at_ms, failures, deferrals }
+    }
 }

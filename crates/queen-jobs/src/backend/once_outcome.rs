@@ -1,9 +1,10 @@
 //! What the worker and `once` tell each other about an attempt.
 
 use super::driver::Transaction;
+use crate::common::lock;
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -34,21 +35,17 @@ impl OnceState {
         Self { payload, time_limit, lender, ending: OnceLock::new(), is_new: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<bool>> {
-        self.is_new.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn set_new(&self, is_new: Vec<bool>) {
-        *self.lock() = is_new;
+        *lock(&self.is_new) = is_new;
     }
 
     pub fn is_all_new(&self) -> bool {
-        !self.lock().contains(&false)
+        !lock(&self.is_new).contains(&false)
     }
 
     /// Of one item for each message, keeps those of the messages that were not handled before.
     pub fn only_new<T>(&self, items: Vec<T>) -> Vec<T> {
-        let is_new = self.lock();
+        let is_new = lock(&self.is_new);
         items.into_iter().enumerate().filter(|(n, _)| is_new.get(*n) != Some(&false)).map(|(_, item)| item).collect()
     }
 

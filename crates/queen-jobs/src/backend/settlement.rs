@@ -261,9 +261,7 @@ pub(crate) fn of_others(ended: &(MessageKey, Settlement)) -> impl Iterator<Item 
 }
 
 pub(crate) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Acknowledgment<'_> {
-    let mut ack = json!({
-        "transactionId": key.transaction_id, "partitionId": key.partition_id, "leaseId": key.lease,
-    });
+    let mut ack = key.ids();
     let mut set = |name: &str, value: serde_json::Value| ack[name] = value;
     let seconds = |pause: &Duration| serde_json::Value::from((*pause).min(MAX_PAUSE).as_secs_f64());
     match settlement.for_broker() {

@@ -3,9 +3,10 @@
 //! Users filter lines by their `target`, so a released one never changes. Where it is not the module's path, the module
 //! has a `LOG_TARGET`.
 
+use crate::common::lock;
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter, Write};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Writes a text with its control characters and line separators escaped.
 pub(crate) struct Escaped<'a>(pub &'a str);
@@ -32,7 +33,7 @@ impl Warned {
 
     /// Adds a name, and returns whether to warn of it.
     pub fn insert(&self, name: &str) -> bool {
-        let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = lock(&self.0);
         names.len() < Self::MAX_NAMES && !names.contains(name) && names.insert(name.to_owned())
     }
 }

@@ -1,9 +1,10 @@
 //! Warns of subscribers in one process that divide a group's events between different handlers.
 
 use super::ALL_TYPES;
+use crate::common::lock;
 use std::any::TypeId;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 const LOG_TARGET: &str = "queen_jobs::worker::rivals";
 
@@ -32,7 +33,7 @@ impl Subscription {
 /// Counts a subscriber as running until the result is dropped.
 pub(crate) fn register(queue: String, group: String, handlers: BTreeMap<&'static str, TypeId>) -> Arc<Subscription> {
     let own = Arc::new(Subscription { queue, group, handlers });
-    let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut running = lock(&RUNNING);
     running.retain(|other| other.strong_count() > 0);
     if let Some(name) = running.iter().filter_map(Weak::upgrade).find_map(|other| own.contested_type(&other)) {
         tracing::warn!(

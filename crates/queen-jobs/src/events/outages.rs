@@ -8,9 +8,10 @@
 //! many failed batches, and some more, are all split. An outage during that minute shows in single events that all fail.
 
 use crate::backend::settlement::Settlement;
+use crate::common::lock;
 use std::any::TypeId;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -78,7 +79,7 @@ pub(crate) struct Outages(Mutex<HashMap<TypeId, History>>);
 impl Outages {
     /// Notes the result of a call. Returns another one for a failed batch that must stay whole.
     pub fn judge(&self, handler: TypeId, settlement: Settlement, attempt: u32, is_batch: bool) -> Settlement {
-        let mut by_handler = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_handler = lock(&self.0);
         if is_batch {
             by_handler.entry(handler).or_default();
         }

@@ -3,9 +3,9 @@
 
 use crate::backend::Backend;
 use crate::backend::driver::Query;
+use crate::backend::settlement::Acknowledgment;
 use crate::context::Context;
 use crate::errors::Error;
-use crate::values::returned::Returned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
@@ -96,16 +96,6 @@ pub(super) struct Begun {
     pub is_new: Vec<bool>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Completion<'a> {
-    partition_id: Uuid,
-    transaction_id: &'a str,
-    lease_id: Uuid,
-    #[serde(flatten)]
-    result: Option<&'a Returned>,
-}
-
 pub(super) fn begin(context: &Context) -> Query {
     let argument = json!({"consumer": context.consumer(), "ids": context.first_ids(), "group": context.group()});
     Query { sql: BEGIN, argument: argument.to_string(), has_data: false }
@@ -115,13 +105,10 @@ pub(super) fn begin(context: &Context) -> Query {
 pub(super) fn finish(context: &Context, transaction: &str, new_ids: &[Uuid]) -> Result<Query, Error> {
     let message = context.message();
     let result = context.delivery().result().filter(|_| !new_ids.is_empty());
-    let completion = Completion {
-        partition_id: message.partition_id,
-        transaction_id: &message.transaction_id,
-        lease_id: message.lease,
-        result,
-    };
-    let acks = result.map(|_| serde_json::to_string(&[completion])).transpose().map_err(Error::Encode)?;
+    let acks = result
+        .map(|_| serde_json::to_string(&[Acknowledgment { members: message.ids(), result }]))
+        .transpose()
+        .map_err(Error::Encode)?;
     let argument = json!({
         "transaction": transaction, "consumer": context.consumer(), "ids": new_ids, "group": context.group(),
         "lease": message.lease, "messages": 1 + message.others().len(), "acks": acks,

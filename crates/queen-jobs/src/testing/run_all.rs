@@ -7,6 +7,7 @@ use crate::backend::once_outcome::Loan;
 use crate::backend::settlement::{Mode, Settlement};
 use crate::backend::statement::Statement;
 use crate::backend::{Backend, Queue, Settling, Take, Waited, broken};
+use crate::common::lock;
 use crate::errors::Error;
 use crate::values::outcomes::Attempt;
 use crate::worker::Worker;
@@ -15,7 +16,7 @@ use crate::worker::connection::{Executor, Line};
 use crate::worker::setup::declare_on;
 use futures_util::future::BoxFuture;
 use std::collections::{BTreeMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -68,7 +69,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
 
     let attempts = Arc::new(Mutex::new(Vec::new()));
     let log = attempts.clone();
-    worker = worker.on_attempt(move |attempt| log.lock().unwrap_or_else(PoisonError::into_inner).push(attempt.clone()));
+    worker = worker.on_attempt(move |attempt| lock(&log).push(attempt.clone()));
     let (lender, mut loans) = mpsc::unbounded_channel();
     let lends = worker.uses_once() && has_savepoints(&mut *broker.0.lock().await).await;
     let shared = Shared::new(worker, String::new(), None, lends.then_some(lender), watch::channel(false).1);
@@ -111,7 +112,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
     if !repeated.is_empty() {
         broker.settle(&Settling { group, settlements: &repeated, completed_leases: &[], lock_timeout: None }).await?;
     }
-    Ok(std::mem::take(&mut *attempts.lock().unwrap_or_else(PoisonError::into_inner)))
+    Ok(std::mem::take(&mut *lock(&attempts)))
 }
 
 /// A pool has none, nor has a connection outside a transaction.

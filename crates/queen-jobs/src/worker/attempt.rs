@@ -89,14 +89,8 @@ impl Shared {
     pub async fn attempt(self: Arc<Self>, message: Delivered) -> Settlement {
         // The last job of a flow keeps the flow's id through replays.
         let of_last_job = message.headers.as_ref().filter(|headers| headers.contains_key(COUNTS_HEADER));
-        let origin = Origin {
-            message_id: of_last_job.map_or(message.key.message_id, |headers| message.key.first_id(headers)),
-            queue: &message.queue,
-            stored_at_ms: message.stored_at_ms,
-            failures: message.failures,
-            deferrals: message.deferrals,
-        };
-        let (job, unfit) = read(&message, &origin);
+        let message_id = of_last_job.map_or(message.key.message_id, |headers| message.key.first_id(headers));
+        let (job, unfit) = read(&message, &Origin { message_id, ..message.origin() });
         let is_batch = !message.key.others().is_empty();
         let span = span_of(&job);
         #[cfg(feature = "opentelemetry")]

@@ -6,11 +6,12 @@
 use crate::backend::driver::Pool;
 use crate::backend::statement::Statement;
 use crate::backend::{DEFAULT_LEASE, Database, Waited, broken, call_timeout, host_name};
+use crate::common::lock;
 use crate::errors::Error;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -166,7 +167,7 @@ impl<P: Pool> Executor for Connections<P> {
                 _ => self.within(timeout, P::query(connection, settings, sql, argument)).await,
             };
             if rows.as_ref().is_err_and(|error| error.sqlstate().is_none()) && sent.elapsed() >= MIN_SILENCE {
-                *self.last_silence.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+                *lock(&self.last_silence) = Some(Instant::now());
             }
             if rows.as_ref().err().is_none_or(keeps_session) {
                 *state = LineState { session: Some(Session { is_new: false, ..session }), doublings: 0 };
@@ -200,7 +201,7 @@ impl<P: Pool> Executor for Connections<P> {
     }
 
     fn last_silence(&self) -> Option<Instant> {
-        *self.last_silence.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.last_silence)
     }
 
     fn can_ack_leases(&self) -> bool {

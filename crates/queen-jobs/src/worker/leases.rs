@@ -3,11 +3,12 @@
 use crate::backend::delivery::{Leased, MessageKey};
 use crate::backend::settlement::{Ended, Outcome, Settlement, settle};
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE};
+use crate::common::lock;
 use crate::common::panic::Panic;
 use crate::errors::{Error, JobError};
 use crate::retry::Retry;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::{AbortHandle, JoinError};
 use tokio::time::{Instant, sleep_until};
@@ -99,64 +100,60 @@ impl Held {
 }
 
 impl Leases {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, Held>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Drops the handler of a message that has left [`Self::held`].
     fn lose(&self, mut held: Held) {
         held.drop_handler();
-        self.lost.lock().unwrap_or_else(PoisonError::into_inner).push(held);
+        lock(&self.lost).push(held);
     }
 
     /// Returns the number of handlers that go on after their time limit, their cancellation, or the loss of their lease.
     pub fn stuck(&self, timeout: Option<Duration>, count_lost: CountLost) -> usize {
-        let held = self.lock();
-        let mut lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = lock(&self.held);
+        let mut lost = lock(&self.lost);
         lost.retain(|one| !one.task.is_finished());
         held.values().chain(&*lost).filter(|one| one.is_stuck(timeout, count_lost)).count()
     }
 
     pub fn note_answered_report(&self) {
-        let mut held = self.lock();
-        let mut lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = lock(&self.held);
+        let mut lost = lock(&self.lost);
         for one in held.values_mut().chain(&mut *lost) {
             one.is_reported_lost = one.has_outlived_lease();
         }
     }
 
     pub fn len(&self) -> usize {
-        self.lock().len()
+        lock(&self.held).len()
     }
 
     /// Returns the leases that are not over by our own clock.
     pub fn live(&self) -> BTreeSet<Uuid> {
-        self.lock().values().filter(|held| held.ends.is_some()).map(|held| held.key.lease).collect()
+        lock(&self.held).values().filter(|held| held.ends.is_some()).map(|held| held.key.lease).collect()
     }
 
     /// As [`Self::live`], in parts that each need only one shard of a router.
     fn live_by_queue(&self, is_wanted: fn(&Held) -> bool) -> Vec<BTreeSet<Uuid>> {
         let mut parts: HashMap<Arc<str>, BTreeSet<Uuid>> = HashMap::new();
-        for held in self.lock().values().filter(|held| held.ends.is_some() && is_wanted(held)) {
+        for held in lock(&self.held).values().filter(|held| held.ends.is_some() && is_wanted(held)) {
             parts.entry(held.key.queue.clone()).or_default().insert(held.key.lease);
         }
         parts.into_values().collect()
     }
 
     pub fn contains(&self, message_id: &Uuid) -> bool {
-        self.lock().contains_key(message_id)
+        lock(&self.held).contains_key(message_id)
     }
 
     /// Adds a message. If this worker still runs the handler of an earlier delivery, drops that handler, because its
     /// lease has ended.
     pub fn insert(&self, held: Held) {
-        if let Some(earlier) = self.lock().insert(held.key.message_id, held) {
+        if let Some(earlier) = lock(&self.held).insert(held.key.message_id, held) {
             self.lose(earlier);
         }
     }
 
     pub fn remove(&self, settled: &[Ended]) {
-        let mut held = self.lock();
+        let mut held = lock(&self.held);
         for (key, _) in settled {
             if held.get(&key.message_id).is_some_and(|held| held.key.lease == key.lease) {
                 held.remove(&key.message_id);
@@ -167,14 +164,14 @@ impl Leases {
     /// Removes a message that cannot be settled. It comes again when its lease has ended.
     pub fn abandon(&self, job: &Ended) {
         self.remove(std::slice::from_ref(job));
-        for held in self.lock().values_mut().filter(|held| held.key.lease == job.0.lease) {
+        for held in lock(&self.held).values_mut().filter(|held| held.key.lease == job.0.lease) {
             held.has_abandoned_sibling = true;
         }
     }
 
     /// Returns the leases whose messages are all in `ended`, and all completed without a result.
     pub fn completed(&self, ended: &[Ended]) -> Vec<Uuid> {
-        let all = self.lock();
+        let all = lock(&self.held);
         let mut open: HashMap<Uuid, usize> = HashMap::new();
         for held in all.values() {
             *open.entry(held.key.lease).or_default() += 1 + usize::from(held.has_abandoned_sibling);
@@ -193,7 +190,7 @@ impl Leases {
     pub fn settlement_for(&self, error: JoinError) -> Option<Ended> {
         let task = error.id();
         let panic = error.try_into_panic().ok().map(Panic::new);
-        let all = self.lock();
+        let all = lock(&self.held);
         let held = all.values().find(|held| held.task.id() == task)?;
         let settlement = match panic.filter(|_| !held.key.progress.is_lost()) {
             // The panic came from outside of the handler and the hooks, so the type of the job may be unknown.
@@ -208,7 +205,7 @@ impl Leases {
 
     /// Returns the settlements that give all messages back.
     pub fn give_back(&self) -> Vec<Ended> {
-        self.lock().values().map(|held| (held.key.clone(), Settlement::GIVEN_BACK)).collect()
+        lock(&self.held).values().map(|held| (held.key.clone(), Settlement::GIVEN_BACK)).collect()
     }
 
     /// Renews the leases, three times in each of their periods.
@@ -294,7 +291,7 @@ impl Leases {
             !is_kept
         };
         let now = Instant::now();
-        for (_, held) in self.lock().extract_if(has_left) {
+        for (_, held) in lock(&self.held).extract_if(has_left) {
             self.lose(Held { cancelled: held.ends.filter(|ends| *ends > now).and(Some(now)), ..held });
         }
     }
@@ -305,7 +302,7 @@ impl Leases {
             let now = Instant::now();
             // A message that is taken meanwhile ends later than this, unless its pop was very slow.
             let mut next = now + lease / 3;
-            for held in self.lock().values_mut().filter(|held| !held.key.progress.is_completed()) {
+            for held in lock(&self.held).values_mut().filter(|held| !held.key.progress.is_completed()) {
                 if held.ends.take_if(|ends| *ends <= now).is_some() {
                     held.drop_handler();
                 }

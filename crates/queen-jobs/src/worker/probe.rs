@@ -2,14 +2,15 @@
 
 use super::Worker;
 use super::leases::{CountLost, Leases};
+use crate::common::lock;
 use crate::errors::Error;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 use tracing::{error, warn};
@@ -49,25 +50,21 @@ impl Probe {
 
     /// Creates the file at the first call. Call it before the jobs of the pop start, which may block the runtime.
     pub fn note_successful_pop(&self, queue: &str) {
-        self.forbidden().remove(queue);
+        lock(&self.forbidden).remove(queue);
         if !self.is_ready.swap(true, Relaxed) {
             self.touch_file();
         }
     }
 
     pub fn note_missing_grant(&self, queue: &str) {
-        self.forbidden().insert(queue.to_owned());
+        lock(&self.forbidden).insert(queue.to_owned());
         if let Some(HealthFile(path)) = &self.file {
             _ = fs::remove_file(path);
         }
     }
 
     pub fn lacks_grant(&self) -> bool {
-        !self.forbidden().is_empty()
-    }
-
-    fn forbidden(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.forbidden.lock().unwrap_or_else(PoisonError::into_inner)
+        !lock(&self.forbidden).is_empty()
     }
 
     fn touch_file(&self) {

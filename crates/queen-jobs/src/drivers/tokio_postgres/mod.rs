@@ -5,13 +5,14 @@ mod once;
 use crate::backend::Database;
 use crate::backend::driver::{self, Connection, OUTSIDE_TRANSACTION};
 use crate::backend::statement::Statement;
+use crate::common::lock;
 use crate::errors::{BoxError, Error};
 use crate::worker::connection::{self, CONNECT_TIMEOUT};
 use crate::worker::setup::is_without_primary;
 use deadpool_postgres::{ClientWrapper, Connect, Manager, ManagerConfig, Object, Pool, PoolError};
 use futures_util::future::{BoxFuture, join3};
 use queen_connect::{Connector, Environment, InvalidSettings, Settings};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::task::JoinHandle;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Config, SimpleQueryMessage, Transaction};
@@ -59,14 +60,14 @@ static CONNECTORS: Mutex<Vec<(usize, Weak<Connector>)>> = Mutex::new(Vec::new())
 
 impl PoolConnector {
     fn remember(pool: &Pool, connector: &Arc<Connector>) {
-        let mut connectors = CONNECTORS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connectors = lock(&CONNECTORS);
         connectors.retain(|(_, connector)| connector.strong_count() > 0);
         connectors.push((std::ptr::from_ref(pool.manager()).addr(), Arc::downgrade(connector)));
     }
 
     fn of(pool: &Pool) -> Option<Self> {
         let manager = std::ptr::from_ref(pool.manager()).addr();
-        let connectors = CONNECTORS.lock().unwrap_or_else(PoisonError::into_inner);
+        let connectors = lock(&CONNECTORS);
         connectors.iter().rfind(|(owner, _)| *owner == manager)?.1.upgrade().map(Self)
     }
 }

@@ -14,6 +14,7 @@ use crate::backend::delivery::{Delivered, MessageKey};
 use crate::backend::settlement::{MAX_PAUSE, Settlement};
 use crate::backend::statement::{DEFAULT_PARTITION, Push};
 use crate::common::cron::{Schedule, run_id};
+use crate::common::lock;
 use crate::errors::Error;
 use crate::job::Priority;
 use crate::values::envelope::{Envelope, Origin};
@@ -24,7 +25,7 @@ use jiff::Timestamp;
 use rate::Window;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -384,7 +385,7 @@ impl MemoryBackend {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.queues)
     }
 
     /// Returns the time in milliseconds since 1970. It stands still if tokio's clock is paused.
