@@ -82,9 +82,9 @@ export class Schedule {
     readonly job: AnyJob,
     readonly name: string,
     readonly expression: string,
-    readonly body: string,
-    readonly partition: string,
-    readonly headers: string | undefined,
+    /** @hidden */ readonly body: string,
+    /** @hidden */ readonly partition: string,
+    /** @hidden */ readonly headers: string | undefined,
   ) {}
 }
 
@@ -94,10 +94,10 @@ type ManyOptions = Omit<EnqueueOptions, "unique" | "uniquePerJob" | "uniqueUntil
 export class Job<Input, Output = Input, Result = unknown> {
   readonly queue: string;
   readonly name: string;
-  readonly retry: Retry;
-  readonly timeoutSeconds: number | undefined;
+  /** @hidden */ readonly retry: Retry;
+  /** @hidden */ readonly timeoutSeconds: number | undefined;
   readonly priority: Priority;
-  readonly rate: { limit: number; seconds: number } | undefined;
+  /** @hidden */ readonly rate: { limit: number; seconds: number } | undefined;
   readonly schema: Schema<Input, Output> | undefined;
   readonly keepResult: boolean;
   readonly handler?: Handler<Output> | undefined;
