@@ -74,7 +74,7 @@ test("a dead letter shows the retries of its job, with the inherited longest pau
     const task = job({ queue: newQueue(), name: "task", retry: { attempts: 1, ...retry } }, failing({}));
     await task.enqueue(pool, {});
     await withWorker({ jobs: [task] }, () => settled(task.queue));
-    const [shown] = await column("SELECT retry_policy FROM queen.dead_letters WHERE queue = $1", task.queue);
+    const [shown] = await column("SELECT retry_policy FROM queen.dlq($1)", task.queue);
     assert.deepEqual(shown, { ...Object(shown), ...usual, ...expected });
   }
 });
