@@ -96,6 +96,43 @@ describe("once", { concurrency: 4 }, () => {
       for (const id of ids) assert.equal((await task.result(pool, id)).value.runs, 2);
     });
 
+    test(`${driver}: a handler that another one calls gets a savepoint of its transaction`, async (t) => {
+      const { source } = await open(t);
+      const inner = once(source, async (n: number, tx, context): Promise<number> => {
+        context.signal.throwIfAborted();
+        await book(tx, context.queue, n);
+        if (n % 10 === 0) await inner(n + 1, context);
+        if (n === 20) await send(tx, "SELECT 1 / 0");
+        return n;
+      });
+      const outer = once(source, async (_: object, tx, context) => {
+        assert.equal(await inner(10, context), 10);
+        await assert.rejects(inner(20, context));
+        await book(tx, context.queue, 1);
+        if (context.attempt === 1) throw new Error("undo all");
+      });
+      const task = job(options(), outer);
+      await assert.rejects(runJob(task, {}), /undo all/);
+      await task.enqueue(pool, {});
+      const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
+      assert.deepEqual(await booked(task.queue), [1, 10, 11], log);
+    });
+
+    test(`${driver}: an inner handler must be awaited, run alone, and have the same source`, mainOrLong(driver), async (t) => {
+      const { source } = await open(t);
+      const inner = once(source, (n: number, tx, { queue }) => book(tx, queue, n));
+      const outer = once(source, async (slip: string, _, context) => {
+        if (slip === "no await") void inner(1, context);
+        if (slip === "concurrent") await Promise.all([inner(2, context), inner(3, context)]);
+        if (slip === "other source") await once(pool, () => {})(undefined, context);
+      });
+      const task = job(options(1), outer);
+      await task.enqueueMany(pool, ["no await", "concurrent", "other source"]);
+      const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
+      for (const error of [/Put `await`/, /cannot run concurrently/, /only one handler/]) assert.match(log, error);
+      assert.deepEqual([await booked(task.queue), (await deadCodes(task.queue)).length], [[], 3]);
+    });
+
     test(`${driver}: an early commit is a dead letter, whether the handler returns or throws`, mainOrLong(driver), async (t) => {
       const { source } = await open(t);
       const handler = once(source, async (n: number, tx, { queue }) => {

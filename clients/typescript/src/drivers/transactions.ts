@@ -47,20 +47,19 @@ export function transactionsOf(source: TransactionSource): Transactions {
   );
 }
 
-/** Returns savepoints of a test's transaction. */
-export function savepointsOf(transaction: Database): Transactions {
-  const query = queryOf(transaction);
+/** Returns savepoints of the transaction of a test, or of another handler. */
+export function savepointsOf(transaction: unknown, query = queryOf(transaction as Database)): Transactions {
   const own = askDrivers((driver) => driver.savepointsOf?.(Object(transaction)));
   if (own) return managedBy(own);
   return managedBy(async (run) => {
     await query("SAVEPOINT queen_once", []);
     try {
-      await run(transaction);
+      await run(transaction, query);
+      await query("RELEASE queen_once", []);
     } catch (error) {
       await query("ROLLBACK TO queen_once", []);
-      throw error;
-    } finally {
       await query("RELEASE queen_once", []);
+      throw error;
     }
   });
 }

@@ -3,7 +3,7 @@
 import { isThenable } from "../common/input.js";
 import { askDrivers } from "../drivers/database.js";
 
-const FORGOTTEN_AWAIT =
+export const FORGOTTEN_AWAIT =
   "the handler has returned while a statement on `tx` was still running, so its work is rolled back. Put `await` " +
   "before each call that uses `tx`, and write `for … of` instead of `forEach(async …)`";
 
@@ -12,7 +12,7 @@ const FORGOTTEN_AWAIT =
 const nextTick: (next: () => void) => unknown = globalThis.process?.nextTick ?? ((next: () => void) => setTimeout(next));
 
 /** An ORM passes a statement through several promises before it sends it. */
-const afterReadyPromises = () => new Promise<void>((resolve) => nextTick(resolve));
+export const afterReadyPromises = () => new Promise<void>((resolve) => nextTick(resolve));
 
 /** Keeps the running calls of a method in `pending`, until the returned function is called. */
 function watchCalls(owner: object, method: string, pending: Set<unknown>): () => void {

@@ -197,7 +197,7 @@ export class OnceRun {
     const abort = () => session.abort();
     signal.addEventListener("abort", abort);
     try {
-      this.#value = await handle(this.#isNew.length > 1 ? this.#newEventsOf(payload) : payload, session.tx);
+      this.#value = await handle(this.#isNew.length > 1 ? this.#newEventsOf(payload) : payload, session.tx, session.query);
     } finally {
       signal.removeEventListener("abort", abort);
     }
