@@ -1,5 +1,6 @@
 //! Workers and subscribers take from `queen.use_defaults` what their program has not chosen.
 
+use crate::log;
 use crate::support::{DRIVERS, Database};
 use queen_jobs::{Context, Job, JobError, Retry, Subscriber, Worker, declare, enqueue, publish, testing::run_all};
 use serde::{Deserialize, Serialize};
@@ -105,5 +106,22 @@ async fn the_time_limit_of_the_database_applies_unless_the_worker_has_its_own() 
     for (worker, attempt) in [(Worker::new(), 2), (Worker::new().timeout(Duration::MAX), 1)] {
         enqueue(&db.pool, &Plain {}).await.unwrap();
         assert_eq!(attempts(worker.handle(slow_at_first), db.pool.clone()).await, [attempt]);
+    }
+}
+
+#[tokio::test]
+async fn omitted_members_of_a_retry_inherit_from_the_defaults_0_6_on() {
+    let db = Database::new().await;
+    publish(&db.pool, "shop", &json!({}), "7").await.unwrap();
+    for (version, expected, warnings) in [("0.5", 5, 1), ("0.6", 13, 0)] {
+        log::start();
+        db.session.run(&format!("SELECT queen.use_defaults('{version}')")).await;
+        enqueue(&db.pool, &Own {}).await.unwrap();
+        assert_eq!(attempts(Worker::new().handle(fail::<Own>), db.pool.clone()).await, [expected]);
+
+        let retry = Retry::default().first_pause(Duration::from_secs(600));
+        let subscriber = Subscriber::new("shop", version).on("*", fail::<Value>).retry(retry);
+        assert_eq!(attempts(subscriber.worker(), db.pool.clone()).await, [expected]);
+        assert_eq!(log::lines_with("is cut to the longest pause").len(), warnings);
     }
 }

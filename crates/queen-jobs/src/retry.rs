@@ -1,19 +1,39 @@
 //! How often a job is tried, and the pauses between its attempts.
 
+use std::fmt;
 use std::time::Duration;
 
 /// How often a failing job is tried, and the pauses between the attempts. The queue's options `retryLimit`, `retryDelay`
 /// and the like do not apply to jobs.
-#[derive(Clone, Copy, Debug)]
+///
+/// With `queen.use_defaults('0.6')`, a worker takes what you omit from its database: the longest pause of an exponential
+/// backoff (an hour), and the attempts of [`Retry::default`] (13). Otherwise these are 300 seconds and 5 attempts.
+#[derive(Clone, Copy)]
 pub struct Retry {
     max_attempts: u32,
     first_pause: Duration,
     max_pause: Duration,
     factor: f64,
     jitter: f64,
+    are_attempts_chosen: bool,
     is_max_pause_chosen: bool,
     /// Whether the program has made this rule, so that the database's default does not replace it.
     is_chosen: bool,
+}
+
+// Programs may compare this text, so it gains no fields.
+impl fmt::Debug for Retry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Retry")
+            .field("max_attempts", &self.max_attempts)
+            .field("first_pause", &self.first_pause)
+            .field("max_pause", &self.max_pause)
+            .field("factor", &self.factor)
+            .field("jitter", &self.jitter)
+            .field("is_max_pause_chosen", &self.is_max_pause_chosen)
+            .field("is_chosen", &self.is_chosen)
+            .finish()
+    }
 }
 
 /// Rules are equal if they give the same attempts and pauses.
@@ -25,14 +45,14 @@ impl PartialEq for Retry {
 }
 
 impl Default for Retry {
-    /// Returns `Retry::exponential(5)`.
+    /// Returns `Retry::exponential(5)`, whose attempts the defaults 0.6 replace.
     fn default() -> Self {
-        Self::exponential(5)
+        Self { are_attempts_chosen: false, ..Self::exponential(5) }
     }
 }
 
 impl Retry {
-    /// Tries a job at most `max_attempts` times, with pauses of 1, 2, 4, 8 seconds and so on, at most 300 seconds. Each
+    /// Tries a job at most `max_attempts` times, with pauses of 1, 2, 4, 8 seconds and so on, up to the longest. Each
     /// pause varies randomly by up to 20 %, so that jobs that failed together are not retried together.
     pub const fn exponential(max_attempts: u32) -> Self {
         Self {
@@ -41,6 +61,7 @@ impl Retry {
             max_pause: Duration::from_secs(300),
             factor: 2.0,
             jitter: 0.2,
+            are_attempts_chosen: true,
             is_max_pause_chosen: false,
             is_chosen: true,
         }
@@ -48,15 +69,7 @@ impl Retry {
 
     /// Tries a job at most `max_attempts` times, always with the same pause.
     pub const fn fixed(max_attempts: u32, pause: Duration) -> Self {
-        Self {
-            max_attempts,
-            first_pause: pause,
-            max_pause: pause,
-            factor: 1.0,
-            jitter: 0.0,
-            is_max_pause_chosen: false,
-            is_chosen: true,
-        }
+        Self { first_pause: pause, max_pause: pause, factor: 1.0, jitter: 0.0, ..Self::exponential(max_attempts) }
     }
 
     /// Tries a job only once.
@@ -64,7 +77,7 @@ impl Retry {
         Self::fixed(1, Duration::ZERO)
     }
 
-    /// Sets the pause after the first attempt. For more than 300 seconds, also set [`Self::max_pause`].
+    /// Sets the pause after the first attempt. It is cut to the longest pause, which [`Self::max_pause`] raises.
     pub const fn first_pause(self, pause: Duration) -> Self {
         Self { first_pause: pause, is_chosen: true, ..self }
     }
@@ -91,6 +104,19 @@ impl Retry {
 
     pub(crate) fn is_chosen(&self) -> bool {
         self.is_chosen
+    }
+
+    fn is_fixed(&self) -> bool {
+        self.factor == 1.0
+    }
+
+    /// Fills in what the program has omitted. A fixed pause is also the longest one.
+    pub(crate) fn inherit(self, attempts: u32, max_pause: Duration) -> Self {
+        Self {
+            max_attempts: if self.are_attempts_chosen { self.max_attempts } else { attempts },
+            max_pause: if self.is_max_pause_chosen || self.is_fixed() { self.max_pause } else { max_pause },
+            ..self
+        }
     }
 
     /// Returns the longest pause if the user has not chosen it, and it cuts the first one.

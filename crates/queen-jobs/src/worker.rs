@@ -453,6 +453,10 @@ impl Worker {
         let (jobs, queues) = (self.job_types().join(", "), self.all_queues().join(", "));
         let Self { group, concurrency, .. } = self;
         tracing::info!("the worker runs {jobs} from the queues {queues}, in the group {group}, {concurrency} at once");
+    }
+
+    /// Call it when the defaults are taken, which can raise the longest pause.
+    fn warn_of_cut_pauses(&self) {
         for (name, job_type) in &self.handlers {
             if let Some(longest) = job_type.retry.cut_of_first_pause() {
                 tracing::warn!(

@@ -13,6 +13,7 @@ pub(crate) const ORIGINAL_GRACE: Duration = Duration::from_secs(30);
 pub(crate) struct Defaults {
     attempts: Option<u32>,
     max_pause: Option<u64>,
+    retries_inherit: bool,
     pub timeout: Option<u64>,
     pub grace: Option<u64>,
     pub undone_completion_fails: bool,
@@ -49,16 +50,38 @@ impl Defaults {
     fn original(reason: &str) -> Self {
         Self { description: Some(format!("the original defaults, because {reason}")), ..Self::default() }
     }
-}
 
-impl Defaults {
     /// Returns the retries of a job type that has these.
     pub fn retry_for(&self, own: Retry) -> Retry {
         match self.attempts.zip(self.max_pause) {
-            Some((attempts, pause)) if !own.is_chosen() => {
-                Retry::exponential(attempts).max_pause(Duration::from_secs(pause))
+            Some((attempts, pause)) if self.retries_inherit || !own.is_chosen() => {
+                own.inherit(attempts, Duration::from_secs(pause))
             }
             _ => own,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_omitted_members_of_a_retry_inherit() {
+        let seconds = Duration::from_secs;
+        let rule = |attempts, longest| Retry::exponential(attempts).max_pause(seconds(longest));
+        let old = || Defaults { attempts: Some(13), max_pause: Some(3600), ..Defaults::default() };
+        let new = Defaults { retries_inherit: true, ..old() };
+        for (own, inherited) in [
+            (Retry::default(), rule(13, 3600)),
+            (Retry::default().max_pause(seconds(600)), rule(13, 600)),
+            (Retry::exponential(20).jitter(0.0), rule(20, 3600).jitter(0.0)),
+            (rule(5, 300), rule(5, 300)),
+            (Retry::fixed(5, seconds(7200)), Retry::fixed(5, seconds(7200))),
+            (Retry::never(), Retry::never()),
+        ] {
+            assert_eq!(new.retry_for(own), inherited);
+            assert_eq!(old().retry_for(own), own);
         }
     }
 }

@@ -35,6 +35,7 @@ async fn serve(
         info!("the worker uses {description}");
     }
     worker.take_defaults(&setup.defaults);
+    worker.warn_of_cut_pauses();
     #[cfg(feature = "opentelemetry")]
     if setup.defaults.link_delayed_jobs {
         crate::opentelemetry::defaults_link_delayed_jobs();
