@@ -70,7 +70,7 @@ def offered() -> dict[str, dict[str, set[str]]]:
             "Python's `Worker`": parameters(Worker),
             "Python's command": flags,
             "Django": set(django["Workers"]),
-            "TypeScript": members("settings.ts", "WorkerOptions"),
+            "TypeScript": members("worker/settings.ts", "WorkerOptions"),
         },
         "Job types": {
             "Rust": found(r"^    (?:const|fn) (\w+)", "crates/queen-jobs/src/job.rs", "pub trait Job"),
@@ -79,16 +79,16 @@ def offered() -> dict[str, dict[str, set[str]]]:
             "TypeScript": found(r'"(\w+)"[],]', "clients/typescript/src/job.ts", '["queue", "name"', "\n"),
         },
         "Enqueue": {
-            "Rust": builders("enqueue.rs", "impl Options {"),
+            "Rust": builders("producer/enqueue.rs", "impl Options {"),
             "Python": set(Options.__optional_keys__),
             "Django": set(django["Enqueue"]),
-            "TypeScript": members("enqueue.ts", "EnqueueOptions"),
+            "TypeScript": members("producer/enqueue.ts", "EnqueueOptions"),
         },
         "Subscribers": {
-            "Rust": builders("worker/subscriber.rs", "impl Subscriber {") - {"worker"},
+            "Rust": builders("subscriber.rs", "impl Subscriber {") - {"worker"},
             "Python": (parameters(Subscriber) | parameters(Subscriber.on)) - {"self", "options"},
-            "TypeScript": members("subscriber.ts", "SubscriberOptions")
-            | members("subscriber.ts", "HandlerOptions<Event>"),
+            "TypeScript": members("events/subscriber.ts", "SubscriberOptions")
+            | members("events/subscriber.ts", "HandlerOptions<Event>"),
         },
         "Hooks": {
             "Rust": found(r"^pub fn (\w+)", "crates/queen-jobs/src/hooks.rs"),
@@ -128,9 +128,9 @@ def test_the_tables_have_exactly_the_options_of_each_entry_point() -> None:
 @pytest.mark.parametrize(
     ("language", "files", "definition"),
     [
-        ("Rust", "crates/queen-jobs/src/*.rs", r"^ *(?:pub )?(?:async )?fn (\w+)"),
+        ("Rust", "crates/queen-jobs/src/**/*.rs", r"^ *(?:pub )?(?:async )?fn (\w+)"),
         ("Python", "clients/python/src/queen_jobs/*.py", r"^ *def (\w+)"),
-        ("TypeScript", "clients/typescript/src/*.ts", r"^(?:export async function|  async|  readonly) (\w+)"),
+        ("TypeScript", "clients/typescript/src/**/*.ts", r"^(?:export async function|  async|  readonly) (\w+)"),
     ],
 )
 def test_each_library_defines_its_names_for_results_and_flows(language: str, files: str, definition: str) -> None:
@@ -141,9 +141,9 @@ def test_each_library_defines_its_names_for_results_and_flows(language: str, fil
 @pytest.mark.parametrize(
     ("language", "files", "definition"),
     [
-        ("Rust", "crates/queen-jobs/src/*.rs", r"^ *(?:pub )?(?:async )?fn (\w+)"),
+        ("Rust", "crates/queen-jobs/src/**/*.rs", r"^ *(?:pub )?(?:async )?fn (\w+)"),
         ("Python", "clients/python/src/queen_jobs/*.py", r"^ *(?:def |(?=\w+: .* = field\())(\w+)"),
-        ("TypeScript", "clients/typescript/src/*.ts", r"^(?:export (?:async )?function|  async|  readonly) (\w+)"),
+        ("TypeScript", "clients/typescript/src/**/*.ts", r"^(?:export (?:async )?function|  async|  readonly) (\w+)"),
     ],
 )
 def test_each_library_defines_its_names_for_exactly_once(language: str, files: str, definition: str) -> None:
