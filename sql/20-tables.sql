@@ -407,7 +407,9 @@ CREATE TABLE queen.worker_report (
     queues         text NOT NULL,          -- separated by line feeds
     leases         text NOT NULL,          -- their ids, separated by commas
     stuck          integer NOT NULL DEFAULT 0,
-    job_types      bytea NOT NULL DEFAULT ''  -- four bytes of a hash for each name
+    job_types      bytea NOT NULL DEFAULT '', -- four bytes of a hash for each name
+    stall_reason   text,
+    stuck_since    timestamptz             -- from this report on, each had a stuck slot or a stall
 ) USING heap;
 CREATE INDEX worker_report_name_idx ON queen.worker_report (tenant, name, consumer_group);
 ALTER TABLE queen.worker_report SET (vacuum_truncate = off, toast.vacuum_truncate = off);

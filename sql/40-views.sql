@@ -870,7 +870,9 @@ SELECT DISTINCT ON (w.name, w.consumer_group)
        w.seen_at AS last_seen_at,
        CASE WHEN w.is_stopped THEN 'stopped'
             WHEN w.seen_at > clock_timestamp() - interval '30 seconds' THEN 'alive' ELSE 'silent' END AS state,
-       w.stuck
+       w.stuck,
+       w.stall_reason,
+       w.stuck_since
   FROM queen.worker_report w
  WHERE w.tenant = (SELECT queen.current_tenant()) AND w.seen_at > (SELECT clock_timestamp() - interval '1 hour')
  ORDER BY w.name, w.consumer_group, w.seen_at DESC;
@@ -884,7 +886,9 @@ COMMENT ON COLUMN queen.workers.running IS 'Number of its leases at its last rep
 COMMENT ON COLUMN queen.workers.started_at IS 'Since when it has reported without a stop or a silence.';
 COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';
 COMMENT ON COLUMN queen.workers.state IS 'alive; silent, if it has not reported for 30 seconds; or stopped, if it has said so.';
-COMMENT ON COLUMN queen.workers.stuck IS 'How many of its places are held by functions that go on after their time limit, their cancellation or the loss of their lease. If these are all, status does not count the worker.';
+COMMENT ON COLUMN queen.workers.stuck IS 'How many of its worker slots are held by functions that go on after their time limit, their cancellation or the loss of their lease. If these are all, status does not count the worker.';
+COMMENT ON COLUMN queen.workers.stall_reason IS 'Why it makes no progress, and what helps, in its own words. NULL if it has reported no stall.';
+COMMENT ON COLUMN queen.workers.stuck_since IS 'Since when each of its reports has had a stuck worker slot or a stall, or NULL.';
 GRANT SELECT ON queen.workers TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS

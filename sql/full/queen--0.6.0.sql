@@ -325,7 +325,7 @@ COMMENT ON COLUMN queen.dead_letter.error_code IS 'A stable code for the failure
 COMMENT ON COLUMN queen.dead_letter.fingerprint IS 'Hash of the code and the error text without numbers, ids and quoted text. Equal failures have equal fingerprints.';
 COMMENT ON COLUMN queen.dead_letter.payload_hash IS 'SHA-256 of the payload as pushed. If the payload is redacted or encrypted, HMAC-SHA-256 with a key derived from the first encryption key; NULL without a key.';
 COMMENT ON COLUMN queen.dead_letter.attempts IS 'How often the message was delivered to the consumer group.';
-COMMENT ON COLUMN queen.dead_letter.retry_policy IS 'The queue''s options about retries at the time of the failure.';
+COMMENT ON COLUMN queen.dead_letter.retry_policy IS 'The retries of the job, if its worker has reported them, and otherwise the queue''s options at the time of the failure. Pauses are milliseconds, at most 2147483647.';
 COMMENT ON COLUMN queen.dead_letter.traceparent IS 'The header traceparent (W3C Trace Context), or NULL.';
 COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
 COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or discarded.';
@@ -731,7 +731,7 @@ CREATE TABLE queen.segment (
     frames     integer NOT NULL,
     created_at timestamptz NOT NULL,
     data       bytea NOT NULL,             -- format: crates/queen-core/src/segment/mod.rs
-    open_from  bigint,                     -- offsets from here to base may be missing: src/tables/overlap.rs
+    open_from  bigint,                     -- offsets from here to base may be missing: src/tables/storage/overlap.rs
     CONSTRAINT segment_pkey PRIMARY KEY (pid, base)
 ) USING heap;
 ALTER TABLE queen.segment ALTER COLUMN data SET STORAGE EXTERNAL;
@@ -1092,7 +1092,9 @@ CREATE TABLE queen.worker_report (
     queues         text NOT NULL,          -- separated by line feeds
     leases         text NOT NULL,          -- their ids, separated by commas
     stuck          integer NOT NULL DEFAULT 0,
-    job_types      bytea NOT NULL DEFAULT ''  -- four bytes of a hash for each name
+    job_types      bytea NOT NULL DEFAULT '', -- four bytes of a hash for each name
+    stall_reason   text,
+    stuck_since    timestamptz             -- from this report on, each had a stuck slot or a stall
 ) USING heap;
 CREATE INDEX worker_report_name_idx ON queen.worker_report (tenant, name, consumer_group);
 ALTER TABLE queen.worker_report SET (vacuum_truncate = off, toast.vacuum_truncate = off);
@@ -1308,7 +1310,7 @@ CREATE INDEX dlq_event_original_idx ON queen.dlq_event ((detail ->> 'originalMes
     WHERE detail ? 'messageId';
 
 -- The audit entries of migrations that ran before the first queue. A dump with the same numbers may still be loaded, so they
--- wait here, where no key can collide. dlq_events shows them, and src/tables/setup_event.rs moves them into dlq_event.
+-- wait here, where no key can collide. dlq_events shows them, and src/tables/dead_letters/setup_event.rs moves them into dlq_event.
 -- Bounded by: housekeeping empties it after the first queue
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.setup_event (
@@ -2641,6 +2643,8 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 --                    is a number of seconds. A failure may also have a class, such as permanent, and with it a code.
 --                    Its reason is then any text, of which one line of 1,500 bytes is kept. A completion may have jobResult,
 --                    any JSON, as in queen.ack_with_result; or jobResultError, a text that says why it has none.
+--                    A worker with its own retries names them for the dead letter in retryPolicy, an object with retryLimit,
+--                    retryBackoff, retryDelay, retryMaxDelay and retryJitter. It decides nothing, and any other form is ignored.
 --   consumer_group   Name of the consumer group. NULL means the group that holds the first leaseId in the array or, if
 --                    no acknowledgment has a leaseId, __QUEUE_MODE__, the group of consumers that do not name a group.
 -- Result: One row for each acknowledgment, in order, as in queen.ack. A missing or malformed partition id raises no SQL
@@ -4476,6 +4480,9 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
 --   lastCompletedAt.
 -- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
+-- - worker_stuck: the worker `name` has reported why it makes no progress, or for 15 seconds that `count` of its worker slots are
+--   held by handlers whose attempts have ended; text has cause and remedy. queue is null if it reads several. While only
+--   some of its slots are stuck, this is info without the defaults 0.6.
 -- - blocking_transaction: a row of queen.blocking_transactions, critical after 5 minutes; also pid and statement.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
@@ -4526,7 +4533,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- Errors: None.
 -- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
 -- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready,
---         queen.failed_attempt, queen.discard_request, and those of the views schedules and flows (read).
+--         queen.failed_attempt, queen.discard_request, and those of the views schedules, flows and workers (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: all; queen_shards.all_shards()
@@ -4630,6 +4637,18 @@ BEGIN
         SELECT critical, NULL::numeric, 0, NULL::timestamptz, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
          UNION ALL
         SELECT critical, NULL, 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
+         UNION ALL
+        (SELECT CASE WHEN w.cannot_work OR string_to_array(queen.defaults() ->> 'version', '.')::int[] >= '{0, 6}' THEN warning ELSE info END,
+                w.stuck::bigint + w.running * w.cannot_work::int, 3, w.stuck_since, json_build_object(
+                    'kind', 'worker_stuck', 'name', w.name, 'queue', CASE WHEN cardinality(w.queues) = 1 THEN w.queues[1] END,
+                    'group', w.consumer_group, 'count', w.stuck, 'since', w.stuck_since,
+                    'text', coalesce('Worker ' || w.name || ' is stalled: ' || w.stall_reason,
+                                     format('In worker %s, %s handler(s) go on after their timeout, their cancellation or the loss of '
+                                            'their lease. Each holds a worker slot, and may hold back its ordered key. Restart the '
+                                            'worker, and give the calls of those handlers timeouts of their own.', w.name, w.stuck)))
+           FROM (SELECT v.*, (v.stall_reason IS NOT NULL OR v.stuck >= v.concurrency) IS TRUE AS cannot_work FROM queen.workers v) w
+          WHERE w.state = 'alive' AND (w.stall_reason IS NOT NULL OR w.last_seen_at >= w.stuck_since + interval '15 seconds')
+          ORDER BY w.cannot_work DESC, w.stuck DESC, w.name LIMIT 10)
          UNION ALL
         (SELECT info, 0, 6, c.since, json_build_object(
                     'kind', 'commits_queue_up', 'queue', c.queue, 'partition', c.partition, 'count', c.waits, 'since', c.since,
@@ -8548,7 +8567,7 @@ REVOKE ALL ON FUNCTION queen.declare_jobs(text, text, jsonb) FROM PUBLIC;
 -- Arguments:
 --   lease_id     The lease of the batch.
 --   message_ids  The ids that queen.begin_once has called new.
---   failure      An object with error, and optionally reason, class, code, job and traceback, as in queen.ack_batch.
+--   failure      An object with error, and optionally reason, class, code, job, traceback and retryPolicy, as in queen.ack_batch.
 -- Result: The number of dead letters; 0 if the lease has ended.
 -- Errors: QN008 (failure has no error); 22023 (an id is NULL).
 -- Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], '{"error": "committed early"}') FROM queen.pop('orders', 'billing');
@@ -8927,8 +8946,8 @@ REVOKE ALL ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) FROM P
 --   queues          The queues that it reads, at most 1000. They need not exist.
 --   details         An object with the optional keys library (a text), concurrency (an integer), leases (the ids of the
 --                   leases that it holds), stopped (true in its last call), jobTypes (up to 10,000 names, for
---                   queen.has_handler), stuck (as in the view) and subscriber (the settings of queen.declare_events).
---                   Other keys are ignored, and so are the last three if they have another form.
+--                   queen.has_handler), stuck and stallReason (as in the view), and subscriber (the settings of queen.declare_events).
+--                   Other keys are ignored, and so are the last four if they have another form.
 -- Errors: QN001 (invalid name); 22023 (too many queues, or a key of details has the wrong type).
 -- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
 -- Tables: queen.worker_report (written); for a subscriber, those of declare_events.
@@ -13650,7 +13669,9 @@ SELECT DISTINCT ON (w.name, w.consumer_group)
        w.seen_at AS last_seen_at,
        CASE WHEN w.is_stopped THEN 'stopped'
             WHEN w.seen_at > clock_timestamp() - interval '30 seconds' THEN 'alive' ELSE 'silent' END AS state,
-       w.stuck
+       w.stuck,
+       w.stall_reason,
+       w.stuck_since
   FROM queen.worker_report w
  WHERE w.tenant = (SELECT queen.current_tenant()) AND w.seen_at > (SELECT clock_timestamp() - interval '1 hour')
  ORDER BY w.name, w.consumer_group, w.seen_at DESC;
@@ -13664,7 +13685,9 @@ COMMENT ON COLUMN queen.workers.running IS 'Number of its leases at its last rep
 COMMENT ON COLUMN queen.workers.started_at IS 'Since when it has reported without a stop or a silence.';
 COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';
 COMMENT ON COLUMN queen.workers.state IS 'alive; silent, if it has not reported for 30 seconds; or stopped, if it has said so.';
-COMMENT ON COLUMN queen.workers.stuck IS 'How many of its places are held by functions that go on after their time limit, their cancellation or the loss of their lease. If these are all, status does not count the worker.';
+COMMENT ON COLUMN queen.workers.stuck IS 'How many of its worker slots are held by functions that go on after their time limit, their cancellation or the loss of their lease. If these are all, status does not count the worker.';
+COMMENT ON COLUMN queen.workers.stall_reason IS 'Why it makes no progress, and what helps, in its own words. NULL if it has reported no stall.';
+COMMENT ON COLUMN queen.workers.stuck_since IS 'Since when each of its reports has had a stuck worker slot or a stall, or NULL.';
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints,

@@ -14,3 +14,5 @@ IF NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = 'queen.queue_gran
         INSERT INTO queen.setup_event SELECT seq, at, tenant, actor, action, queue, consumer_group, detail, login FROM moved;
     END IF;
 END IF;
+
+ALTER TABLE queen.worker_report ADD stall_reason text, ADD stuck_since timestamptz;

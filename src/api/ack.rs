@@ -91,6 +91,7 @@ pub fn ack(call: &Call, args: AckArguments<'_>) -> Result<Datum> {
         delay,
         job: None,
         traceback: None,
+        own_retries: None,
         result: None,
         received_at: None,
     };
@@ -129,6 +130,7 @@ pub fn nack(call: &Call, args: NackArguments<'_>) -> Result<Datum> {
         delay,
         job,
         traceback,
+        own_retries: None,
         result: None,
         received_at: None,
     };
@@ -156,6 +158,7 @@ pub fn ack_with_result(call: &Call, args: ResultArguments<'_>) -> Result<Datum> 
         delay: None,
         job: None,
         traceback: None,
+        own_retries: None,
         received_at: None,
     };
     let answer = lease::settle_in_lease(&Tables::default(), settings::tenant()?, args.lease_id, ack)?;

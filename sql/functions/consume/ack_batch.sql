@@ -10,6 +10,8 @@
 --                    is a number of seconds. A failure may also have a class, such as permanent, and with it a code.
 --                    Its reason is then any text, of which one line of 1,500 bytes is kept. A completion may have jobResult,
 --                    any JSON, as in queen.ack_with_result; or jobResultError, a text that says why it has none.
+--                    A worker with its own retries names them for the dead letter in retryPolicy, an object with retryLimit,
+--                    retryBackoff, retryDelay, retryMaxDelay and retryJitter. It decides nothing, and any other form is ignored.
 --   consumer_group   Name of the consumer group. NULL means the group that holds the first leaseId in the array or, if
 --                    no acknowledgment has a leaseId, __QUEUE_MODE__, the group of consumers that do not name a group.
 -- Result: One row for each acknowledgment, in order, as in queen.ack. A missing or malformed partition id raises no SQL

@@ -39,6 +39,9 @@
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
 --   lastCompletedAt.
 -- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
+-- - worker_stuck: the worker `name` has reported why it makes no progress, or for 15 seconds that `count` of its worker slots are
+--   held by handlers whose attempts have ended; text has cause and remedy. queue is null if it reads several. While only
+--   some of its slots are stuck, this is info without the defaults 0.6.
 -- - blocking_transaction: a row of queen.blocking_transactions, critical after 5 minutes; also pid and statement.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
@@ -89,7 +92,7 @@
 -- Errors: None.
 -- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
 -- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready,
---         queen.failed_attempt, queen.discard_request, and those of the views schedules and flows (read).
+--         queen.failed_attempt, queen.discard_request, and those of the views schedules, flows and workers (read).
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: all; queen_shards.all_shards()
@@ -193,6 +196,18 @@ BEGIN
         SELECT critical, NULL::numeric, 0, NULL::timestamptz, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
          UNION ALL
         SELECT critical, NULL, 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
+         UNION ALL
+        (SELECT CASE WHEN w.cannot_work OR string_to_array(queen.defaults() ->> 'version', '.')::int[] >= '{0, 6}' THEN warning ELSE info END,
+                w.stuck::bigint + w.running * w.cannot_work::int, 3, w.stuck_since, json_build_object(
+                    'kind', 'worker_stuck', 'name', w.name, 'queue', CASE WHEN cardinality(w.queues) = 1 THEN w.queues[1] END,
+                    'group', w.consumer_group, 'count', w.stuck, 'since', w.stuck_since,
+                    'text', coalesce('Worker ' || w.name || ' is stalled: ' || w.stall_reason,
+                                     format('In worker %s, %s handler(s) go on after their timeout, their cancellation or the loss of '
+                                            'their lease. Each holds a worker slot, and may hold back its ordered key. Restart the '
+                                            'worker, and give the calls of those handlers timeouts of their own.', w.name, w.stuck)))
+           FROM (SELECT v.*, (v.stall_reason IS NOT NULL OR v.stuck >= v.concurrency) IS TRUE AS cannot_work FROM queen.workers v) w
+          WHERE w.state = 'alive' AND (w.stall_reason IS NOT NULL OR w.last_seen_at >= w.stuck_since + interval '15 seconds')
+          ORDER BY w.cannot_work DESC, w.stuck DESC, w.name LIMIT 10)
          UNION ALL
         (SELECT info, 0, 6, c.since, json_build_object(
                     'kind', 'commits_queue_up', 'queue', c.queue, 'partition', c.partition, 'count', c.waits, 'since', c.since,

@@ -6,7 +6,7 @@
 -- Arguments:
 --   lease_id     The lease of the batch.
 --   message_ids  The ids that queen.begin_once has called new.
---   failure      An object with error, and optionally reason, class, code, job and traceback, as in queen.ack_batch.
+--   failure      An object with error, and optionally reason, class, code, job, traceback and retryPolicy, as in queen.ack_batch.
 -- Result: The number of dead letters; 0 if the lease has ended.
 -- Errors: QN008 (failure has no error); 22023 (an id is NULL).
 -- Example: SELECT queen.fail_once(lease_id, ARRAY[message_id], '{"error": "committed early"}') FROM queen.pop('orders', 'billing');

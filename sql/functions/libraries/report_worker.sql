@@ -10,8 +10,8 @@
 --   queues          The queues that it reads, at most 1000. They need not exist.
 --   details         An object with the optional keys library (a text), concurrency (an integer), leases (the ids of the
 --                   leases that it holds), stopped (true in its last call), jobTypes (up to 10,000 names, for
---                   queen.has_handler), stuck (as in the view) and subscriber (the settings of queen.declare_events).
---                   Other keys are ignored, and so are the last three if they have another form.
+--                   queen.has_handler), stuck and stallReason (as in the view), and subscriber (the settings of queen.declare_events).
+--                   Other keys are ignored, and so are the last four if they have another form.
 -- Errors: QN001 (invalid name); 22023 (too many queues, or a key of details has the wrong type).
 -- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
 -- Tables: queen.worker_report (written); for a subscriber, those of declare_events.

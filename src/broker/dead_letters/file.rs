@@ -30,7 +30,7 @@ use queen_core::failure_text;
 use queen_core::headers::{self, Headers};
 use queen_core::jobs::job_queue;
 use queen_core::jobs::job_queue::Setup;
-use queen_core::options::{DeadLetterPayload, Interface, QueueOptions};
+use queen_core::options::{DeadLetterPayload, Interface, QueueOptions, WorkerRetries};
 use queen_core::replay::replay_headers;
 use queen_core::secrets::mask;
 use queen_core::secrets::redact::{AllowedPaths, redact};
@@ -57,6 +57,7 @@ pub struct Failure<'a> {
     pub code: Option<String>,
     pub job: Option<&'a str>,
     pub traceback: Option<&'a str>,
+    pub own_retries: Option<&'a WorkerRetries>,
     /// Number of earlier failures of the same message.
     pub retries: i32,
     pub attempts: i32,
@@ -181,7 +182,10 @@ pub fn file(
         code,
         payload_hash: evidence.keyed_hash(),
         attempts: failure.attempts,
-        retry_policy: group.options(queue).retry_policy(),
+        retry_policy: match failure.own_retries {
+            Some(retries) => retries.policy(&group.options(queue)),
+            None => group.options(queue).retry_policy(),
+        },
         traceparent: traceparent.map(|text| names::cut(&names::clean_error_text(&text), 256)),
         redaction: evidence.redaction.to_owned(),
         status: PENDING.to_owned(),

@@ -114,6 +114,7 @@ pub(super) fn ack_of(item: &AckItem) -> Ack<'_> {
         delay: item.delay,
         job: item.job.as_deref(),
         traceback: item.traceback.as_deref(),
+        own_retries: item.retries.as_ref(),
         result: item.result.as_ref(),
         received_at: None,
     }

@@ -16,6 +16,7 @@ use queen_core::failure::classify::{classify, read_report};
 use queen_core::failure_text;
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
+use queen_core::options::WorkerRetries;
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -32,6 +33,7 @@ pub struct Ack<'a> {
     pub delay: Option<i64>,
     pub job: Option<&'a str>,
     pub traceback: Option<&'a str>,
+    pub own_retries: Option<&'a WorkerRetries>,
     pub result: Option<&'a JobResult>,
     /// When the broker began to apply the request, if that can have several acknowledgments.
     pub received_at: Option<i64>,
@@ -131,6 +133,7 @@ pub fn file(
         code: said.code.clone(),
         job: ack.job,
         traceback: ack.traceback,
+        own_retries: ack.own_retries,
         retries: failed.failures,
         attempts: failed.attempts,
         first_failed_at: failed.failing_since.unwrap_or(now),

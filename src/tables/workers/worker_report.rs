@@ -45,14 +45,20 @@ pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &
         rows
     };
     let mut outdated = newest_first(&keys[..]);
-    let started_at = outdated.first().filter(|last| last.is_alive(now)).map_or(now, |last| last.started_at);
+    let last = outdated.first().filter(|last| last.is_alive(now));
+    let started_at = last.map_or(now, |last| last.started_at);
+    let stall = table.position_of("stall_reason", pgrx::pg_sys::TEXTOID);
+    let stall =
+        stall.filter(|&column| table.position_of("stuck_since", pgrx::pg_sys::TIMESTAMPTZOID) == Some(column + 1));
+    let stuck_since =
+        last.zip(stall).and_then(|(last, column)| table.read_at(last.tid, |row| row.opt_int8(column + 1)));
     if outdated.is_empty() {
         let mut others = newest_first(&keys[..1]);
         let kept = others.partition_point(|row| now - row.seen_at < KEPT_FOR).min(MAX_WORKERS - 1);
         outdated = others.split_off(kept);
     }
     outdated.iter().for_each(|row| _ = table.delete_unless_locked(row.tid));
-    table.insert_next_state(&[
+    let mut row = vec![
         Value::Uuid(tenant),
         Value::Time(started_at),
         Value::Time(now),
@@ -66,10 +72,15 @@ pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &
         Value::Text(&details.leases),
         Value::Int4(details.stuck),
         Value::Bytes(&details.job_types.0),
-    ]);
+    ];
+    if let Some(column) = stall.filter(|_| details.stuck > 0 || details.stall_reason.is_some()) {
+        row.resize(column, Value::Null);
+        row.extend([Value::opt_text(details.stall_reason.as_deref()), Value::Time(stuck_since.unwrap_or(now))]);
+    }
+    table.insert_next_state(&row);
 }
 
-/// A worker that is alive, and has a place that is not stuck.
+/// A worker that is alive, and has a slot that is not stuck.
 pub struct Able {
     pub name: String,
     group: String,

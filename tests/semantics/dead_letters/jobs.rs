@@ -59,3 +59,18 @@ async fn a_reopened_dead_letter_has_the_job_and_traceback_of_its_new_failure() {
     db.run(&format!("SELECT queen.nack('{lease}', 'a', 'boom', 'dlq', job => 'new', traceback => 'token=abc')")).await;
     assert_eq!(db.rows("SELECT job, traceback, status FROM queen.dlq()").await, "new|token=[REDACTED]|pending");
 }
+
+#[queen_tests::on_both_engines]
+async fn a_dead_letter_shows_the_retries_of_its_worker() {
+    let db = Db::new().await;
+    let own =
+        json!({"retryLimit": 0, "retryBackoff": "fixed", "retryDelay": 9.6, "retryMaxDelay": 1e15, "retryJitter": 20});
+    for (id, policy) in [("a", own), ("b", json!(null)), ("c", json!("mine")), ("d", json!({"retryLimit": 9}))] {
+        fail(&db, id, json!({"retryPolicy": policy})).await;
+    }
+    let shown = r#"SELECT p.* FROM queen.dlq('q'), jsonb_to_record(retry_policy)
+                   p("retryLimit" int, "retryBackoff" text, "retryDelay" int, "retryMaxDelay" int, "retryJitter" float)"#;
+    assert_eq!(db.rows(&format!("{shown} WHERE transaction_id = 'a'")).await, "0|fixed|10|2147483647|1");
+    let others = "SELECT DISTINCT retry_policy ->> 'retryLimit' FROM queen.dlq('q') WHERE transaction_id <> 'a'";
+    assert_eq!(db.rows(others).await, "3");
+}

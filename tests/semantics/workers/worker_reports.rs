@@ -81,3 +81,37 @@ async fn a_bad_report_is_told_what_is_wrong() {
         assert!(found == code && message.contains(text), "{arguments}: {found} {message}");
     }
 }
+
+const STUCK: &str = "SELECT severity, details ->> 'name', count FROM queen.problems() WHERE kind = 'worker_stuck'";
+
+#[tokio::test]
+async fn a_worker_is_a_problem_while_its_slots_stay_stuck() {
+    let db = Db::new().await;
+    let one_of_two = r#"{"concurrency": 2, "stuck": 1}"#;
+    report(&db, "healthy", r#"{"concurrency": 1, "leases": ["0190aaaa-0000-7000-8000-00000000000f"]}"#).await;
+    report(&db, "a", one_of_two).await;
+    assert_eq!(db.rows(STUCK).await, "", "a cancelled handler may need a moment");
+    db.run("UPDATE queen.worker_report SET stuck_since = stuck_since - interval '20 s'").await;
+    report(&db, "a", r#"{"concurrency": 2, "stuck": 2}"#).await;
+    assert_eq!(db.rows(STUCK).await, "warning|a|2");
+    report(&db, "a", one_of_two).await;
+    for (defaults, severity) in [("NULL", "info"), ("'0.5'", "info"), ("'0.6'", "warning")] {
+        db.run(&format!("SELECT queen.use_defaults({defaults})")).await;
+        assert_eq!(db.rows(STUCK).await, format!("{severity}|a|1"));
+    }
+    report(&db, "a", "{}").await;
+    report(&db, "a", one_of_two).await;
+    assert_eq!(db.rows(STUCK).await, "");
+}
+
+#[tokio::test]
+async fn a_stall_is_a_problem_at_once_and_only_while_its_worker_lives() {
+    let db = Db::new().await;
+    report(&db, "other form", r#"{"stallReason": {"a": 1}}"#).await;
+    report(&db, "a", r#"{"stallReason": "no login with password=hunter2"}"#).await;
+    assert_eq!(db.rows(STUCK).await, "warning|a|0");
+    let text = db.rows("SELECT description FROM queen.problems() WHERE kind = 'worker_stuck'").await;
+    assert_eq!(text, "Worker a is stalled: no login with password=[REDACTED]");
+    age(&db, "30 s").await;
+    assert_eq!(db.rows(STUCK).await, "");
+}

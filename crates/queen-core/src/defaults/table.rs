@@ -157,4 +157,12 @@ pub(super) const V0_5: &[Setting] = &[
         "in a stream of events, a subscriber pops every 10 ms, which takes fewer statements and adds up to 10 ms of latency; a lone event does not wait"),
 ];
 
-pub(super) const V0_6: &[Setting] = &[];
+#[rustfmt::skip]
+pub(super) const V0_6: &[Setting] = &[
+    setting(Database, "the problem worker_stuck, while the worker has other slots, is", "a warning", "info",
+        "a check that ignores info notices a handler that goes on after its attempt has ended"),
+    setting(Worker, "retriesInherit", "true", "false",
+        "a job's own retries take the attempts and the longest pause that they omit from these defaults"),
+    setting(Worker, "timeoutsHoldKeys", "true", "false",
+        "in TypeScript, an ordered key waits for a handler that goes on after its timeout, except under `once`"),
+];

@@ -1,5 +1,6 @@
 //! The argument `details` of `queen.report_worker`.
 
+use crate::secrets::mask;
 use crate::segment::transaction_hash;
 use crate::{id, input, names};
 use serde_json::Value;
@@ -25,8 +26,10 @@ pub struct Details {
     pub leases: String,
     /// Whether this is its last report.
     pub is_stopped: bool,
-    /// How many of its places are held by functions that should have ended.
+    /// How many of its worker slots are held by functions that should have ended.
     pub stuck: i32,
+    /// Why it makes no progress, masked and cut like an error.
+    pub stall_reason: Option<String>,
     /// The jobs that it can run.
     pub job_types: JobTypes,
     /// The settings of a subscriber, as JSON that is not checked yet.
@@ -67,10 +70,12 @@ impl Details {
         let stopped = get("stopped").map(|value| value.as_bool().ok_or("details.stopped must be true or false"));
         let leases = get("leases").map(|value| read_ids(value).ok_or("details.leases must be a list of lease ids"));
         let leases = leases.transpose()?.unwrap_or_default();
-        // Any value of these three keys is accepted, because workers may have used the names for other things.
+        // Any value of these four keys is accepted, because workers may have used the names for other things.
         let stuck = get("stuck").and_then(|value| i32::try_from(value.as_u64()?).ok());
         let job_types = get("jobTypes").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
+        let stall_reason = get("stallReason").and_then(Value::as_str).filter(|text| !text.trim().is_empty());
         Ok(Self {
+            stall_reason: stall_reason.map(|text| mask::error_text(&names::clean_error_text(text))),
             subscriber: get("subscriber").map(Value::to_string),
             stuck: stuck.unwrap_or(0),
             job_types: JobTypes(job_types.take(MAX_JOB_TYPES).flat_map(JobTypes::hash).collect()),

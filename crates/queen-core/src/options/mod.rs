@@ -28,7 +28,7 @@ pub use derived::ConcurrencyLimits;
 pub use describe::describe;
 pub use error::OptionsError;
 pub use group::GroupOptions;
-pub use retry_options::{Backoff, Jitter, policy_json as retry_policy_json};
+pub use retry_options::{Backoff, Jitter, WorkerRetries, policy_json as retry_policy_json};
 pub use table::{OPTION_NAMES, QueueOptions};
 pub use values::{DeadLetterPayload, Overlap, Parallel, ReplayTo};
 

@@ -92,6 +92,46 @@ impl RetryOptions {
     }
 }
 
+/// The retries that a worker has applied to a job, in the words of the queue's options.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WorkerRetries {
+    limit: i32,
+    backoff: Backoff,
+    delay: i32,
+    max_delay: i32,
+    jitter: Jitter,
+}
+
+impl WorkerRetries {
+    /// Reads `retryPolicy` of an acknowledgment. Any other form is none, because a client may have its own use for that key.
+    pub fn read(json: &str) -> Option<Self> {
+        let policy: serde_json::Value = serde_json::from_str(json).ok()?;
+        let number = |key: &str| Some(policy.get(key)?.as_f64()?.max(0.0));
+        // The cast saturates.
+        let whole = |key: &str| Some(number(key)?.round() as i32);
+        Some(Self {
+            limit: whole("retryLimit")?,
+            backoff: Backoff::deserialize(policy.get("retryBackoff")?).ok()?,
+            delay: whole("retryDelay")?,
+            max_delay: whole("retryMaxDelay")?,
+            jitter: Jitter(number("retryJitter")?.min(1.0)),
+        })
+    }
+
+    /// Returns the form that dead letters store, with the queue's limits of time and of deliveries.
+    pub fn policy(&self, options: &QueueOptions) -> String {
+        let applied = RetryOptions {
+            retry_limit: self.limit,
+            retry_backoff: self.backoff,
+            retry_delay: self.delay,
+            retry_max_delay: self.max_delay,
+            retry_jitter: self.jitter,
+            ..RetryOptions::of(options)
+        };
+        applied.to_json_array()
+    }
+}
+
 thread_local! {
     // The last result of [`policy`], which is often needed again, because successive dead letters often belong to the
     // same queue.

@@ -4,6 +4,7 @@ use crate::delivery::ack::Status;
 use crate::failure::classify::{Class, clean_code};
 use crate::jobs::outcome::JobResult;
 use crate::names::clean_error_text;
+use crate::options::WorkerRetries;
 use crate::payload::{PayloadError, raw};
 
 /// One acknowledgment as the client has sent it, whose ids were not checked yet.
@@ -29,6 +30,8 @@ pub struct AckItem {
     pub job: Option<String>,
     /// Where it has failed. The text is neither masked nor cut yet.
     pub traceback: Option<String>,
+    /// The retries that the worker has applied in place of the queue's.
+    pub retries: Option<WorkerRetries>,
     /// What a completion stores for the producer.
     pub result: Option<JobResult>,
 }
@@ -39,7 +42,7 @@ const MAX_DELAY_SECONDS: f64 = 315_360_000.0;
 /// The reason goes into a header of the dead letter's copy, so it is one short line.
 const MAX_CLASSIFIED_REASON_BYTES: usize = 1500;
 
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 14] = [
     "transactionId",
     "partitionId",
     "status",
@@ -53,13 +56,14 @@ const KEYS: [&str; 13] = [
     "code",
     "jobResult",
     "jobResultError",
+    "retryPolicy",
 ];
 
 /// Reads a JSON array of objects with the keys `transactionId`, `partitionId`, `status`, `leaseId`, `error`, `reason`,
 /// `delay`, `job`, `traceback`, `class` and `code`. Ignores other keys, and treats the value null like a missing key. So it
 /// does with one of the last four that is no string, because clients may send whole objects of their own under these names.
 ///
-/// Also reads `jobResult` and `jobResultError`.
+/// Also reads `jobResult`, `jobResultError` and `retryPolicy`.
 ///
 /// If `error` or `reason` is not a string, uses its JSON text, because an unusual error must not prevent the
 /// acknowledgment. Returns [`PayloadError`] if the text is not a valid array of acknowledgments. If an acknowledgment
@@ -80,11 +84,13 @@ pub fn parse_acks(json: &str) -> Result<Vec<AckItem>, PayloadError> {
             code,
             value,
             problem,
+            policy,
         ] = fields;
         let delay = raw::not_null(delay).map(|raw| delay_of(raw, index)).transpose()?;
         let item = item(index, [transaction_id, partition_id, status, lease_id, error, reason, job, traceback])?;
         let reason = classified(class, code, item.reason);
-        Ok(AckItem { delay, reason, result: result(value, problem), ..item })
+        let retries = policy.and_then(WorkerRetries::read);
+        Ok(AckItem { delay, reason, retries, result: result(value, problem), ..item })
     })
 }
 
@@ -138,6 +144,7 @@ pub(super) fn item(index: usize, fields: [Option<&str>; 8]) -> Result<AckItem, P
         error: free_text(error),
         reason: free_text(reason),
         delay: None,
+        retries: None,
         result: None,
         job: job.and_then(raw::lossy_text).map(Into::into),
         traceback: traceback.and_then(raw::lossy_text).map(Into::into),

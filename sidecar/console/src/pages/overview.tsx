@@ -159,6 +159,7 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
         case "partitions_held": return { title: `Empty partitions of ${queue} cannot be removed`, detail: text, action: look }
         case "outside_namespace": return { title: `The readers of a namespace miss ${queue}`, detail: text, action: look }
         case "blocking_transaction": return { title: `An open transaction holds up ${queue || "other sessions"}`, detail: text }
+        case "worker_stuck": return { title: `The worker ${visibleName(item.name ?? "")} is stuck`, detail: <>For {since}. {text}</> }
         case "disk_low": return { title: "The disk is nearly full", detail: text }
         case "dated_ahead": return { title: `Messages of ${queue} are dated in the future`, detail: text, action: look }
         case "deleted_unread": return { title: `Messages of ${queue} were deleted unread`, detail: text, action: look }

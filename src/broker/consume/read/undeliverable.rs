@@ -134,6 +134,7 @@ impl Reader<'_> {
                 code: None,
                 job: None,
                 traceback: None,
+                own_retries: None,
                 attempts: range.counts.attempts_of(offset),
                 retries: range.failures,
                 first_failed_at: range.failing_since.unwrap_or(now),
