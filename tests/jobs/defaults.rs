@@ -1,8 +1,10 @@
 //! Workers and subscribers take from `queen.use_defaults` what their program has not chosen.
 
 use crate::log;
-use crate::support::{DRIVERS, Database};
-use queen_jobs::{Context, Job, JobError, Retry, Subscriber, Worker, declare, enqueue, publish, testing::run_all};
+use crate::support::{DRIVERS, Database, Task};
+use queen_jobs::{
+    Client, Context, Job, JobError, Retry, Subscriber, Worker, declare, enqueue, once, publish, testing::run_all,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::future::pending;
@@ -124,4 +126,31 @@ async fn omitted_members_of_a_retry_inherit_from_the_defaults_0_6_on() {
         assert_eq!(attempts(subscriber.worker(), db.pool.clone()).await, [expected]);
         assert_eq!(log::lines_with("is cut to the longest pause").len(), warnings);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_shows_the_retries_of_its_handler() {
+    async fn commit_early(_: Vec<Value>, tx: &Client) -> Result<(), JobError> {
+        Ok(tx.batch_execute("COMMIT").await?)
+    }
+    let db = Database::new().await;
+    db.session.run("SELECT queen.use_defaults('0.6')").await;
+    let dead_with = async |queue: &str, policy: Value| {
+        let sql = format!("SELECT count(*) FROM queen.dlq('{queue}') WHERE retry_policy::jsonb @> '{policy}'");
+        db.session.number(&sql).await
+    };
+    enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+    enqueue(&db.pool, &Plain {}).await.unwrap();
+    attempts(Worker::new().handle(fail::<Task>).unknown_jobs_wait(Duration::ZERO), db.pool.clone()).await;
+    assert_eq!(dead_with("tasks", json!({"retryLimit": 2, "retryBackoff": "fixed", "retryDelay": 1})).await, 1);
+    assert_eq!(dead_with("tasks", json!({"retryLimit": 12})).await, 1, "a job without a handler shows the queue's");
+
+    for key in ["7", "8"] {
+        publish(&db.pool, "shop", &json!({}), key).await.unwrap();
+    }
+    let subscriber = Subscriber::new("shop", "ledger").on_batch("*", 2, once(&db.pool, commit_early));
+    attempts(subscriber.retry(Retry::exponential(20).jitter(0.5)).worker(), db.pool.clone()).await;
+    let policy =
+        json!({"retryLimit": 19, "retryBackoff": "exponential", "retryMaxDelay": 3_600_000, "retryJitter": 0.5});
+    assert_eq!(dead_with("shop", policy).await, 2);
 }

@@ -119,6 +119,18 @@ impl Retry {
         }
     }
 
+    /// Returns the rule in the terms of a queue's options, as a dead letter shows it.
+    pub(crate) fn as_policy(&self) -> serde_json::Value {
+        let milliseconds = |pause: Duration| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        serde_json::json!({
+            "retryLimit": self.max_attempts() - 1,
+            "retryBackoff": if self.is_fixed() { "fixed" } else { "exponential" },
+            "retryDelay": milliseconds(self.first_pause),
+            "retryMaxDelay": milliseconds(self.max_pause),
+            "retryJitter": if self.jitter.is_nan() { 0.0 } else { self.jitter },
+        })
+    }
+
     /// Returns the longest pause if the user has not chosen it, and it cuts the first one.
     pub(crate) fn cut_of_first_pause(&self) -> Option<Duration> {
         (!self.is_max_pause_chosen && self.first_pause > self.max_pause).then_some(self.max_pause)

@@ -112,8 +112,11 @@ impl Settlement {
         }
     }
 
-    /// Names the job type in a failure.
-    pub fn of_job(mut self, name: &str) -> Self {
+    /// Names the job type in a failure, and its retries in a dead letter.
+    pub fn of_job(mut self, name: &str, retry: Option<&Retry>) -> Self {
+        if let Self::Dead(death) = &mut self {
+            death.retry = retry.copied().map(Box::new);
+        }
         if let Self::Retried { job, .. } | Self::Dead(Death { job, .. }) = &mut self {
             name.clone_into(job);
         }
@@ -142,7 +145,7 @@ impl Settlement {
 }
 
 /// Why a job becomes a dead letter.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Death {
     /// The failure class, as in queen's option `deadLetterRules`.
     pub class: &'static str,
@@ -152,6 +155,8 @@ pub(crate) struct Death {
     pub reason: String,
     /// The name of the job type. Empty if the message is not a job.
     pub job: String,
+    /// `None` without a handler.
+    pub retry: Option<Box<Retry>>,
     pub traceback: Option<String>,
     /// The events of a batch that become dead letters without running again one by one. Otherwise empty.
     pub events: Vec<Uuid>,
@@ -159,7 +164,7 @@ pub(crate) struct Death {
 
 impl Death {
     fn new(class: &'static str, code: &'static str, reason: String) -> Self {
-        Self { class, code, reason, job: String::new(), traceback: None, events: Vec::new() }
+        Self { class, code, reason, job: String::new(), retry: None, traceback: None, events: Vec::new() }
     }
 
     fn caused_by(self, error: &BoxError) -> Self {
@@ -302,6 +307,9 @@ pub(crate) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
             set("class", death.class.into());
             set("code", death.code.into());
             set("reason", death.reason.replace('\0', " ").into());
+            if let Some(retry) = &death.retry {
+                set("retryPolicy", retry.as_policy());
+            }
         }
     }
     Acknowledgment {

@@ -111,7 +111,8 @@ impl Shared {
                 Some((outages, job_type)) => outages.judge(job_type.handler_id, settlement, job.attempt, is_batch),
                 None => settlement,
             };
-            let settlement = if is_batch { settlement.for_batch() } else { settlement }.of_job(&job.job_type);
+            let settlement = if is_batch { settlement.for_batch() } else { settlement };
+            let settlement = settlement.of_job(&job.job_type, job_type.map(|one| &one.retry));
             self.log(&job, &settlement);
             if is_batch && matches!(settlement, Settlement::Deferred { .. }) {
                 self.warn_of_deferred_batch(&job);
@@ -214,7 +215,7 @@ impl Shared {
         let pause = retry.pause(job.attempt, fastrand::f64());
         // The events of a batch come again one by one, and use their attempts then.
         let settlement = match self.worker.undone_completion_fails && context.message().others().is_empty() {
-            true => Settlement::undone_as_failure(pause, job.attempt, retry).of_job(&job.job_type),
+            true => Settlement::undone_as_failure(pause, job.attempt, retry).of_job(&job.job_type, Some(retry)),
             false => Settlement::undone(pause),
         };
         let (shared, job, context, undone) = (self.clone(), job.clone(), context.clone(), settlement.clone());
