@@ -6,6 +6,7 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
+use pgrx::pg_sys::{TEXTOID, TIMESTAMPTZOID};
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
@@ -22,11 +23,12 @@ struct Stored {
     started_at: i64,
     seen_at: i64,
     is_stopped: bool,
+    stuck_since: Option<i64>,
 }
 
 impl Stored {
     fn of(row: &Row<'_>) -> Self {
-        Self { tid: row.tid, started_at: row.int8(1), seen_at: row.int8(2), is_stopped: row.bool(5) }
+        Self { tid: row.tid, started_at: row.int8(1), seen_at: row.int8(2), is_stopped: row.bool(5), stuck_since: None }
     }
 
     fn is_alive(&self, now: i64) -> bool {
@@ -38,20 +40,19 @@ impl Stored {
 pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &[&str], details: &Details) {
     let (table, now) = (tables.worker_report().borrow(), clock::now());
     let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
+    let since_column = table.position_of("stuck_since", TIMESTAMPTZOID);
+    let reason_column = table.position_of("stall_reason", TEXTOID).filter(|column| since_column == Some(column + 1));
+    let read = |row: Row<'_>| Stored { stuck_since: since_column.and_then(|n| row.opt_int8(n)), ..Stored::of(&row) };
     let newest_first = |keys| {
         let mut scan = table.scan(0, keys, Visibility::CommittedNow);
-        let mut rows: Vec<Stored> = std::iter::from_fn(|| scan.forward().map(|row| Stored::of(&row))).collect();
+        let mut rows: Vec<Stored> = std::iter::from_fn(|| scan.forward().map(read)).collect();
         rows.sort_unstable_by_key(|row| Reverse(row.seen_at));
         rows
     };
     let mut outdated = newest_first(&keys[..]);
     let last = outdated.first().filter(|last| last.is_alive(now));
     let started_at = last.map_or(now, |last| last.started_at);
-    let stall = table.position_of("stall_reason", pgrx::pg_sys::TEXTOID);
-    let stall =
-        stall.filter(|&column| table.position_of("stuck_since", pgrx::pg_sys::TIMESTAMPTZOID) == Some(column + 1));
-    let stuck_since =
-        last.zip(stall).and_then(|(last, column)| table.read_at(last.tid, |row| row.opt_int8(column + 1)));
+    let stuck_since = last.and_then(|last| last.stuck_since);
     if outdated.is_empty() {
         let mut others = newest_first(&keys[..1]);
         let kept = others.partition_point(|row| now - row.seen_at < KEPT_FOR).min(MAX_WORKERS - 1);
@@ -73,7 +74,7 @@ pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &
         Value::Int4(details.stuck),
         Value::Bytes(&details.job_types.0),
     ];
-    if let Some(column) = stall.filter(|_| details.stuck > 0 || details.stall_reason.is_some()) {
+    if let Some(column) = reason_column.filter(|_| details.stuck > 0 || details.stall_reason.is_some()) {
         row.resize(column, Value::Null);
         row.extend([Value::opt_text(details.stall_reason.as_deref()), Value::Time(stuck_since.unwrap_or(now))]);
     }
