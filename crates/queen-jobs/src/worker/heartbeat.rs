@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::warn;
 
-const LOG_TARGET: &str = "queen_jobs::worker::heartbeat";
+const LOG_TARGET: &str = "queen_jobs::worker::presence";
 
 const PERIOD: Duration = Duration::from_secs(10);
 /// How long a stopping worker waits for its last report.
