@@ -59,6 +59,7 @@ pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &
         outdated = others.split_off(kept);
     }
     outdated.iter().for_each(|row| _ = table.delete_unless_locked(row.tid));
+    let queues = queues.join("\n");
     let mut row = vec![
         Value::Uuid(tenant),
         Value::Time(started_at),
@@ -69,7 +70,7 @@ pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &
         Value::Int4(details.running),
         details.concurrency.map_or(Value::Null, Value::Int4),
         Value::opt_text(details.library.as_deref()),
-        Value::Text(&queues.join("\n")),
+        Value::Text(&queues),
         Value::Text(&details.leases),
         Value::Int4(details.stuck),
         Value::Bytes(&details.job_types.0),
