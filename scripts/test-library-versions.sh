@@ -79,7 +79,7 @@ for part; do
             step "Python ${versions[0]}.0 with the lowest versions" test_python "${versions[0]}.0" "${lowest[@]}"
         ;;
     asyncpg)
-        # The last version that needs old_asyncpg.py. Unlike the lowest SQLAlchemy, a current one waits in its `close`.
+        # The last version that needs OldAsyncpg in _drivers/asyncpg.py. Unlike the lowest SQLAlchemy, a current one waits in its `close`.
         QUEEN_LONG=1 PYTEST_ADDOPTS='-k asyncpg' \
             step "Python ${versions[1]} with asyncpg 0.31" test_python "${versions[1]}" 'asyncpg==0.31.*'
         ;;
