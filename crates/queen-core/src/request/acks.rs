@@ -6,6 +6,7 @@ use crate::jobs::outcome::JobResult;
 use crate::names::clean_error_text;
 use crate::options::WorkerRetries;
 use crate::payload::{PayloadError, raw};
+use crate::secrets::mask;
 
 /// One acknowledgment as the client has sent it, whose ids were not checked yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -105,7 +106,9 @@ pub(super) fn result(value: Option<&str>, problem: Option<&str>) -> Option<JobRe
 fn classified(class: Option<&str>, code: Option<&str>, reason: Option<String>) -> Option<String> {
     let Some(class) = class.and_then(raw::text).as_deref().and_then(Class::parse) else { return reason };
     let reason = reason.map(|reason| {
-        let line = reason.replace(char::is_control, " ");
+        // Line breaks show where the parameters of a statement end.
+        let line = if reason.contains('\n') { mask::parameters(&reason) } else { reason.as_str().into() };
+        let line = line.replace(char::is_control, " ");
         line[..line.floor_char_boundary(MAX_CLASSIFIED_REASON_BYTES)].to_owned()
     });
     let code = code.and_then(raw::text).as_deref().map(clean_code);

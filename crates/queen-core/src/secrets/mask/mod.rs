@@ -11,7 +11,7 @@ mod traceback;
 
 use crate::names::{MAX_ERROR_TEXT_BYTES, clean_error_text};
 use pattern::Pattern;
-pub use quoted_data::refused_values;
+pub use quoted_data::{parameters, refused_values};
 use regex::Captures;
 use std::borrow::Cow;
 use std::sync::LazyLock;

@@ -8,19 +8,21 @@ use super::{REDACTED, replace};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-pub(super) static PARAMETERS: LazyLock<[Pattern; 3]> = LazyLock::new(|| {
+pub(super) static PARAMETERS: LazyLock<[Pattern; 4]> = LazyLock::new(|| {
     [
         // SQLAlchemy
         r"(?m)(\[parameters: ).*?(\]?\r?$)",
         // Drizzle
         r"(?s)(Failed query: .*?\sparams: ).*?(\n +at |\z)",
+        // Prisma, with and without the lines of the program, and maybe in colours. Its last sentence follows an empty line.
+        r"(?s)(\(\)`\S* invocation(?::\S*\n\n| in.*?\n\S*→[^\n]*)\{\n).*?(\n\n|\z)",
         // asyncpg
         r"(invalid input for query argument \$[0-9]+[^:\n]*: ).*()",
     ]
     .map(Pattern::new)
 });
 
-pub(super) static VALUES: LazyLock<[Pattern; 8]> = LazyLock::new(|| {
+pub(super) static VALUES: LazyLock<[Pattern; 9]> = LazyLock::new(|| {
     [
         // PostgreSQL, which does not escape the line breaks in a value.
         r"(?s)(\b[Kk]ey \([^\n]*?\)=\().*?(\) (?:already exists|is not present|is still referenced|is duplicated|conflicts with)|\)\.\n|\z)",
@@ -32,6 +34,8 @@ pub(super) static VALUES: LazyLock<[Pattern; 8]> = LazyLock::new(|| {
         r"(\bLINE [0-9]+: ).*()",
         // serde
         r#"(?m)((?:invalid (?:type|value): (?:string|integer|floating point|character|boolean)|unknown variant) )(?:"(?:[^"\\\n]|\\.)*"?|`[^`\n]*`?)()"#,
+        // Prisma
+        r"(\bUnable to fit value )\S*()",
         // pydantic
         r"(?m)(\binput_value=).*?(, input_type=|$)",
     ]
@@ -39,7 +43,7 @@ pub(super) static VALUES: LazyLock<[Pattern; 8]> = LazyLock::new(|| {
 });
 
 /// Masks the parameters of SQL statements.
-pub(super) fn parameters(text: &str) -> Cow<'_, str> {
+pub fn parameters(text: &str) -> Cow<'_, str> {
     between(text, &*PARAMETERS)
 }
 
@@ -70,6 +74,12 @@ mod tests {
             ("[SQL: INSERT INTO t VALUES (%(a)s)]\n[parameters: ", "{'a': ['Ada]']}", "]\n(Background on this error)"),
             ("[parameters: ", "('Ada', 'cut he", ""),
             ("Error: Failed query: select $1\nparams: ", "Ada\nLovelace,7", "\n    at run (/srv/a.js:3:14)"),
+            (
+                "Invalid `prisma.a.create()` invocation:\n\n{\n",
+                "  tag: \"Ada\"\n  ~~~\n}",
+                "\n\nArgument `n` is missing.",
+            ),
+            ("Invalid `tx.a.create()` invocation in\n/a.js:8:1\n\n  7 {\n→ 8 tx.a.create({\n", "  tag: \"Ada", ""),
             ("Failed query: select $1 params: ", "Ada", ""),
             ("invalid input for query argument $1: ", "'Ada' (expected int)", "\nnext"),
         ] {
@@ -89,6 +99,7 @@ mod tests {
             ("invalid type: string ", r#""Ada \"L\"""#, ", expected i64"),
             ("CONTEXT:  JSON data, line 1: ", r#"{"name": Ada..."#, "\nnext"),
             ("column \"b\" does not exist\nLINE 1: ", "...INTO t (a, b) VALUES ('Ada', 1)", "\n        ^"),
+            ("Unable to fit value ", "1e+30", " into a 64-bit signed integer"),
             ("unknown variant ", "`Ada`", ", expected `A` or `B`"),
             ("[type=int_parsing, input_value=", "'Ada'", ", input_type=str]"),
         ] {
@@ -100,7 +111,12 @@ mod tests {
 
     #[test]
     fn similar_words_stay() {
-        for text in ["missing parameters: to, subject", "bad params: limit", "invalid type: map, expected a string"] {
+        for text in [
+            "missing parameters: to, subject",
+            "bad params: limit",
+            "`a.create()` invocation in\n/a.js\n\n  7 {\n→ 8 a.create(\nUnique constraint failed",
+            "invalid type: map, expected a string",
+        ] {
             assert_eq!(refused_values(&error_text(text)), text);
         }
     }
