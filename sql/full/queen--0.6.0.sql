@@ -4638,7 +4638,7 @@ BEGIN
          UNION ALL
         SELECT critical, NULL, 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
          UNION ALL
-        (SELECT CASE WHEN w.cannot_work OR string_to_array(queen.defaults() ->> 'version', '.')::int[] >= '{0, 6}' THEN warning ELSE info END,
+        (SELECT CASE WHEN w.cannot_work OR queen.defaults() #> '{worker, stuckSlotsWarn}' = 'true' THEN warning ELSE info END,
                 w.stuck::bigint + w.running * w.cannot_work::int, 3, w.stuck_since, json_build_object(
                     'kind', 'worker_stuck', 'name', w.name, 'queue', CASE WHEN cardinality(w.queues) = 1 THEN w.queues[1] END,
                     'group', w.consumer_group, 'count', w.stuck, 'since', w.stuck_since,
@@ -7837,7 +7837,8 @@ BEGIN
             SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
         finding(place, kind, subject, harm, statement) AS (
            (SELECT 1, 'no_login', db,
-                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give the new login '
+                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. The role '
+                   'queen_service and queen.grant limit a login to its own queues; this new login can use all of them. Give it '
                    'a password, and let the application use it.',
                    format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
                           'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)
@@ -8403,6 +8404,8 @@ REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
 -- Tells an exactly-once handler which of its messages are new. Call it first in the handler's transaction.
 --
 -- Do the work for the new messages, call queen.finish_once, and commit. The libraries' `once` does all that.
+-- Unless client_connection_check_interval is chosen, the call sets it to a second for this transaction. So a statement ends,
+-- and frees its locks, when its client has closed the connection.
 --
 -- Arguments:
 --   consumer        The same as in queen.process_once, whose entries the call reads. The libraries pass the name of a

@@ -8,6 +8,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Json, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::commit::transaction;
+use crate::pg::process::client;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -45,6 +46,7 @@ fn without_nulls(message_ids: Vec<Option<u128>>) -> Result<Vec<u128>> {
 pub fn begin_once(call: &Call, args: MarkArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
     let is_new = once::which_are_new(&tables, &args.checked(&tables)?);
+    client::watch_in_transaction();
     let answer = json!({"transaction": transaction::full_id().to_string(), "isNew": is_new});
     Ok(call.value(Value::Text(&answer.to_string())))
 }

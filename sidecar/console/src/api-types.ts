@@ -2738,6 +2738,7 @@ export interface LiveStatus {
             | "undecrypted"
             | "deleted_unread"
             | "disk_low"
+            | "worker_stuck"
             | "blocking_transaction"
             | "dated_ahead"
             | "commits_queue_up"

@@ -197,7 +197,7 @@ BEGIN
          UNION ALL
         SELECT critical, NULL, 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
          UNION ALL
-        (SELECT CASE WHEN w.cannot_work OR string_to_array(queen.defaults() ->> 'version', '.')::int[] >= '{0, 6}' THEN warning ELSE info END,
+        (SELECT CASE WHEN w.cannot_work OR queen.defaults() #> '{worker, stuckSlotsWarn}' = 'true' THEN warning ELSE info END,
                 w.stuck::bigint + w.running * w.cannot_work::int, 3, w.stuck_since, json_build_object(
                     'kind', 'worker_stuck', 'name', w.name, 'queue', CASE WHEN cardinality(w.queues) = 1 THEN w.queues[1] END,
                     'group', w.consumer_group, 'count', w.stuck, 'since', w.stuck_since,

@@ -1,6 +1,8 @@
 -- Tells an exactly-once handler which of its messages are new. Call it first in the handler's transaction.
 --
 -- Do the work for the new messages, call queen.finish_once, and commit. The libraries' `once` does all that.
+-- Unless client_connection_check_interval is chosen, the call sets it to a second for this transaction. So a statement ends,
+-- and frees its locks, when its client has closed the connection.
 --
 -- Arguments:
 --   consumer        The same as in queen.process_once, whose entries the call reads. The libraries pass the name of a

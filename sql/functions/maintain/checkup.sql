@@ -191,7 +191,8 @@ BEGIN
             SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
         finding(place, kind, subject, harm, statement) AS (
            (SELECT 1, 'no_login', db,
-                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give the new login '
+                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. The role '
+                   'queen_service and queen.grant limit a login to its own queues; this new login can use all of them. Give it '
                    'a password, and let the application use it.',
                    format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
                           'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)

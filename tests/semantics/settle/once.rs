@@ -140,3 +140,19 @@ async fn replays_and_repairs_keep_the_original_and_a_producer_cannot_imitate_the
         assert_eq!(db.rows(&format!("SELECT queen.original_message('{partition}', {offset}) IS NULL")).await, "t");
     }
 }
+
+#[tokio::test]
+async fn the_transaction_watches_its_client_unless_somebody_has_chosen() {
+    let db = Db::new().await;
+    let show = "SHOW client_connection_check_interval";
+    for (choice, during, after) in
+        [("DEFAULT", "1s", "0"), ("0", "0", "0"), ("'7s'", "7s", "7s"), ("DEFAULT", "1s", "0")]
+    {
+        db.run(&format!("SET client_connection_check_interval = {choice}")).await;
+        db.run("BEGIN").await;
+        are_new(&db, A, "g").await;
+        assert_eq!(db.rows(show).await, during);
+        db.run("COMMIT").await;
+        assert_eq!(db.rows(show).await, after);
+    }
+}

@@ -159,10 +159,16 @@ pub(super) const V0_5: &[Setting] = &[
 
 #[rustfmt::skip]
 pub(super) const V0_6: &[Setting] = &[
-    setting(Database, "the problem worker_stuck, while the worker has other slots, is", "a warning", "info",
-        "a check that ignores info notices a handler that goes on after its attempt has ended"),
+    setting(Worker, "stuckSlotsWarn", "true", "false",
+        "the problem `worker_stuck` is a warning instead of info even while the worker has other slots"),
     setting(Worker, "retriesInherit", "true", "false",
         "a job's own retries take the attempts and the longest pause that they omit from these defaults"),
     setting(Worker, "timeoutsHoldKeys", "true", "false",
         "in TypeScript, an ordered key waits for a handler that goes on after its timeout, except under `once`"),
+    setting(Worker, "onceLeavesConnection", "true", "false",
+        "the handlers of `once` leave one connection of their pool free, so that they can also read through that pool"),
+    setting(Worker, "stallsFailProbe", "true", "false",
+        "the probe fails if ended attempts hold a whole pool, or if the login has been refused for a minute and no job runs"),
+    setting(Worker, "forksDropConnections", "true", "false",
+        "in Python, a forked process cannot use the connections of `once`, so it keeps no transaction open after its worker is killed"),
 ];
