@@ -1,6 +1,8 @@
 """Workers and subscribers take from `queen.use_defaults` what their program has not chosen."""
 
 import math
+import pickle
+from copy import copy, deepcopy
 from dataclasses import asdict, replace
 
 import pytest
@@ -123,3 +125,11 @@ async def test_a_dead_letter_shows_the_retries_of_its_job(database, queue):
     own = {"retryLimit": 0, "retryBackoff": "fixed", "retryDelay": 500, "retryMaxDelay": 7000, "retryJitter": 0.1}
     assert own.items() <= shown["own"].items()
     assert (shown["endless"]["retryLimit"], shown["endless"]["retryBackoff"]) == (1, "exponential")
+
+
+def test_a_retry_remembers_its_omitted_members_outside_of_vars():
+    retry, defaults = Retry(max_pause=7), Defaults(Retry(attempts=13), retries_inherit=True)
+    pickled = [pickle.loads(pickle.dumps(retry, protocol)) for protocol in (0, pickle.HIGHEST_PROTOCOL)]
+    for one in (retry, copy(retry), deepcopy(retry), *pickled):
+        assert vars(one) == asdict(retry)
+        assert Retry(**vars(defaults.retry_for(one))) == Retry(attempts=13, max_pause=7)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import timedelta
 from random import random
-from typing import Final
+from typing import Any, Final
 
 from ._common.input import seconds
 from ._common.log import warn_once
@@ -63,6 +63,9 @@ class Retry:
     and an hour. `current_job().retry` has the result. `dataclasses.replace` passes all members, so it omits none.
     """
 
+    # Programs pass `vars(retry)` on, so that has only the members.
+    __slots__ = ("__dict__", "__weakref__", "_omitted")
+
     attempts: int = 5
     first_pause: float = 1.0
     factor: float = 2.0
@@ -92,7 +95,18 @@ class Retry:
         if isinstance(jitter, int | float) and not 0 <= jitter <= 1:
             warn_once("a jitter is a share of the pause from 0 to 1, such as 0.2 for 20 %%, but got %s", str(jitter))
         pauses = {"first_pause": seconds(first_pause), "max_pause": seconds(max_pause)}
-        vars(self).update(pauses, attempts=attempts, factor=factor, jitter=jitter, _omitted=omitted)
+        vars(self).update(pauses, attempts=attempts, factor=factor, jitter=jitter)
+        object.__setattr__(self, "_omitted", omitted)
+
+    def __getstate__(self) -> dict[str, object]:
+        # By default, `copy` and `pickle` would assign the slots, which a frozen class refuses.
+        state: Any = super().__getstate__()
+        members, slots = state if isinstance(state, tuple) else (state, {})
+        return {**(members or {}), **slots}
+
+    def __setstate__(self, state: dict[str, object]) -> None:
+        for name, member in state.items():
+            object.__setattr__(self, name, member)
 
     def pause(self, attempt: int) -> float:
         """Return the pause after an attempt, which counts from 1."""
