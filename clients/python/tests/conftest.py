@@ -13,7 +13,8 @@ from psycopg.conninfo import make_conninfo
 
 from queen_jobs import Worker, hooks
 
-URL = os.environ["DATABASE_URL"]
+URL = os.environ.get("DATABASE_URL", "DATABASE_URL-is-not-set")
+"""Without the variable, only the tests that connect fail: the fallback is no valid connection string."""
 
 
 @pytest.fixture

@@ -25,6 +25,7 @@ from queen_jobs._once.sources import borrow
 from queen_jobs._once.statements import TRANSACTION_STATUS
 from queen_jobs._once.watchdog import Watched
 from queen_jobs._worker.connection import WorkerConnection
+from queen_jobs._worker.defaults import delayed_jobs_are_linked
 from queen_jobs._worker.settler import Settler
 from queen_jobs._worker.threads import job_threads
 from queen_jobs.testing import adeliver, capture, use_transaction
@@ -212,6 +213,32 @@ async def test_an_early_commit_is_filed_although_the_handler_ignores_its_time_li
         task.enqueue(database, None)
         await drain(database, Worker(task))
     assert "committed early" in dead_letters(database, queue)[0]
+
+
+@pytest.mark.parametrize("kind", SYNC_AND_ASYNC)
+async def test_with_the_defaults_0_6_a_key_does_not_wait_for_a_handler_that_has_timed_out(
+    kind: str, database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def body(entry: str, tx: Any) -> None:
+        while not has_followed.is_set():
+            with suppress(asyncio.CancelledError):
+                await resolved((asyncio.sleep if source.is_async else time.sleep)(0.01))
+        await book(entry, tx)
+
+    has_followed = threading.Event()
+    monkeypatch.setattr("queen_jobs._worker.attempt.ABANDON_TIME", 0.01)
+    async with open_source(kind) as source, AsyncExitStack() as cleanup:
+        cleanup.callback(has_followed.set)
+        cleanup.callback(delayed_jobs_are_linked.clear)
+        cleanup.callback(database.execute, "SELECT queen.use_defaults(NULL)")
+        database.execute("SELECT queen.use_defaults('0.6')")
+        slow = job(queue, name="slow", retry=NO_RETRY, timeout=0.2)(source.once(body))
+        following = job(queue, name="following")(lambda: has_followed.set())
+        slow.with_options(key="k").enqueue(database, "late")
+        following.with_options(key="k").enqueue(database)
+        await drain(database, Worker(slow, following, ordered=True))
+        await wait_for(lambda: source.given.get_stats()["pool_available"])
+    assert booked(database) == []
 
 
 async def test_an_early_commit_is_filed_after_an_outage(

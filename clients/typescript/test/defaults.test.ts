@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Context, JobError, job, publish, Subscriber } from "queen-jobs";
-import { column, newQueue, pool, settled, url, withLogin, withWorker } from "./support.js";
+import { column, newQueue, pool, settled, subscribeUntil, url, withLogin, withWorker } from "./support.js";
 
 const OLD_QUEUE = newQueue();
 
@@ -93,3 +93,33 @@ test("the time limit of the database applies unless the job has its own, or null
   await withWorker({ jobs }, () => settled(queue));
   assert.deepEqual(await column("SELECT payload ->> 'job_type' FROM queen.dlq($1)", queue), ["undefined"]);
 });
+
+for (const [version, expected] of Object.entries({ "0.5": [1, 2, 1], "0.6": [1, 1, 2] })) {
+  test(`with the defaults ${version}, a handler that ignores its timeout writes ${expected.join(", ")}`, async () => {
+    await pool.query("SELECT queen.use_defaults($1)", [version]);
+    const queue = newQueue();
+    const prices: number[] = [];
+    let leased: unknown;
+    // The first attempt goes on until it is overtaken, or the worker reports its only slot as stuck.
+    let wake = () => {};
+    const woken = new Promise<void>((resolve) => {
+      wake = resolve;
+    });
+    const logger = { info() {}, warn() {}, error: (line: string) => void (/slots are stuck/.test(line) && wake()) };
+    const subscriber = new Subscriber({ queue, group: "g", concurrency: 1, logger });
+    subscriber.on({ type: "priced", timeout: "0.05s", retry: { firstPause: "0s" } }, async (event, { attempt }) => {
+      const { price } = event as { price: number };
+      if (price === 1 && attempt === 1) {
+        await woken;
+        // Another process must not get the key either.
+        leased = await column("SELECT processing::int FROM queen.queues WHERE queue = $1", queue);
+      }
+      prices.push(price);
+      if (price === 2) wake();
+    });
+    for (const price of [1, 2]) await publish(pool, queue, { type: "priced", price }, { key: "tea" });
+    await subscribeUntil(subscriber, () => prices.length === 3);
+    assert.deepEqual(prices, expected);
+    if (version === "0.6") assert.deepEqual(leased, [1]);
+  });
+}

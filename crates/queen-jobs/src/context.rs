@@ -1,6 +1,6 @@
 //! What a handler can learn and do about its job.
 
-use crate::backend::delivery::{MessageKey, Progress};
+use crate::backend::delivery::{AttemptState, MessageKey, Progress};
 use crate::backend::driver::Connection;
 use crate::backend::once_outcome::OnceState;
 use crate::backend::progress::ProgressSender;
@@ -227,7 +227,7 @@ impl Context {
             self.delivery().keep_result(|| result);
         }
         if self.once().is_none() {
-            self.delivery().complete();
+            self.delivery().enter(AttemptState::Completed);
         }
         Ok(())
     }

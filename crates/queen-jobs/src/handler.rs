@@ -1,5 +1,6 @@
 //! Calls async functions as handlers, and gives them the arguments that they ask for.
 
+use crate::backend::delivery::{AttemptState, Progress};
 use crate::common::panic::Panic;
 use crate::context::Context;
 use crate::errors::JobError;
@@ -35,13 +36,15 @@ pub trait Handler<J, Arguments, Output = ()>: Send + Sync + 'static {
 
 pub(crate) async fn within<T>(
     limit: Option<Duration>,
+    delivery: &Progress,
     handler: impl Future<Output = Result<T, JobError>>,
 ) -> Result<T, JobError> {
     let Some(limit) = limit else { return handler.await };
-    tokio::time::timeout(limit, handler).await.unwrap_or_else(|_| Err(timed_out(limit)))
+    tokio::time::timeout(limit, handler).await.unwrap_or_else(|_| Err(time_out(limit, delivery)))
 }
 
-pub(crate) fn timed_out(limit: Duration) -> JobError {
+pub(crate) fn time_out(limit: Duration, delivery: &Progress) -> JobError {
+    delivery.enter(AttemptState::TimedOut);
     JobError::retryable(format!("the attempt took longer than {limit:?}"))
 }
 

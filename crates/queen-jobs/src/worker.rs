@@ -1,6 +1,7 @@
 //! Configures a worker. The module [`main_loop`] contains its loop.
 
 pub(crate) mod attempt;
+mod attempt_end;
 pub(crate) mod connection;
 mod heartbeat;
 mod leases;

@@ -26,8 +26,6 @@ const LEASE_NOT_FOUND =
   "worker, the handler has settled or erased its own message, or an event of its batch was cancelled or erased";
 
 export class OnceOutcome {
-  /** `unconfirmed` means that the answer to the commit is lost, and PostgreSQL reports the transaction as committed. */
-  state: "committed" | "unconfirmed" | "committed early" | undefined;
   transaction: string | undefined;
   server = "";
   mayHaveSentCommit = false;
@@ -39,10 +37,10 @@ export class OnceOutcome {
     private readonly logger: Logger,
   ) {}
 
-  /** Also answers for a handler that goes on after its timeout. */
-  async hasCommittedEarly(): Promise<boolean> {
-    const { isInsideOnce, isCompleted } = this.held.control;
-    return isInsideOnce && !isCompleted ? this.#isCommitted() : this.state === "committed early";
+  /** Asks about a handler that goes on after its timeout, and so does not reach `recover`. */
+  async checkEarlyCommit(): Promise<void> {
+    const { control } = this.held;
+    if (control.isInsideOnce && !control.isCompleted && (await this.#isCommitted())) control.state = "committed_early";
   }
 
   /** Returns if the transaction has succeeded after all, or if another one should begin. */
@@ -56,8 +54,8 @@ export class OnceOutcome {
       throw control.ending.reason;
     }
     if (code !== OTHER_TRANSACTION && !(await this.#isCommitted())) throw error;
-    this.state = this.mayHaveSentCommit ? "unconfirmed" : "committed early";
-    if (this.state === "committed early") throw new Error(COMMITTED_EARLY.error, { cause: error });
+    control.state = this.mayHaveSentCommit ? "unconfirmed" : "committed_early";
+    if (control.state === "committed_early") throw new Error(COMMITTED_EARLY.error, { cause: error });
     this.logger.info(`job ${this.context.id} is committed, although the answer was lost: ${summary(error)}`);
   }
 

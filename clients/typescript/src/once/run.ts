@@ -62,24 +62,23 @@ export class OnceRun {
 
   async run(call: OnceCall): Promise<unknown> {
     const { control } = this.held;
-    if (control.isInsideOnce || control.isCompleted || this.outcome.state) {
+    if (control.isInsideOnce || control.isCompleted || control.hasCommitted) {
       throw new TypeError("an attempt can run only one handler of `once`, because that completes its job");
     }
     control.isInsideOnce = true;
     control.onComplete?.();
     try {
-      while (!this.outcome.state) await this.#transact(call).catch((error) => this.outcome.recover(error));
+      while (!control.hasCommitted) await this.#transact(call).catch((error) => this.outcome.recover(error));
       return this.#value;
     } catch (error) {
-      control.isCompleted = false;
-      control.returned = undefined;
+      control.undoCompletion();
       throw error;
     } finally {
       control.isInsideOnce = false;
     }
   }
 
-  /** Runs one transaction. Returns without an outcome if the pool has had no connection for it. */
+  /** Runs one transaction. Returns without a commit if the pool has had no connection for it. */
   async #transact(call: OnceCall): Promise<void> {
     const { stopping } = this.context;
     const { waiting } = this;
@@ -117,7 +116,7 @@ export class OnceRun {
       await Promise.race([ended, givenUp, this.#stopped]);
       if (waiting.isRunning) stopping.throwIfAborted();
       await Promise.race([ended, givenUp]);
-      this.outcome.state = "committed";
+      this.held.control.state = "committed";
     } catch (error) {
       if (this.held.control.ending.reason) void watchdog.freeLocks();
       if (!waiting.isRunning || !isPoolTimeout(error)) throw error;
@@ -144,8 +143,7 @@ export class OnceRun {
     this.outcome.transaction = undefined;
     this.outcome.mayHaveSentCommit = false;
     this.#value = undefined;
-    this.held.control.isCompleted = false;
-    this.held.control.returned = undefined;
+    this.held.control.undoCompletion();
   }
 
   async #begin({ query, beginWith = query }: Session): Promise<void> {
@@ -231,7 +229,7 @@ export class OnceRun {
     // A result or a transaction id must not become a part of the statement's text, which servers log.
     const send = commitWith && !acks ? commitWith : query;
     // From here on, a renewal would wait for this transaction, and then take the completion for a lost lease.
-    control.isCompleted = true;
+    control.complete();
     try {
       await fetchText(send, FINISH, values);
       this.outcome.mayHaveSentCommit = true;

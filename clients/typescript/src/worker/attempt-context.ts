@@ -4,7 +4,7 @@ import { isObject, isUuid } from "../common/input.js";
 import type { BatchEvent, RunningJob } from "../context.js";
 import { type Database, fetchText, queryOf } from "../drivers/database.js";
 import type { Query } from "../drivers/driver.js";
-import { LeaseLostError } from "../errors.js";
+import { JobError, LeaseLostError } from "../errors.js";
 import type { FirstTimes } from "../once/first-time.js";
 import { RUN_ONCE, type RunOnce } from "../once/handler.js";
 import type { FlowCounts } from "../producer/result.js";
@@ -46,12 +46,26 @@ export class LazyAbort {
   }
 }
 
+/** Where an attempt stands. docs/internals/worker.md explains each state. */
+export type State =
+  | "running"
+  | "timed_out"
+  | "interrupted"
+  | "completed"
+  | "undone"
+  | "unconfirmed"
+  | "committed"
+  | "committed_early";
+
+export class Timeout extends JobError {
+  override name = "TimeoutError";
+}
+
 /** What the worker and a function know of each other. */
 export class Control {
   readonly ending = new LazyAbort();
   readonly stopping = new LazyAbort();
-  /** Whether the function has called `complete`, or `once` has sent the completion. */
-  isCompleted = false;
+  state: State = "running";
   isInsideOnce = false;
   runOnce: RunOnce | undefined;
   keepsResult = false;
@@ -64,10 +78,36 @@ export class Control {
   /** `onComplete` learns that a transaction of the function holds the job. */
   constructor(readonly onComplete?: () => void) {}
 
+  /** Whether the job may have left its lease through a transaction of its function. */
+  get isCompleted(): boolean {
+    return this.state === "completed" || this.state === "unconfirmed" || this.state === "committed";
+  }
+
+  /** Whether the transaction of `once` has committed in any way. */
+  get hasCommitted(): boolean {
+    return this.state === "unconfirmed" || this.state === "committed" || this.state === "committed_early";
+  }
+
+  complete(): void {
+    if (!this.hasCommitted) this.state = "completed";
+  }
+
+  undoCompletion(): void {
+    this.returned = undefined;
+    if (this.state === "completed") this.state = stateAfter(this.ending.reason);
+  }
+
+  /** Tells the function to stop, in any state. */
   end(reason: Error): void {
+    if (this.state === "running") this.state = stateAfter(reason);
     this.ending.abort(reason);
     this.stopping.abort(reason);
   }
+}
+
+function stateAfter(reason: Error | undefined): State {
+  if (!reason) return "running";
+  return reason instanceof Timeout ? "timed_out" : "interrupted";
 }
 
 export class Attempt implements RunningJob {
@@ -180,7 +220,7 @@ export class Attempt implements RunningJob {
     if (this.#control.beforeComplete) await this.#control.beforeComplete();
     if (this.#delivery) await acknowledge(query, this.#delivery.message, returned);
     this.#control.returned = returned;
-    this.#control.isCompleted = true;
+    this.#control.complete();
     this.#control.onComplete?.();
   };
 

@@ -1,4 +1,4 @@
-// Runs one attempt of a job, decides its result, and tells the log and the hooks.
+// Runs one attempt of a job, and tells the log and the hooks what attempt-end.ts decides.
 
 import { AsyncResource } from "node:async_hooks";
 import { isObject } from "../common/input.js";
@@ -10,9 +10,11 @@ import { type AfterAttempt, callAround, hooks } from "../hooks.js";
 import type { AnyJob } from "../job.js";
 import type { FirstTimes } from "../once/first-time.js";
 import { OnceRun } from "../once/run.js";
+import { Retry } from "../retry.js";
 import { returnedOf } from "../values/returned.js";
 import { PayloadError, type Schema, validateAtOnce } from "../values/schema.js";
-import { Attempt } from "./attempt-context.js";
+import { Attempt, Timeout } from "./attempt-context.js";
+import { type End, endOf } from "./attempt-end.js";
 import type { Connection } from "./connection/connection.js";
 import { retryOf, timeoutOf } from "./defaults.js";
 import type { Held } from "./leases.js";
@@ -22,15 +24,11 @@ import type { Settings } from "./settings.js";
 import type { Settlement } from "./settlement.js";
 import {
   afterError,
-  afterUndoneCompletion,
-  COMMITTED,
   COMMITTED_EARLY,
   DONE,
   GIVEN_BACK,
   isExpected,
   MALFORMED,
-  outcomeOf,
-  splitBatch,
   summary,
   tracebackOf,
   unreadable,
@@ -43,14 +41,13 @@ export const CLEANUP_TIME = 2;
 /** A broker that halves deferred batches has made single events of the largest one by then. */
 const DEFERRALS_BEFORE_WARNING = 20;
 
-class Timeout extends JobError {
-  override name = "TimeoutError";
-}
+const WITHOUT_HANDLER = new Retry({ attempts: 1 });
 
 /** What all attempts of a worker share. */
 export interface WorkerParts {
   readonly connection: Connection;
   readonly unknownJobs: UnknownJobs;
+  readonly orderedQueues: ReadonlySet<string>;
   readonly outages: Outages;
   readonly warnings: Warnings;
   readonly firstTimes: FirstTimes;
@@ -59,6 +56,8 @@ export interface WorkerParts {
 export class Run {
   /** Missing until the function reports progress. */
   progress: ProgressSender | undefined;
+  /** The end of a function that goes on after its timeout. It never rejects. */
+  leftRunning: Promise<unknown> | undefined;
   readonly #job: AnyJob | undefined;
   readonly #context: Attempt;
   readonly #startedAt = now();
@@ -89,17 +88,17 @@ export class Run {
       return this.#once.run(call);
     };
     held.retry = this.#job && retryOf(this.#job, settings.defaults);
-    const attempts = held.retry?.attempts ?? 1;
+    const attempts = (held.retry ?? WITHOUT_HANDLER).attempts;
     const delivery = { message, group: settings.group, firstTimes };
     this.#context = new Attempt(envelope ?? withoutJob(message), message.queue, attempts, control, delivery);
   }
 
-  async perform(): Promise<Settlement> {
+  async perform(): Promise<End> {
     const { envelope, message, control } = this.held;
     const job = this.#job;
     if (!envelope && message.event) {
       const problem = message.event.problem ?? "JavaScript cannot parse the event";
-      return this.#withoutCall(isBatch(message) ? splitBatch(problem) : unreadable(problem));
+      return this.#withoutCall(unreadable(problem));
     }
     if (!envelope) return this.#withoutCall(MALFORMED);
     if (!job) return this.#withoutCall(await this.parts.unknownJobs.ofUnknownType(envelope, message));
@@ -110,48 +109,67 @@ export class Run {
       const input = decoding ? await this.#limit(job, decoding) : envelope.payload;
       isDecoded = true;
       const value = await (hooks.around.length === 0 ? this.#call(job, input) : this.#callWithinHooks(job, input));
-      if (this.#once?.outcome.state === "committed early") return this.#endCommittedEarly(new Error(COMMITTED_EARLY.error));
-      // The function may have returned early because of its signal.
-      return control.ending.reason && !control.isCompleted ? this.#end(GIVEN_BACK) : this.#succeed(job, value);
+      return this.#afterReturn(job, value);
     } catch (error) {
-      if (this.#once && (await this.#once.outcome.hasCommittedEarly())) return this.#endCommittedEarly(error);
-      if (this.#once?.outcome.state) {
-        this.settings.logger.warn(`job ${this.#context.id} is committed, and so done despite ${summary(error)}`);
-        return this.#succeed(job, undefined);
-      }
-      if (isInterruption(error, this.held)) return this.#end(GIVEN_BACK, error);
-      if (!isDecoded && error instanceof PayloadError) {
+      if (this.#once) await this.#once.outcome.checkEarlyCommit();
+      if (!isDecoded && error instanceof PayloadError && control.state !== "interrupted") {
         return this.#withoutCall(await this.parts.unknownJobs.ofUnfitPayload(error.message, message), error);
       }
-      const alone = afterError(error, envelope.attempt, retryOf(job, this.settings.defaults));
-      const settlement = alone.status === "failed" ? this.#afterFailure(job, alone, error) : alone;
-      this.#inScope(() => {
-        if (alone.status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
-        this.#log(settlement, isExpected(error) ? undefined : alone.traceback);
-        if (alone.status === "retry") this.#warnOfDeferredBatch();
-      });
-      return this.#end(settlement, error);
+      return this.#afterError(job, error);
     }
   }
 
-  /** Ends the attempt for the hooks, although its function still runs. */
-  abandon(): void {
-    const { isCompleted, ending } = this.held.control;
-    if (isCompleted) this.#end(DONE);
-    else this.#end(GIVEN_BACK, ending.reason);
+  /** Ends the attempt at a shutdown, although its function still runs. */
+  abandon(): End {
+    const end = this.#decide("abandoned");
+    return this.#tellHooks(end, end.hooks === "done" ? undefined : this.held.control.ending.reason);
+  }
+
+  #decide(own: Settlement | "abandoned", state = this.held.control.state): End {
+    const { message, retry = WITHOUT_HANDLER } = this.held;
+    return endOf(state, own, {
+      goesOn: this.leftRunning !== undefined,
+      isOrdered: this.parts.orderedQueues.has(message.queue),
+      isOnce: this.#once !== undefined,
+      isBatch: isBatch(message),
+      attempt: this.#context.attempt,
+      retry,
+      defaults: this.settings.defaults,
+    });
+  }
+
+  #afterReturn(job: AnyJob, value: unknown): End {
+    const { control } = this.held;
+    const returned = control.keepsResult && (control.returned ?? returnedOf(value));
+    const end = this.#decide(returned ? { ...DONE, returned } : DONE);
+    if (end.ack === COMMITTED_EARLY) return this.#reportEarlyCommit(end, new Error(end.ack.error));
+    if (end.ack === GIVEN_BACK) return this.#tellHooks(end);
+    this.#noteCall(job, "done");
+    if (returned && "jobResultError" in returned) {
+      this.settings.logger.warn(`job ${this.#context.id} has no result: ${returned.jobResultError}`);
+    }
+    return end.ack.ifUndone ? this.#verifyCompletion(end) : this.#tellHooks(end);
+  }
+
+  #afterError(job: AnyJob, error: unknown): End {
+    const retry = retryOf(job, this.settings.defaults);
+    const own = isInterruption(error, this.held) ? GIVEN_BACK : afterError(error, this.#context.attempt, retry);
+    // The text for a batch must not speak of a dead letter.
+    let end = this.#decide(own.dead && isBatch(this.held.message) ? { ...own, error: summary(error) } : own);
+    if (end.ack === COMMITTED_EARLY) return this.#reportEarlyCommit(end, error);
+    if (end.ack === GIVEN_BACK) return this.#tellHooks(end, error);
+    if (end.hooks === "done") {
+      this.settings.logger.warn(`job ${this.#context.id} is committed, and so done despite ${summary(error)}`);
+      return this.#afterReturn(job, undefined);
+    }
+    const delay = own.status === "failed" ? this.#noteCall(job, own.dead ? "dead" : "retry") : undefined;
+    if (delay !== undefined) end = this.#decide({ status: "release", error: summary(error), delay, repeatsBatch: true });
+    return this.#report(end, error, isExpected(error) ? undefined : own.traceback);
   }
 
   #noteCall({ handler }: AnyJob, outcome: Call["outcome"]): number | undefined {
     const { attempt } = this.#context;
     return this.parts.outages.note(handler, { outcome, attempt, isBatch: isBatch(this.held.message) });
-  }
-
-  /** `alone` is what a single event gets. */
-  #afterFailure(job: AnyJob, alone: Settlement, thrown: unknown): Settlement {
-    const delay = this.#noteCall(job, alone.dead ? "dead" : "retry");
-    if (!isBatch(this.held.message)) return alone;
-    const error = summary(thrown);
-    return delay === undefined ? splitBatch(error) : { status: "release", error, delay, repeatsBatch: true };
   }
 
   #warnOfDeferredBatch(): void {
@@ -163,43 +181,32 @@ export class Run {
     );
   }
 
-  #succeed(job: AnyJob, value: unknown): Settlement {
-    this.#noteCall(job, "done");
-    const { control } = this.held;
-    const returned = control.keepsResult && (control.returned ?? returnedOf(value));
-    if (returned && "jobResultError" in returned) {
-      this.settings.logger.warn(`job ${this.#context.id} has no result: ${returned.jobResultError}`);
-    }
-    if (this.#once?.outcome.state === "committed") return this.#end(COMMITTED);
-    if (control.isCompleted) return this.#verifyCompletion(job);
-    return this.#end(returned ? { ...DONE, returned } : DONE);
-  }
-
   /** Only the broker knows whether the function has committed its completion, so the hooks wait for its answer. */
-  #verifyCompletion(job: AnyJob): Settlement {
-    const { defaults } = this.settings;
-    const fails = defaults.undoneCompletionFails === true && !isBatch(this.held.message);
-    const settlement = afterUndoneCompletion(this.#context.attempt, retryOf(job, defaults), { fails });
+  #verifyCompletion(end: End): End {
     this.#endedAt = now();
     this.held.onRemoved = () => {
-      if (this.held.isUndone) this.#fail(settlement, new JobError(settlement.error ?? ""));
-      else this.#end(DONE);
+      const { hooks } = this.#decide(DONE);
+      if (hooks === "done") this.#tellHooks(end);
+      else this.#report({ ...end, hooks }, new JobError(end.ack.error ?? ""));
     };
-    return settlement;
+    return end;
   }
 
-  #endCommittedEarly(error: unknown): Settlement {
+  #reportEarlyCommit(end: End, error: unknown): End {
     const deadIds = isBatch(this.held.message) ? this.#once?.newIds : undefined;
-    return this.#fail({ ...COMMITTED_EARLY, traceback: tracebackOf(error), deadIds }, error);
+    const traceback = tracebackOf(error);
+    return this.#report({ ...end, ack: { ...end.ack, traceback, deadIds } }, error, traceback);
   }
 
-  #fail(settlement: Settlement, error: unknown): Settlement {
-    const { status, traceback } = settlement;
+  /** Tells `onError`, the log and the hooks why the job is not done. */
+  #report(end: End, error: unknown, stack?: string): End {
+    const hasFailed = end.ack.status === "failed" || end.ack.splitsBatch || end.ack.repeatsBatch;
     this.#inScope(() => {
-      if (status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
-      this.#log(settlement, traceback);
+      if (hasFailed) void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
+      this.#log(end, stack);
+      if (end.hooks === "deferred") this.#warnOfDeferredBatch();
     });
-    return this.#end(settlement, error);
+    return this.#tellHooks(end, error);
   }
 
   async #decode(schema: Schema, { name, payload }: Envelope): Promise<unknown> {
@@ -238,24 +245,27 @@ export class Run {
     const { control } = this.held;
     control.end(new Timeout(`the attempt took longer than ${seconds}s`));
     if (!(await within(CLEANUP_TIME, running))) {
+      this.leftRunning = running.catch(() => {});
       this.settings.logger.warn(`job ${this.#context.id} ignores its signal, and goes on after its timeout`);
     }
     throw control.ending.reason;
   }
 
-  #withoutCall(settlement: Settlement, error = new Error(settlement.error)): Settlement {
-    this.#log(settlement);
-    return this.#end(settlement, error);
+  #withoutCall(own: Settlement, error = new Error(own.error)): End {
+    // No interruption can have caused this result.
+    const end = this.#decide(own, "running");
+    this.#log(end);
+    return this.#tellHooks(end, error);
   }
 
-  #end(settlement: Settlement, error?: unknown): Settlement {
+  #tellHooks(end: End, error?: unknown): End {
     const waiting = this.#afterHooks;
-    if (waiting.length === 0) return settlement;
+    if (waiting.length === 0) return end;
     this.#afterHooks = [];
     const { poppedAtMs, storedAtMs } = this.held.message;
     const attempt = {
       context: this.#context,
-      outcome: outcomeOf(settlement),
+      outcome: end.hooks,
       duration: (this.#endedAt ?? now()) - this.#startedAt,
       waited: Math.max(0, poppedAtMs - storedAtMs) / 1000,
       error,
@@ -263,7 +273,7 @@ export class Run {
     this.#inScope(() => {
       for (const hook of waiting) void this.#tell("a hook of `afterAttempt`", () => hook(attempt));
     });
-    return settlement;
+    return end;
   }
 
   #inScope(action: () => void): void {
@@ -279,7 +289,8 @@ export class Run {
     }
   }
 
-  #log({ status, dead, delay, error, splitsBatch, repeatsBatch, ifUndone }: Settlement, stack?: string): void {
+  #log(end: End, stack?: string): void {
+    const { status, dead, delay, error, splitsBatch, repeatsBatch, ifUndone } = end.ack;
     const { logger } = this.settings;
     const { id, name, queue, attempt } = this.#context;
     const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${queue}), attempt ${attempt}`;
@@ -291,7 +302,7 @@ export class Run {
       logger.warn(`${start}: this batch has failed too, and comes again in ${pause}: ${error}`, stack);
     else if (status === "failed") logger.warn(`${start}: failed, next attempt in ${pause}: ${error}`, stack);
     else if (ifUndone) logger.warn(`${start}: it is delivered again in ${pause}, because ${error}`);
-    else logger.info(`${start}: ${status === "release" ? "given back" : "deferred"} for ${pause}: ${error}`);
+    else logger.info(`${start}: ${end.hooks === "given_back" ? "given back" : "deferred"} for ${pause}: ${error}`);
   }
 }
 

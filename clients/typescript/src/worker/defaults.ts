@@ -14,6 +14,7 @@ export interface Defaults {
   readonly undoneCompletionFails?: boolean;
   readonly lostLeasesFailProbe?: boolean;
   readonly bigIntegersAsStrings?: boolean;
+  readonly timeoutsHoldKeys?: boolean;
   readonly gatherEvents?: boolean;
   /** Names them in the log. */
   readonly description: string;

@@ -31,8 +31,6 @@ export interface Held {
   retry?: Retry | undefined;
   /** When the worker has given the job up, for any reason. */
   lostAt?: number;
-  /** Whether the broker has shown that the function's own completion was not committed. */
-  isUndone?: boolean;
   /** Is called when the worker has settled the message, or given it up. */
   onRemoved?: () => void;
 }

@@ -112,12 +112,7 @@ export class MainLoop {
     await changed.until(() => this.slots.running.size === 0, graceEndsAt - now());
     for (const one of this.slots.running) one.held.control.end(reason);
     await changed.until(() => this.slots.running.size === 0, CLEANUP_TIME);
-    for (const one of this.slots.running) {
-      one.abandon();
-      // The broker would wait for the transaction in which the function has completed its job.
-      if (one.held.control.isCompleted) this.leases.remove(one.held);
-      else this.#settler.add(one.held, GIVEN_BACK);
-    }
+    for (const one of this.slots.running) this.#settler.add(one.held, one.abandon().ack);
     const goingOn = [...this.slots.running].filter((one) => !one.held.control.isCompleted).length;
     if (goingOn > 0) {
       this.settings.logger.warn(`${goingOn} functions go on although their jobs are given back; end the process now`);

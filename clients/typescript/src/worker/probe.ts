@@ -45,8 +45,8 @@ export function prepareProbe({ healthFile, concurrency, logger }: Settings): Pro
     if (!isStuck && forbidden.size === 0) withFile(touch);
     if (isStuck && !wasStuck) {
       logger.error(
-        `all ${concurrency} worker slots are stuck: their jobs were cancelled or have lost their leases, but the ` +
-          "functions ignore their signal. The worker starts no job until one returns, so restart it",
+        `all ${concurrency} worker slots are stuck: their jobs have timed out, were cancelled or have lost their ` +
+          "leases, but the functions ignore their signal. The worker starts no job until one returns, so restart it",
       );
     }
     wasStuck = isStuck;

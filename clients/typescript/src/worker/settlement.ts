@@ -1,10 +1,9 @@
-// Decides after an attempt whether the job is done, tried again, deferred, or a dead letter.
+// The results of attempts, with their acknowledgments and texts.
 
 import { isObject } from "../common/input.js";
 import { codeOf } from "../drivers/database.js";
 import { withoutParameters } from "../drivers/drizzle.js";
 import { Deferred, Fatal, JobError } from "../errors.js";
-import type { Outcome } from "../hooks.js";
 import type { Retry } from "../retry.js";
 import type { Returned } from "../values/returned.js";
 import type { Envelope, Message } from "./message.js";
@@ -43,7 +42,7 @@ export const DONE: Settlement = { status: "completed" };
 /** The worker stops before the job has ended. The broker counts neither an attempt nor a delivery. */
 export const GIVEN_BACK: Settlement = { status: "release" };
 
-/** `once` has committed the completion, so the worker has nothing to report. */
+/** The completion is in a transaction of the function, and the worker has nothing to report. */
 export const COMMITTED: Settlement = { status: "completed" };
 
 export const COMMITTED_EARLY = deadLetter(
@@ -116,14 +115,6 @@ export function afterUndoneCompletion(attempt: number, retry: Retry, { fails }: 
   if (fails && attempt >= retry.attempts) return { ...exhausted(error, attempt, retry), ifUndone: true };
   const delay = Math.max(MIN_UNDONE_PAUSE, retry.pause(attempt));
   return { status: fails ? "failed" : "retry", error, delay, ifUndone: true };
-}
-
-export function outcomeOf(settlement: Settlement): Outcome {
-  if (settlement.status === "completed") return "done";
-  if (settlement.dead) return "dead";
-  if (settlement.splitsBatch || settlement.repeatsBatch) return "retry";
-  if (settlement.status === "failed" || settlement.ifUndone) return "retry";
-  return settlement.status === "retry" ? "deferred" : "given_back";
 }
 
 /** Returns whether a function has thrown this to choose its result, so that the log needs no stack. */

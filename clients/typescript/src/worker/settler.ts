@@ -231,7 +231,7 @@ export class Settler {
     const { rows } = await this.leases.connection.fetch(SETTLE, values, lockTimeoutFor(batch));
     const refused = new Set(rows.map(([index]) => Number(index)));
     batch.forEach(({ held, settlement, mayBeSettled }, index) => {
-      held.isUndone = settlement.ifUndone && !refused.has(index);
+      if (settlement.ifUndone && !refused.has(index)) held.control.state = "undone";
       this.leases.remove(held);
       if (refused.has(index) && !held.control.isCompleted) {
         const { id } = held.message;

@@ -25,7 +25,7 @@ const SUSPECT_LOSSES = 2;
 const SUSPECT_TIME = 5;
 
 export class Slots {
-  /** The jobs that take a slot. A function does until it returns, even without a lease. */
+  /** The jobs that take a slot. A function does until it returns or times out, even without a lease. */
   readonly running = new Set<Run>();
   /** When the database last answered a report of the worker. */
   reportedAt = -Infinity;
@@ -34,12 +34,14 @@ export class Slots {
    * job, because the transaction of such a function makes the other messages of its lease wait.
    */
   hasOwnLeases: boolean;
+  /** Those of `running` that keep their slot after their timeout. */
+  readonly #overdue = new WeakSet<Run>();
   #suspect: string | undefined;
   readonly #parts: WorkerParts;
 
   constructor(
     private readonly settings: Settings,
-    private readonly declared: Declared,
+    declared: Declared,
     private readonly leases: Leases,
     private readonly settler: Settler,
     worker: string,
@@ -47,6 +49,7 @@ export class Slots {
     this.#parts = {
       connection: leases.connection,
       unknownJobs: new UnknownJobs(leases.connection, settings, worker),
+      orderedQueues: declared.orderedQueues,
       outages: new Outages(),
       warnings: new Warnings(settings.logger),
       firstTimes: new FirstTimes(settings.group, settings.logger),
@@ -54,11 +57,11 @@ export class Slots {
     this.hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
   }
 
-  /** Counts the functions that go on without their lease. One that exceeds its timeout loses its slot. */
+  /** Counts the functions that hold a slot without their lease, or after their timeout. */
   countStuck(lostBefore = now()): number {
     const isStuck = ({ held: { cancelledAt = Infinity, lostAt = Infinity } }: Run) =>
       cancelledAt + CLEANUP_TIME <= now() || lostAt + CLEANUP_TIME <= lostBefore;
-    return [...this.running].filter(isStuck).length;
+    return [...this.running].filter((run) => this.#overdue.has(run) || isStuck(run)).length;
   }
 
   /** The probe must not restart all workers while an outage lasts. */
@@ -96,14 +99,14 @@ export class Slots {
   async #runJob(run: Run): Promise<void> {
     const { held } = run;
     try {
-      const settlement = await run.perform();
+      const { ack, holdsKey, holdsSlot } = await run.perform();
+      if (holdsSlot) this.#overdue.add(run);
+      if (holdsKey) await run.leftRunning;
       // The broker accepts progress only while the job is leased.
       if (run.progress) await run.progress.finish();
-      // In an ordered partition, a deferral would count towards `maxDeliveries`.
-      const isDeferred = settlement.status === "retry" && settlement.delay !== undefined && !settlement.ifUndone;
-      const isReleased = isDeferred && this.declared.orderedQueues.has(held.message.queue);
       if (!this.leases.has(held)) held.onRemoved?.();
-      this.settler.add(held, isReleased ? { ...settlement, status: "release" } : settlement);
+      this.settler.add(held, ack);
+      if (holdsSlot) await run.leftRunning;
     } catch (error) {
       // This counts as a delivery, so the job cannot come back for ever.
       this.leases.remove(held);

@@ -117,10 +117,29 @@ pub(crate) struct OtherEvent {
     pub transaction_id: String,
 }
 
+/// Where an attempt stands. It moves only down this list, except that `once` can take a completion back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AttemptState {
+    #[default]
+    Running,
+    TimedOut,
+    /// The lease is lost, the job is cancelled, or the worker gives it back.
+    Interrupted,
+    /// A transaction of the handler has the completion, and may or may not commit.
+    Completed,
+    /// The broker has shown that it did not.
+    Undone,
+    /// `once` has committed the work with the completion.
+    Committed,
+    /// The handler has ended the transaction of `once` itself.
+    CommittedEarly,
+}
+
 /// What a worker and a handler tell each other about one delivery.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    is_completed: AtomicBool,
+    state: Mutex<AttemptState>,
+    /// Tells the handler to stop, in any state.
     is_lost: AtomicBool,
     has_returned: AtomicBool,
     /// How often the settlement has given up waiting for a lock.
@@ -168,17 +187,26 @@ impl Progress {
         self.result.get()
     }
 
-    /// Records that the handler has called [`Context::complete`](crate::Context::complete).
-    pub fn complete(&self) {
-        self.is_completed.store(true, SeqCst);
+    pub fn state(&self) -> AttemptState {
+        *lock(&self.state)
+    }
+
+    /// Does nothing if the attempt is beyond this state.
+    pub fn enter(&self, next: AttemptState) {
+        let mut state = lock(&self.state);
+        *state = next.max(*state);
     }
 
     pub fn undo_completion(&self) {
-        self.is_completed.store(false, SeqCst);
+        let mut state = lock(&self.state);
+        if *state == AttemptState::Completed {
+            *state = if self.is_lost() { AttemptState::Interrupted } else { AttemptState::Running };
+        }
     }
 
+    /// Returns whether the job may have left its lease through a transaction of its handler.
     pub fn is_completed(&self) -> bool {
-        self.is_completed.load(SeqCst)
+        matches!(self.state(), AttemptState::Completed | AttemptState::Committed)
     }
 
     /// Records that the handler has ended, although the job's task may go on.
@@ -193,6 +221,7 @@ impl Progress {
     /// Records that the lease has ended, or that the job was cancelled.
     pub fn lose(&self) {
         self.is_lost.store(true, SeqCst);
+        self.enter(AttemptState::Interrupted);
         self.lost.notify_waiters();
     }
 

@@ -4,7 +4,7 @@ use super::driver::Transaction;
 use crate::common::lock;
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
-use std::sync::{Mutex, OnceLock};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -12,27 +12,17 @@ use tokio::sync::mpsc::UnboundedSender;
 pub(crate) type Loan = Box<dyn for<'c> FnOnce(&'c mut dyn Transaction) -> BoxFuture<'c, ()> + Send>;
 pub(crate) type Lender = UnboundedSender<Loan>;
 
-/// An end of an attempt that the handler's result does not tell.
-#[derive(Clone, Copy)]
-pub(crate) enum Ending {
-    Committed,
-    /// The lease is lost, or the worker stops before the handler has begun.
-    GivenBack,
-    CommittedEarly,
-}
-
 pub(crate) struct OnceState {
     payload: Box<RawValue>,
     pub time_limit: Option<Duration>,
     pub lender: Option<Lender>,
-    pub ending: OnceLock<Ending>,
     /// For each message, once the broker has said so.
     is_new: Mutex<Vec<bool>>,
 }
 
 impl OnceState {
     pub fn new(payload: Box<RawValue>, time_limit: Option<Duration>, lender: Option<Lender>) -> Self {
-        Self { payload, time_limit, lender, ending: OnceLock::new(), is_new: Mutex::default() }
+        Self { payload, time_limit, lender, is_new: Mutex::default() }
     }
 
     pub fn set_new(&self, is_new: Vec<bool>) {

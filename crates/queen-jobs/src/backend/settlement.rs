@@ -99,9 +99,9 @@ impl Settlement {
         settle(Outcome::Returned(Err(error)), attempt, retry, 0.0)
     }
 
-    /// For a handler that has ended the transaction of `once`. See [`Death::events`].
-    pub fn committed_early(events: Vec<Uuid>) -> Self {
-        Self::Dead(Death { events, ..Death::new("permanent", "committed_early", COMMITTED_EARLY.to_owned()) })
+    /// For a handler that has ended the transaction of `once`.
+    pub fn committed_early() -> Self {
+        Self::Dead(Death::new("permanent", "committed_early", COMMITTED_EARLY.to_owned()))
     }
 
     /// Returns what the broker is told.
@@ -123,15 +123,13 @@ impl Settlement {
         self
     }
 
-    /// Returns the result for several events.
-    pub fn for_batch(self) -> Self {
+    /// Returns why the job is not done.
+    pub fn reason(&self) -> Option<&str> {
         match self {
-            Self::Retried { error, .. } => Self::Split { error },
-            Self::Dead(death) if death.events.is_empty() => {
-                Self::Split { error: death.reason_without_payload().to_owned() }
-            }
-            Self::LeftToOthers { reason, .. } => Self::Split { error: reason.to_owned() },
-            other => other,
+            Self::Completed | Self::Committed | Self::CompletedByHandler(_) | Self::Released { .. } => None,
+            Self::Retried { error, .. } | Self::Split { error } | Self::BatchRepeated { error, .. } => Some(error),
+            Self::Deferred { reason, .. } | Self::Dead(Death { reason, .. }) => Some(reason),
+            Self::LeftToOthers { reason, .. } => Some(reason),
         }
     }
 

@@ -118,7 +118,7 @@ mod tests {
                 tokio::time::advance(Duration::from_secs(number("after", 0))).await;
                 let alone = match call["outcome"].as_str().unwrap() {
                     "done" => Settlement::Completed,
-                    "dead" => Settlement::committed_early(Vec::new()),
+                    "dead" => Settlement::committed_early(),
                     _ => Settlement::Retried { after: FIRST_PAUSE, error: "".into(), job: "".into(), traceback: None },
                 };
                 let attempt = number("attempt", 1).try_into().unwrap();

@@ -3,12 +3,13 @@
 use super::statements::{self, Begun, TransactionId};
 use super::watchdog::{ANSWER_TIMEOUT, Watchdog};
 use crate::backend::broken;
+use crate::backend::delivery::AttemptState;
 use crate::backend::driver::{NoConnection, PooledConnection, Query, Source, Transaction};
-use crate::backend::once_outcome::{Ending, Lender, Loan, OnceState};
+use crate::backend::once_outcome::{Lender, Loan, OnceState};
 use crate::backend::settlement::COMMITTED_EARLY;
 use crate::context::Context;
 use crate::errors::{Error, JobError};
-use crate::handler::{timed_out, within, without_panic};
+use crate::handler::{time_out, within, without_panic};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +70,7 @@ pub(super) async fn run(
     }
     loop {
         let Some(mut connection) = acquire(&*source, &attempt.context).await? else {
-            return attempt.end(Ending::GivenBack);
+            return attempt.end(AttemptState::Interrupted);
         };
         let mut transaction = connection.transaction();
         if attempt.context.sql_broker().is_none() {
@@ -154,26 +155,27 @@ fn cannot_begin(error: Error) -> JobError {
 impl Attempt {
     async fn transact(&mut self, transaction: &mut dyn Transaction) -> Result<(), Failure> {
         let limit = self.state.time_limit;
+        let delivery = self.context.message().progress.clone();
         let started = Instant::now();
         self.transaction_id = None;
-        let begun = timeout(ANSWER_TIMEOUT, within(limit, self.begin(transaction))).await;
+        let begun = timeout(ANSWER_TIMEOUT, within(limit, &delivery, self.begin(transaction))).await;
         let id = begun.map_err(|_| Failure::Silent)?.map_err(Failure::BeforeFinish)?;
         let watchdog = Watchdog::new(self.context.sql_broker().cloned(), id.clone());
         let finish = tokio::select! {
             biased;
-            finish = within(limit, self.work_on_new(transaction, &id)) => finish.map_err(Failure::BeforeFinish)?,
+            finish = within(limit, &delivery, self.work_on_new(transaction, &id)) => finish.map_err(Failure::BeforeFinish)?,
             () = watchdog.silence_in_handler() => return Err(Failure::Silent),
         };
         // A handler that blocks its thread returns although its time or its lease is over.
         if let Some(limit) = limit.filter(|limit| started.elapsed() > *limit) {
-            return Err(Failure::BeforeFinish(timed_out(limit)));
+            return Err(Failure::BeforeFinish(time_out(limit, &delivery)));
         }
         self.context.send_last_progress().await;
-        if self.context.delivery().is_lost() {
+        if delivery.is_lost() {
             return Err(Failure::AtFinish(Error::LeaseLost));
         }
         // A renewal that misses the job from here on must not take it for cancelled.
-        self.context.delivery().complete();
+        delivery.enter(AttemptState::Completed);
         let committed = tokio::select! {
             biased;
             result = transaction.commit_with(&finish) => result,
@@ -211,21 +213,21 @@ impl Attempt {
 
     async fn conclude(mut self, result: Result<(), Failure>) -> Result<(), JobError> {
         let error = match result {
-            Ok(()) => return self.end(Ending::Committed),
+            Ok(()) => return self.end(AttemptState::Committed),
             Err(Failure::BeforeFinish(error)) => return self.fail_unless_committed(error).await,
             Err(Failure::AtFinish(error)) => error,
             Err(Failure::Silent) => {
                 warn!("the job is interrupted: its connection to the database has gone silent");
                 let is_committed = self.status().await.as_deref() == Some("committed");
-                return self.end(if is_committed { Ending::CommittedEarly } else { Ending::GivenBack });
+                return self.end(if is_committed { AttemptState::CommittedEarly } else { AttemptState::Interrupted });
             }
         };
         match (error.sqlstate().as_deref(), &error) {
-            (Some(OTHER_TRANSACTION), _) => self.end(Ending::CommittedEarly),
+            (Some(OTHER_TRANSACTION), _) => self.end(AttemptState::CommittedEarly),
             (Some(LEASE_ENDED), _) if is_leased(&self.context).await => Err(JobError::retryable(LEASE_NOT_FOUND)),
             (Some(LEASE_ENDED), _) | (_, Error::LeaseLost) => {
                 warn!("the lease of the job has ended, or the job was cancelled, so its work is rolled back");
-                self.end(Ending::GivenBack)
+                self.end(AttemptState::Interrupted)
             }
             (Some(ABORTED_TRANSACTION), _) => self.fail_unless_committed(JobError::retryable(CAUGHT_ERROR)).await,
             _ => self.conclude_unconfirmed(failed("cannot commit", &error)).await,
@@ -234,7 +236,7 @@ impl Attempt {
 
     async fn fail_unless_committed(mut self, error: JobError) -> Result<(), JobError> {
         match self.status().await.as_deref() {
-            Some("committed") => self.end(Ending::CommittedEarly),
+            Some("committed") => self.end(AttemptState::CommittedEarly),
             _ => Err(error),
         }
     }
@@ -269,13 +271,16 @@ impl Attempt {
         status.inspect_err(|error| warn!("cannot ask whether the job has committed: {}", error.for_log())).ok()
     }
 
-    /// Tells the worker the ending, and returns what the hooks around the attempt see.
-    fn end(self, ending: Ending) -> Result<(), JobError> {
-        self.state.ending.get_or_init(|| ending);
-        match ending {
-            Ending::Committed => Ok(()),
-            Ending::GivenBack => Err(JobError::deferred(Duration::ZERO, "the worker stops, or has lost the job")),
-            Ending::CommittedEarly => Err(JobError::fatal(COMMITTED_EARLY)),
+    /// Enters the last state, and returns what the hooks around the attempt see.
+    fn end(self, state: AttemptState) -> Result<(), JobError> {
+        if state == AttemptState::Interrupted {
+            self.context.delivery().undo_completion();
+        }
+        self.context.delivery().enter(state);
+        match state {
+            AttemptState::Committed => Ok(()),
+            AttemptState::CommittedEarly => Err(JobError::fatal(COMMITTED_EARLY)),
+            _ => Err(JobError::deferred(Duration::ZERO, "the worker stops, or has lost the job")),
         }
     }
 
@@ -283,7 +288,7 @@ impl Attempt {
     async fn transact_without_broker(mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
         let nothing = Query::plain("SELECT $1::text");
         transaction.open_with(&nothing).await.map_err(cannot_begin)?;
-        within(self.state.time_limit, self.call_handler(transaction)).await?;
+        within(self.state.time_limit, self.context.clone().delivery(), self.call_handler(transaction)).await?;
         transaction.commit_with(&nothing).await.map(drop).map_err(|error| match error.sqlstate().as_deref() {
             Some(ABORTED_TRANSACTION) => JobError::retryable(CAUGHT_ERROR),
             _ => failed("cannot commit", &error),
@@ -306,7 +311,7 @@ impl Attempt {
         let result = self.transact(transaction).await;
         // The savepoint is gone if the handler has ended the transaction.
         if result.is_err() && transaction.run_query(&Query::plain("ROLLBACK TO queen_once")).await.is_err() {
-            return self.end(Ending::CommittedEarly);
+            return self.end(AttemptState::CommittedEarly);
         }
         transaction.run_query(&Query::plain("RELEASE queen_once")).await?;
         self.conclude(result).await

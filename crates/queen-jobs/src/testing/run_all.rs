@@ -84,7 +84,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
                 repeated.push((key, Settlement::GIVEN_BACK));
                 continue;
             }
-            let mut attempt = std::pin::pin!(shared.clone().attempt(job));
+            let mut attempt = std::pin::pin!(shared.clone().attempt(job, mode));
             let settlement = loop {
                 tokio::select! {
                     settlement = &mut attempt => break settlement,
@@ -93,7 +93,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
             };
             let settlement = match settlement {
                 Settlement::CompletedByHandler(_) => Settlement::Completed,
-                settlement => settlement.in_mode(mode),
+                settlement => settlement,
             };
             if matches!(settlement, Settlement::Split { .. }) {
                 have_run.remove(&(key.partition_id, key.offset));

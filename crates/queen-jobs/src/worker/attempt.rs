@@ -1,10 +1,11 @@
 //! Runs one attempt of a job.
 
+use super::attempt_end::{Facts, end_of};
 use super::report::Report;
 use super::{DeadLetter, DeadLetterCopies, JobType, Worker, unknown_jobs};
-use crate::backend::delivery::Delivered;
-use crate::backend::once_outcome::{Ending, Lender, OnceState};
-use crate::backend::settlement::{Death, IfUndone, Outcome, Settlement, settle};
+use crate::backend::delivery::{AttemptState, Delivered};
+use crate::backend::once_outcome::{Lender, OnceState};
+use crate::backend::settlement::{Death, IfUndone, Mode, Outcome, Settlement, settle};
 use crate::backend::{Database, Refusal};
 use crate::common::log::{Escaped, Warned};
 use crate::common::panic::Panic;
@@ -86,7 +87,7 @@ impl Shared {
     }
 
     /// Runs the handler for a message, and returns the result for the broker.
-    pub async fn attempt(self: Arc<Self>, message: Delivered) -> Settlement {
+    pub async fn attempt(self: Arc<Self>, message: Delivered, mode: Mode) -> Settlement {
         // The last job of a flow keeps the flow's id through replays.
         let of_last_job = message.headers.as_ref().filter(|headers| headers.contains_key(COUNTS_HEADER));
         let message_id = of_last_job.map_or(message.key.message_id, |headers| message.key.first_id(headers));
@@ -101,19 +102,36 @@ impl Shared {
         let context = self.context(&job, message, &retry, job_type);
         let attempt = async {
             let report = Report::start(&self.worker, &context, waited);
-            let settlement = match unfit {
-                None => self.run_handler(&job, &context, &retry, waited).await,
+            let own = match unfit {
+                None => self.run_handler(&job, &context, &retry).await,
                 Some(outcome) => settle(outcome, job.attempt, &retry, 0.0),
             };
             context.delivery().record_return();
             context.send_last_progress().await;
-            let settlement = match self.outages.as_ref().zip(job_type) {
-                Some((outages, job_type)) => outages.judge(job_type.handler_id, settlement, job.attempt, is_batch),
-                None => settlement,
+            let own = match self.outages.as_ref().zip(job_type) {
+                Some((outages, job_type)) => outages.judge(job_type.handler_id, own, job.attempt, is_batch),
+                None => own,
             };
-            let settlement = if is_batch { settlement.for_batch() } else { settlement };
-            let settlement = settlement.of_job(&job.job_type, job_type.map(|one| &one.retry));
-            self.log(&job, &settlement);
+            let facts = Facts {
+                is_ordered: mode == Mode::Ordered,
+                is_once: context.once().is_some(),
+                is_batch,
+                undone_completion_fails: self.worker.undone_completion_fails,
+                attempt: job.attempt,
+                retry,
+                random: fastrand::f64(),
+            };
+            let mut end = end_of(context.delivery().state(), own, &facts);
+            end.settlement = end.settlement.of_job(&job.job_type, job_type.map(|one| &one.retry));
+            match (&mut end.settlement, context.once()) {
+                (Settlement::CompletedByHandler(if_undone), _) => {
+                    **if_undone = self.if_undone(&job, &context, &facts, waited)
+                }
+                (Settlement::Dead(death), Some(once)) if is_batch => death.events = once.only_new(context.first_ids()),
+                _ => {}
+            }
+            let settlement = &end.settlement;
+            self.log(&job, settlement);
             if is_batch && matches!(settlement, Settlement::Deferred { .. }) {
                 self.warn_of_deferred_batch(&job);
             }
@@ -121,10 +139,10 @@ impl Shared {
                 log_text!(warn, job, "job has no result: {problem}");
             }
             #[cfg(feature = "opentelemetry")]
-            crate::opentelemetry::end_attempt(&span, &settlement);
-            report.end(&settlement);
-            self.report_death(&job, &context, &settlement).await;
-            settlement
+            crate::opentelemetry::end_attempt(&span, settlement);
+            report.end(&end);
+            self.report_death(&job, &context, settlement).await;
+            end.ack()
         };
         let attempt = std::pin::pin!(attempt.instrument(span.clone()));
         #[cfg(feature = "sentry")]
@@ -157,13 +175,7 @@ impl Shared {
         })
     }
 
-    async fn run_handler(
-        self: &Arc<Self>,
-        job: &Envelope,
-        context: &Context,
-        retry: &Retry,
-        waited: Duration,
-    ) -> Settlement {
+    async fn run_handler(self: &Arc<Self>, job: &Envelope, context: &Context, retry: &Retry) -> Settlement {
         let settle = |outcome| settle(outcome, job.attempt, retry, fastrand::f64());
         let Worker { unknown_jobs_wait, group, timeout, .. } = &self.worker;
         // The future is large, and would otherwise be a part of each job's.
@@ -187,13 +199,14 @@ impl Shared {
             // `once` starts the time limit itself, when it has a connection.
             let timeout = timeout.filter(|_| !job_type.uses_once);
             let result = match hooks::are_around_attempts() {
-                true => hooks::wrap(context, Box::pin(without_panic(within(timeout, handler)))).await,
-                false => within(timeout, handler).await,
+                true => {
+                    let delivery = context.message().progress.clone();
+                    let limited = async move { within(timeout, &delivery, handler).await };
+                    hooks::wrap(context, Box::pin(without_panic(limited))).await
+                }
+                false => within(timeout, context.delivery(), handler).await,
             };
-            match result {
-                Ok(()) if context.delivery().is_completed() => self.completed_by_handler(job, context, retry, waited),
-                result => settle(Outcome::Returned(result)),
-            }
+            settle(Outcome::Returned(result))
         };
         // Not only the handler's future may panic, but also the code that decodes the job, writes the error's text, or
         // drops the future after its timeout.
@@ -201,31 +214,22 @@ impl Shared {
         if context.delivery().is_completed() {
             self.worker.has_own_leases.store(true, Relaxed);
         }
-        let settlement = result.unwrap_or_else(|panic| settle(Outcome::Returned(Err(Panic::new(panic).into()))));
-        settlement_of_once(context).unwrap_or(settlement)
+        result.unwrap_or_else(|panic| settle(Outcome::Returned(Err(Panic::new(panic).into()))))
     }
 
-    fn completed_by_handler(
-        self: &Arc<Self>,
-        job: &Envelope,
-        context: &Context,
-        retry: &Retry,
-        waited: Duration,
-    ) -> Settlement {
-        let pause = retry.pause(job.attempt, fastrand::f64());
-        // The events of a batch come again one by one, and use their attempts then.
-        let settlement = match self.worker.undone_completion_fails && context.message().others().is_empty() {
-            true => Settlement::undone_as_failure(pause, job.attempt, retry).of_job(&job.job_type, Some(retry)),
-            false => Settlement::undone(pause),
-        };
-        let (shared, job, context, undone) = (self.clone(), job.clone(), context.clone(), settlement.clone());
+    fn if_undone(self: &Arc<Self>, job: &Envelope, context: &Context, facts: &Facts, waited: Duration) -> IfUndone {
+        let mut end = end_of(AttemptState::Undone, Settlement::Completed, facts);
+        end.settlement = end.settlement.of_job(&job.job_type, Some(&facts.retry));
+        let settlement = end.settlement.clone();
+        let (shared, job, context) = (self.clone(), job.clone(), context.clone());
         let report = async move {
-            Report::start(&shared.worker, &context, waited).end(&undone);
+            context.delivery().enter(AttemptState::Undone);
+            Report::start(&shared.worker, &context, waited).end(&end);
             let span = info_span!("undone", job_id = %job.job_id, job_type = job.job_type, queue = job.queue);
-            span.in_scope(|| shared.log(&job, &undone));
-            shared.report_death(&job, &context, &undone).await;
+            span.in_scope(|| shared.log(&job, &end.settlement));
+            shared.report_death(&job, &context, &end.settlement).await;
         };
-        Settlement::CompletedByHandler(Box::new(IfUndone { settlement, report: report.boxed().shared() }))
+        IfUndone { settlement, report: report.boxed().shared() }
     }
 
     async fn report_death(&self, job: &Envelope, context: &Context, settlement: &Settlement) {
@@ -325,15 +329,4 @@ fn span_of(job: &Envelope) -> Span {
         "job", job_id = %job.job_id, job_type = job.job_type, queue = job.queue, attempt = job.attempt,
         otel.name = format!("process {}", job.queue), otel.kind = "consumer"
     )
-}
-
-/// What has become of the transaction of `once` holds, whatever the hooks around the attempt return.
-fn settlement_of_once(context: &Context) -> Option<Settlement> {
-    let once = context.once()?;
-    Some(match once.ending.get()? {
-        Ending::Committed => Settlement::Committed,
-        Ending::GivenBack => Settlement::GIVEN_BACK,
-        Ending::CommittedEarly if context.message().others().is_empty() => Settlement::committed_early(Vec::new()),
-        Ending::CommittedEarly => Settlement::committed_early(once.only_new(context.first_ids())),
-    })
 }

@@ -1,5 +1,6 @@
 //! Keeps the leases of the jobs that a worker has taken and not settled, and drops handlers whose lease is over.
 
+use super::attempt_end::ack_without_task;
 use crate::backend::delivery::{Leased, MessageKey};
 use crate::backend::settlement::{Ended, Outcome, Settlement, settle};
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE};
@@ -200,12 +201,13 @@ impl Leases {
             }
             None => Settlement::GIVEN_BACK,
         };
-        Some((held.key.clone(), if held.key.others().is_empty() { settlement } else { settlement.for_batch() }))
+        Some((held.key.clone(), ack_without_task(&held.key, settlement)))
     }
 
     /// Returns the settlements that give all messages back.
     pub fn give_back(&self) -> Vec<Ended> {
-        lock(&self.held).values().map(|held| (held.key.clone(), Settlement::GIVEN_BACK)).collect()
+        let give_back = |held: &Held| (held.key.clone(), ack_without_task(&held.key, Settlement::GIVEN_BACK));
+        lock(&self.held).values().map(give_back).collect()
     }
 
     /// Renews the leases, three times in each of their periods.

@@ -295,7 +295,7 @@ impl Run {
         }
         let (key, task_key, failures) = (message.key.clone(), message.key.clone(), message.failures);
         let shared = self.shared.clone();
-        let task = self.jobs.spawn(async move { (task_key, shared.attempt(message).await.in_mode(mode)) });
+        let task = self.jobs.spawn(async move { (task_key, shared.attempt(message, mode).await) });
         self.leases.insert(Held::new(key, task, failures, ends));
     }
 

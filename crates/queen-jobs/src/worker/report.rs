@@ -1,7 +1,7 @@
 //! Reports the attempts of a worker to its hooks, and counts them.
 
 use super::Worker;
-use crate::backend::settlement::Settlement;
+use super::attempt_end::End;
 use crate::common::log::Escaped;
 use crate::context::Context;
 use crate::hooks;
@@ -54,21 +54,9 @@ impl<'a> Report<'a> {
         Self { worker, context, started: Instant::now(), attempt }
     }
 
-    pub fn end(mut self, settlement: &Settlement) {
-        let (result, error) = match settlement {
-            Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => {
-                (AttemptResult::Done, None)
-            }
-            Settlement::Retried { error, .. }
-            | Settlement::Split { error }
-            | Settlement::BatchRepeated { error, .. } => (AttemptResult::Retried, Some(error.as_str())),
-            Settlement::Deferred { reason, .. } => (AttemptResult::Deferred, Some(reason.as_str())),
-            Settlement::LeftToOthers { reason, .. } => (AttemptResult::Deferred, Some(*reason)),
-            Settlement::Released { .. } => (AttemptResult::Dropped, None),
-            Settlement::Dead(death) => (AttemptResult::Dead, Some(death.reason.as_str())),
-        };
-        self.attempt.result = result;
-        self.attempt.error = error.map(str::to_owned);
+    pub fn end(mut self, end: &End) {
+        self.attempt.result = end.hooks;
+        self.attempt.error = end.settlement.reason().map(str::to_owned);
     }
 }
 

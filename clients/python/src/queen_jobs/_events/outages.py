@@ -66,7 +66,7 @@ class Outages:
     def judge(
         self, handler: Callable[..., object], settlement: Settlement, attempt: int, *, is_batch: bool
     ) -> Settlement:
-        """Return the result of a call, given what it would be for a single event."""
+        """Note the result of a call. Return another one for a failed batch that must stay whole."""
         if is_batch:
             self._by_handler.setdefault(id(handler), _History())
         history = self._by_handler.get(id(handler))
@@ -79,8 +79,7 @@ class Outages:
         if is_batch:
             if has_failed and not settlement.dead and (pause := history.note_failed_batch(self._clock())):
                 return Settlement("release", settlement.error, after=pause, repeats_batch=True)
-            return settlement.for_batch()
-        if has_succeeded:
+        elif has_succeeded:
             history.note_single_success(self._clock())
         elif has_failed and attempt == 1:
             history.failed_events += 1

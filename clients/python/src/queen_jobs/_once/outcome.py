@@ -36,9 +36,10 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
         return LEASE_LOST
     if isinstance(error, CommittedEarlyError):
         raise error
-    if run.is_committed or await has_committed(run, connection):
+    if run.held.state == "committed" or await has_committed(run, connection):
         if not run.is_commit_sent:
             raise CommittedEarlyError from error
+        run.held.enter("committed")
         if isinstance(error, Exception):
             hide_parameters(error)
             logger.warning("job %s is done, although an error followed its commit", run.context.job_id, exc_info=error)
@@ -82,6 +83,6 @@ async def _status(run: OnceRun, connection: WorkerConnection) -> object:
             [(status,)] = await asyncio.shield(connection.fetch(TRANSACTION_STATUS, run.watched.names))
             return status
         except psycopg.Error as error:
-            if is_lasting(error) or run.is_commit_sent or run.is_interrupted:
+            if is_lasting(error) or run.is_commit_sent or run.held.is_task_cancelled:
                 raise
         await asyncio.sleep(OUTAGE_PAUSE)

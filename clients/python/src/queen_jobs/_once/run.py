@@ -53,7 +53,7 @@ class OnceRun:
     ) -> None:
         self.watched = Watched(held, watchdog)
         self._open_transactions = open_transactions
-        self.handler, self.limit, self._held, self._arguments_of = handler, limit, held, arguments_of
+        self.handler, self.limit, self.held, self._arguments_of = handler, limit, held, arguments_of
         self.context = context = held.context
         self._ids = context.events.ids if context.events else [context.idempotency_key]
         self._marks = {"consumer": "event" if context.events else context.job_type, "consumer_group": context.group}
@@ -61,7 +61,6 @@ class OnceRun:
         self._transaction: Transaction | None = None
         self.transaction_id: str | None = None
         self.is_new: list[bool] = []
-        self.is_committed = False
         self.has_lost_lease = False
 
     @property
@@ -69,16 +68,11 @@ class OnceRun:
         """Whether a commit of the transaction includes the completion."""
         return self._transaction is not None and self._transaction.is_commit_sent
 
-    @property
-    def is_interrupted(self) -> bool:
-        """Whether the worker has lost the job, or gives it back."""
-        return self._held.is_interrupted
-
     def check_may_go_on(self) -> None:
         """Raise an exception if the worker has ended the attempt. A thread would not notice otherwise."""
-        if self._held.is_interrupted:
+        if self.held.is_task_cancelled:
             raise LeaseLostError(LEASE_LOST_TEXT)
-        if self.context.has_timed_out or time.monotonic() > self._held.overdue_at:
+        if self.held.state == "timed_out" or time.monotonic() > self.held.overdue_at:
             raise TimeLimitError(self.limit.seconds or 0)
 
     def check_whole_batch(self, arguments: dict[str, Any]) -> None:
@@ -107,7 +101,7 @@ class OnceRun:
         self.transaction_id, self.is_new = answer["transaction"], answer["isNew"]
         self.watched.names = {"id": answer["transaction"], "server": answer["server"]}
         self.watched.enter(Step.WORKING)
-        self._held.handled_ids = list(compress(self._ids, self.is_new))
+        self.held.handled_ids = list(compress(self._ids, self.is_new))
 
     def end(self) -> None:
         """Note that the transaction has ended in any way."""
@@ -144,14 +138,15 @@ class OnceRun:
                 self.has_lost_lease = True
                 raise LeaseLostError(LEASE_LOST_TEXT) from None
             raise
-        self.is_committed = not transaction.is_nested
+        if not transaction.is_nested:
+            self.held.enter("committed")
 
     def _finish_statement(self) -> Statement:
-        context, message = self.context, self._held.message
+        context, message = self.context, self.held.message
         argument: dict[str, object] = {
             **self._marks,
             "transaction": self.transaction_id,
-            "ids": self._held.handled_ids,
+            "ids": self.held.handled_ids,
             "lease_id": message.lease_id,
             "messages": 1 + len(context.events.others) if context.events else 1,
         }

@@ -69,7 +69,7 @@ class Watched:
         """Stop watching. A driver may have closed the connection of a cancelled statement."""
         self.enter(Step.DONE)
         self._watchdog.running.discard(self)
-        if self.names and (self.held.is_interrupted or time.monotonic() > self.held.overdue_at):
+        if self.names and (self.held.is_task_cancelled or time.monotonic() > self.held.overdue_at):
             self._watchdog.abandoned.append(self.names)
 
 
@@ -100,7 +100,7 @@ class Watchdog:
         """End the transactions of jobs that a stopping worker has given back. Their next attempts need the locks."""
         for watched in self.running.copy():
             with watched.lock:
-                if watched.held.is_interrupted and watched.step in (Step.BEGINNING, Step.WORKING, Step.ROLLING_BACK):
+                if watched.held.is_task_cancelled and watched.step in (Step.BEGINNING, Step.WORKING, Step.ROLLING_BACK):
                     self._cut(watched)
 
     def _check_clock(self, watched: Watched) -> None:
@@ -137,7 +137,7 @@ class Watchdog:
 
     def _give_up(self, watched: Watched) -> None:
         held = watched.held
-        if not held.is_interrupted:
+        if not held.is_task_cancelled:
             logger.warning("job %s is interrupted: its connection to the database has gone silent", held.context.job_id)
             held.lost_at = time.monotonic()
         self._cut(watched)

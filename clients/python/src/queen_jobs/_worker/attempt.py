@@ -1,4 +1,4 @@
-"""Runs one attempt of a job, and decides what becomes of the job."""
+"""Runs one attempt of a job, and acts on what `attempt_end` decides."""
 
 import asyncio
 import decimal
@@ -23,10 +23,11 @@ from .._values.returned import KeptResult, call_into
 from ..context import Context, current
 from ..job import Job
 from ..policy import CommittedEarlyError, Fatal
+from .attempt_end import End, end_of
 from .call import TimeLimitError, stack_of_task, unwrap
 from .leases import Held, IfUndone, Leases
 from .settings import WorkerSettings
-from .settlement import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, is_expected, settle, undone
+from .settlement import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, is_expected, settle
 from .time_limit import TimeLimit
 from .unknown_jobs import UnknownJobs
 
@@ -51,8 +52,8 @@ class Host(Protocol):
     def note_overdue(self, held: Held) -> None:
         """Note that a function goes on after its time limit."""
 
-    def settle(self, held: Held, settlement: Settlement) -> None:
-        """Hand a result over to the settler."""
+    def settle(self, held: Held, end: End) -> None:
+        """Hand the acknowledgment over to the settler."""
 
 
 class Attempts:
@@ -65,8 +66,8 @@ class Attempts:
         self._open_transactions: dict[str, OnceRun] = {}
         self.watchdog = Watchdog(host.leases.connection)
 
-    async def run(self, held: Held) -> Settlement | None:
-        """Run one attempt, and return its result, or `None` if it was interrupted."""
+    async def run(self, held: Held) -> End:
+        """Run one attempt, and return its end as soon as it may be acknowledged."""
         # A task copies the variables, but not the objects in them.
         decimal.setcontext(decimal.getcontext().copy())
         # Sentry keeps the user, the tags and the breadcrumbs in a scope that all jobs would share.
@@ -78,49 +79,56 @@ class Attempts:
             scope.set_new_propagation_context()
             return await self._run(held)
 
-    async def _run(self, held: Held) -> Settlement | None:
+    def decide(self, held: Held, own: Settlement, *, goes_on: bool) -> End:
+        """Return the end of an attempt whose function has this result."""
+        is_ordered = held.context.queue in self._host.ordered
+        return end_of(held.state, own, held.context, self._worker.defaults, is_ordered=is_ordered, goes_on=goes_on)
+
+    async def _run(self, held: Held) -> End:
         context, began = held.context, time.monotonic()
         job: Job[..., Any] | None = None
         error: BaseException | None = None
         try:
             job = None if context.job_type is None else self._worker.find_job(context.job_type)
             if job is None:
-                settlement = await self._unknown.without_function(context)
+                own = await self._unknown.without_function(context)
             else:
                 job = job.for_payload(context.payload)
-                settlement = await self._call(held, job)
+                own = await self._call(held, job)
         except BaseException as raised:
-            if held.verdict:
-                return held.verdict
-            must_not_repeat = isinstance(raised, CommittedEarlyError) and self._host.leases.has(held)
-            if not must_not_repeat and self._is_interruption(held, raised):
-                _tell_hooks(context, GIVEN_BACK, None, began)
-                return None
+            if held.abandonment:
+                return await held.abandonment
             error = unwrap(raised)
-            if job:
-                settlement = job.settle_failure(context, error)
-            else:
-                retry = replace(self._worker.defaults.retry, attempts=self._worker.attempts)
-                settlement = settle(error, context.attempt, retry)
-        if job and settlement is COMPLETED_BY_FUNCTION:
-            held.if_undone = self._if_undone(context, job, began)
-        if job:
-            settlement = self._outages.judge(job.function, settlement, context.attempt, is_batch=context.is_batch)
-        elif context.is_batch:
-            settlement = settlement.for_batch()
+            own = self._result_of_error(held, job, raised)
         try:
-            if not await self._announce(held, job, settlement, error, began):
-                return None
+            end = self._conclude(held, job, own, began, goes_on=held.has_thread)
+            end = await self._announce(held, job, end, error, began)
         finally:
             # The traceback has this frame.
             del error
-        # The next job of an ordered partition must not start beside a function that has timed out.
-        while context.has_timed_out and held.has_thread and context.queue in self._host.ordered:
+        while end.holds_key and held.has_thread:
             await asyncio.sleep(THREAD_CHECK_INTERVAL)
-        if settlement.status == "retry" and settlement.after is not None and context.queue in self._host.ordered:
-            # In an ordered partition, a deferral would count towards `maxDeliveries`.
-            return replace(settlement, status="release")
-        return settlement
+        return end
+
+    def _result_of_error(self, held: Held, job: Job[..., Any] | None, raised: BaseException) -> Settlement:
+        error, worker = unwrap(raised), self._worker
+        if isinstance(error, CommittedEarlyError):
+            held.enter("committed_early")
+        must_not_repeat = held.state == "committed_early" and self._host.leases.has(held)
+        if not must_not_repeat and self._is_interruption(held, raised):
+            return GIVEN_BACK
+        if job:
+            return job.settle_failure(held.context, error)
+        return settle(error, held.context.attempt, replace(worker.defaults.retry, attempts=worker.attempts))
+
+    def _conclude(self, held: Held, job: Job[..., Any] | None, own: Settlement, began: float, *, goes_on: bool) -> End:
+        context = held.context
+        if job:
+            own = self._outages.judge(job.function, own, context.attempt, is_batch=context.is_batch)
+        end = self.decide(held, own, goes_on=goes_on)
+        if end.ack is COMPLETED_BY_FUNCTION:
+            held.if_undone = self._if_undone(context, job, began)
+        return end
 
     async def _call(self, held: Held, job: Job[..., Any]) -> Settlement:
         """Call the function of a job, and return the result unless it raises an exception."""
@@ -159,7 +167,7 @@ class Attempts:
         try:
             settlement = await self._call_function(held, job, arguments, limit)
         except BaseException as error:
-            is_decided = held.verdict or self._host.is_ending() or (held.has_thread and held.context.is_completed)
+            is_decided = held.abandonment or self._host.is_ending() or (held.has_thread and held.context.is_completed)
             if not is_decided and (outcome := await outcome_of(run, unwrap(error), connection)):
                 return outcome
             raise
@@ -188,49 +196,47 @@ class Attempts:
                 if context.is_completed:
                     # Its transaction decides.
                     return COMPLETED_BY_FUNCTION
-            context.has_timed_out = context.should_stop = True
+            held.enter("timed_out")
             raise
         finally:
             limit.close()
-        if held.verdict:
+        if held.abandonment:
             raise TimeLimitError(limit.seconds or 0)
         result = final_result(context, returned)
-        if context.is_completed:
-            return COMPLETED_BY_FUNCTION
         return replace(DONE, result=result) if result else DONE
 
     def _abandon(self, held: Held, job: Job[..., Any], limit: float) -> None:
         """Fail the attempt of an async function that its time limit has not ended. It keeps its slot."""
         context, error = held.context, TimeLimitError(limit).with_traceback(stack_of_task(held.task))
         self._host.note_overdue(held)
-        if context.is_completed or held.is_interrupted:
+        if held.state != "running":
             return
-        context.should_stop = context.has_timed_out = True
-        failure = job.settle_failure(context, error)
-        held.verdict = timed_out = self._outages.judge(
-            job.function, failure, context.attempt, is_batch=context.is_batch
-        )
-        run = next((one for one in self._open_transactions.values() if one.context is context), None)
+        held.enter("timed_out")
+        run = next((one for one in self._open_transactions.values() if one.held is held), None)
 
-        async def announce() -> None:
-            verdict = timed_out
+        async def finish() -> End:
+            cause: BaseException = error
             if run and await has_committed(run, self._host.leases.connection):
-                held.verdict = verdict = job.settle_failure(context, CommittedEarlyError())
-            is_announced = await self._announce(held, job, verdict, error, held.overdue_at - limit)
-            if is_announced and context.queue not in self._host.ordered:
-                self._host.settle(held, verdict)
+                held.enter("committed_early")
+                cause = CommittedEarlyError()
+            began = held.overdue_at - limit
+            end = self._conclude(held, job, job.settle_failure(context, cause), began, goes_on=True)
+            if await self._announce(held, job, end, error, began) is end and not end.holds_key:
+                self._host.settle(held, end)
+            return end
 
-        self._start_announcement(announce())
+        held.abandonment = asyncio.create_task(finish())
 
-    def _if_undone(self, context: Context, job: Job[..., Any], began: float) -> IfUndone:
-        # The events of a batch come again one by one, and use their attempts then.
-        uses_attempt = self._worker.defaults.undone_completion_fails and not context.is_batch
-        settlement = undone(context.attempt, context.retry or job.retry, uses_attempt=uses_attempt)
+    def _if_undone(self, context: Context, job: Job[..., Any] | None, began: float) -> IfUndone:
+        is_ordered = context.queue in self._host.ordered
+        end = end_of("undone", DONE, context, self._worker.defaults, is_ordered=is_ordered, goes_on=False)
+        assert end.ack
 
         async def announce(held: Held) -> None:
-            await self._announce(held, job, settlement, None, began)
+            held.enter("undone")
+            await self._announce(held, job, end, None, began)
 
-        return IfUndone(settlement, lambda held: self._start_announcement(announce(held)))
+        return IfUndone(end.ack, lambda held: self._start_announcement(announce(held)))
 
     def _start_announcement(self, announce: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(announce)
@@ -239,13 +245,20 @@ class Attempts:
         return task
 
     async def _announce(
-        self, held: Held, job: Job[..., Any] | None, settlement: Settlement, error: BaseException | None, began: float
-    ) -> bool:
-        """Tell the hooks, the log, and the functions that want to hear of a failure. Return false if interrupted."""
-        context, worker = held.context, self._worker
-        _tell_hooks(context, settlement, error, began)
-        _log(context, settlement, error)
-        if context.is_batch and context.deferrals >= DEFERRALS_BEFORE_WARNING and _outcome(settlement) == "deferred":
+        self, held: Held, job: Job[..., Any] | None, end: End, error: BaseException | None, began: float
+    ) -> End:
+        """Tell the hooks, the log, and the functions that want to hear of a failure.
+
+        Return the same end, or that of a job that is given back if one of those functions is interrupted.
+        """
+        context, worker, settlement = held.context, self._worker, end.settlement
+        if hooks.after:
+            duration, raised_by_job = time.monotonic() - began, None if settlement is GIVEN_BACK else error
+            hooks.tell(hooks.Attempt(context, end.hooks, duration, context.age, raised_by_job, settlement.error))
+        if settlement is GIVEN_BACK:
+            return end
+        _log(context, end, error)
+        if end.hooks == "deferred" and context.is_batch and context.deferrals >= DEFERRALS_BEFORE_WARNING:
             warn_once(
                 "a batch of the group `%s` in `%s` keeps being deferred, and all its events wait. If one event is the "
                 "cause, raise another error while the batch has several events: that splits it",
@@ -264,9 +277,9 @@ class Attempts:
                 await held.call(function, **options)
             except BaseException as raised:
                 if self._is_interruption(held, raised):
-                    return False
+                    return self.decide(held, GIVEN_BACK, goes_on=held.has_thread)
                 logger.error("the function for dead letters failed", exc_info=unwrap(raised))
-        return True
+        return end
 
     def _is_interruption(self, held: Held, error: BaseException) -> bool:
         """Return whether an exception comes from outside of the function, so that it is no failure of the job.
@@ -279,7 +292,7 @@ class Attempts:
             and signal.getsignal(signal.SIGINT) is signal.default_int_handler
         ):
             raise error
-        return held.is_interrupted or self._host.is_ending()
+        return held.is_task_cancelled or self._host.is_ending()
 
 
 def final_result(context: Context, returned: list[object]) -> KeptResult | None:
@@ -294,22 +307,8 @@ def final_result(context: Context, returned: list[object]) -> KeptResult | None:
     return result
 
 
-def _outcome(settlement: Settlement) -> hooks.Outcome:
-    if settlement.status == "completed" or settlement is COMPLETED_BY_FUNCTION:
-        return "done"
-    if settlement.status == "failed" or settlement.splits_batch or settlement.repeats_batch:
-        return "dead" if settlement.dead else "retry"
-    return "deferred" if settlement.status == "retry" else "given_back"
-
-
-def _tell_hooks(context: Context, settlement: Settlement, error: BaseException | None, began: float) -> None:
-    if hooks.after:
-        duration = time.monotonic() - began
-        hooks.tell(hooks.Attempt(context, _outcome(settlement), duration, context.age, error, settlement.error))
-
-
-def _log(context: Context, settlement: Settlement, error: BaseException | None) -> None:
-    level, text = settlement.log_entry()
+def _log(context: Context, end: End, error: BaseException | None) -> None:
+    level, text = end.settlement.log_entry()
     if logger.isEnabledFor(level):
         name = (context.job_id, context.job_type and printable(context.job_type), context.queue, context.attempt)
         logger.log(
@@ -318,5 +317,5 @@ def _log(context: Context, settlement: Settlement, error: BaseException | None) 
             *name,
             printable(text),
             exc_info=None if error is None or is_expected(error) else error,
-            extra={"queen_outcome": _outcome(settlement)},
+            extra={"queen_outcome": end.hooks},
         )

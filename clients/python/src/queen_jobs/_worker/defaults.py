@@ -29,6 +29,7 @@ class Defaults:
     lost_leases_fail_probe: bool = False
     gathers_events: bool = False
     retries_inherit: bool = False
+    timeouts_hold_keys: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -64,4 +65,5 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         lost_leases_fail_probe=found.get("lostLeasesFailProbe", False),
         gathers_events=found.get("gatherEvents", False),
         retries_inherit=found.get("retriesInherit", False),
+        timeouts_hold_keys=found.get("timeoutsHoldKeys", False),
     )

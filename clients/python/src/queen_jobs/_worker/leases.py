@@ -12,6 +12,7 @@ import psycopg
 
 from .._common.log import logger
 from ..context import Context
+from .attempt_end import End, State
 from .call import Caller
 from .connection import LOST_SHARD, WorkerConnection, explain, missing_grant
 from .settlement import Settlement
@@ -39,12 +40,13 @@ class Held(Caller):
     """The earliest time at which the lease can end, by `time.monotonic`."""
     task: asyncio.Task[None] | None = None
     settlement: Settlement | None = None
-    is_interrupted: bool = False
-    """Whether the worker has cancelled the task. `Task.cancelling` cannot tell: a `TaskGroup` raises it, too."""
+    _state: State = "running"
+    is_task_cancelled: bool = False
+    """Whether the worker has done so, in any state. `Task.cancelling` cannot tell: a `TaskGroup` raises it, too."""
     overdue_at: float = math.inf
     """When the time limit of the function ends, by `time.monotonic`."""
-    verdict: Settlement | None = None
-    """The failure of an async function that the worker has given up, because it ignores its time limit."""
+    abandonment: asyncio.Task[End] | None = None
+    """Ends the attempt in place of `task`, whose async function ignores its time limit."""
     is_cancelled: bool = False
     """Whether the broker has ended the lease before its time."""
     lost_at: float = math.inf
@@ -59,6 +61,19 @@ class Held(Caller):
     """Whether a pop that was to complete it has got no answer."""
 
     @property
+    def state(self) -> State:
+        """Where the attempt stands. A `Context` knows no worker, so a completion is read from there."""
+        is_completed = self.context.is_completed and self._state in ("running", "timed_out", "interrupted")
+        return "completed" if is_completed else self._state
+
+    def enter(self, state: State) -> None:
+        """Change the state. A time limit or an interruption changes only that of a running attempt."""
+        if state == "timed_out":
+            self.context.has_timed_out = self.context.should_stop = True
+        if self._state == "running" or state not in ("timed_out", "interrupted"):
+            self._state = state
+
+    @property
     def is_stuck(self) -> bool:
         """Whether the function goes on after its cancellation or its time limit."""
         return self.is_cancelled or time.monotonic() > self.overdue_at
@@ -66,8 +81,9 @@ class Held(Caller):
     def interrupt(self) -> None:
         """Interrupt an async function, and tell any other to stop."""
         self.context.should_stop = True
-        if self.task and not self.is_interrupted:
-            self.is_interrupted = True
+        if self.task and not self.is_task_cancelled:
+            self.is_task_cancelled = True
+            self.enter("interrupted")
             self.task.cancel()
 
 

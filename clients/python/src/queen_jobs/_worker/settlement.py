@@ -1,4 +1,4 @@
-"""Decides after an attempt whether the job is done, tried again, deferred, or a dead letter."""
+"""The results of attempts, with their acknowledgments and texts."""
 
 import logging
 import re
@@ -43,12 +43,6 @@ class Settlement:
     """Tells the broker that a `retry` with a pause is no deferral, so that the events of a batch come one by one."""
     needs_ack: bool = True
     """False if the lease has ended, so that there is nothing to report."""
-
-    def for_batch(self) -> "Settlement":
-        """Return the result for several events. A failure is none of any event: they come again one by one."""
-        if self.dead == COMMITTED_EARLY:
-            return self
-        return Settlement("retry", self.error, splits_batch=True) if self.status == "failed" else self
 
     def log_entry(self) -> tuple[int, str]:
         """Return the level and the text for the log."""

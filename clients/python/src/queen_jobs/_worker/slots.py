@@ -13,9 +13,10 @@ from uuid import UUID
 from .._common.log import logger
 from ..places import StuckError
 from .attempt import Attempts
+from .attempt_end import End
 from .leases import Held, Leases
 from .settings import WorkerSettings
-from .settlement import GIVEN_BACK, Settlement
+from .settlement import GIVEN_BACK
 from .settler import Settler
 from .unknown_jobs import UnknownJobs
 
@@ -93,18 +94,24 @@ class Slots:
         held.task.add_done_callback(partial(self.end_task, held))
 
     async def run_job(self, held: Held) -> None:
-        """Run one attempt of a job, and hand the result over to the settler. Without one, the job is given back."""
+        """Run one attempt of a job, and settle it."""
         try:
-            settlement = await self.attempts.run(held)
+            end = await self.attempts.run(held)
         finally:
             self.has_own_leases |= held.context.is_completed
-        if settlement is not None:
-            self.settle(held, settlement)
+        self.settle(held, end)
 
-    def settle(self, held: Held, settlement: Settlement) -> None:
-        """Hand a result over to the settler. A thread that has completed its job is left to its transaction."""
-        if not (held.context.is_completed and held.has_thread):
-            self.settler.add(held, settlement)
+    def settle(self, held: Held, end: End) -> None:
+        """Let go of an attempt's key, and of its slot unless that stays held until the function ends."""
+        self._acknowledge(held, end)
+        if not end.holds_slot:
+            self.running.discard(held)
+
+    def _acknowledge(self, held: Held, end: End) -> None:
+        if end.ack is None:
+            self.leases.remove(held)
+        elif end.ack is not GIVEN_BACK or self.leases.has(held):
+            self.settler.add(held, end.ack)
 
     def end_task(self, held: Held, task: asyncio.Task[None]) -> None:
         """Make sure that a job has a settlement, and free its slot."""
@@ -131,11 +138,7 @@ class Slots:
 
     def give_back(self, held: Held) -> None:
         """Let another worker have a job that has not ended."""
-        if held.context.is_completed and held.has_thread:
-            # The broker would wait for the function's transaction.
-            self.leases.remove(held)
-        elif self.leases.has(held):
-            self.settler.add(held, GIVEN_BACK)
+        self._acknowledge(held, self.attempts.decide(held, GIVEN_BACK, goes_on=held.has_thread))
 
     def end_suspicion(self, message_id: UUID) -> None:
         """Let other jobs start, because a suspicious job has run for long enough."""
