@@ -11,6 +11,7 @@ mod ledger;
 mod locks;
 mod lost_shards;
 mod messages;
+mod neighbours;
 mod network;
 mod once;
 mod order;
@@ -53,6 +54,8 @@ pub struct Language {
     subscriber: &'static str,
     /// The argument with which it runs handlers under `once`.
     ledger: &'static str,
+    /// The argument with which it runs them among bad neighbours.
+    neighbours: &'static str,
     /// Its file in `programs/deploy/`.
     main_file: &'static str,
     /// What the traceback of a failed job contains, if ordinary errors of the language have one.
@@ -68,6 +71,7 @@ const LANGUAGES: &[Language] = &[
         main_file: "main.py",
         subscriber: "tests/workers/programs/subscriber.py",
         ledger: "tests/workers/programs/ledger.py",
+        neighbours: "tests/workers/programs/neighbours.py",
         command: &[PYTHON, "tests/workers/programs/worker.py"],
         traceback: Some("worker.py\", line "),
         has_defaults_of_0_1_0: true,
@@ -78,6 +82,7 @@ const LANGUAGES: &[Language] = &[
         main_file: "main.rs",
         subscriber: RUST_SUBSCRIBER,
         ledger: RUST_LEDGER,
+        neighbours: RUST_NEIGHBOURS,
         command: &["/proc/self/exe", RUST_WORKER],
         traceback: None,
         has_defaults_of_0_1_0: true,
@@ -88,6 +93,7 @@ const LANGUAGES: &[Language] = &[
         main_file: "main.ts",
         subscriber: "clients/typescript/build/suite-subscriber.js",
         ledger: "clients/typescript/build/suite-ledger.js",
+        neighbours: "clients/typescript/build/suite-neighbours.js",
         command: &[NODE, "clients/typescript/build/suite-worker.js"],
         traceback: Some("suite-worker.js:"),
         has_defaults_of_0_1_0: false,
@@ -105,6 +111,7 @@ const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/node/bin/n
 const RUST_WORKER: &str = "--rust-worker";
 const RUST_SUBSCRIBER: &str = "--rust-subscriber";
 const RUST_LEDGER: &str = "--rust-ledger";
+const RUST_NEIGHBOURS: &str = "--rust-neighbours";
 const RUST_FLOW_WORKER: &str = "--rust-flow-worker";
 
 fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send + 'static) -> Trial {
@@ -187,6 +194,7 @@ fn main() -> ExitCode {
     }];
     let all = [
         network::trials(),
+        neighbours::trials(),
         typescript::trials(),
         locks,
         suite(Route::Direct),
