@@ -164,7 +164,7 @@ pub(super) const V0_6: &[Setting] = &[
     setting(Worker, "retriesInherit", "true", "false",
         "a job's own retries take the attempts and the longest pause that they omit from these defaults"),
     setting(Worker, "timeoutsHoldKeys", "true", "false",
-        "in TypeScript, an ordered key waits for a handler that goes on after its timeout, except under `once`"),
+        "an ordered key waits for a handler that goes on after its timeout, except under `once`"),
     setting(Worker, "onceLeavesConnection", "true", "false",
         "the handlers of `once` leave one connection of their pool free, so that they can also read through that pool"),
     setting(Worker, "stallsFailProbe", "true", "false",
