@@ -73,7 +73,7 @@ pub async fn healthy_jobs_are_booked_once_behind_pgbouncer(driver: Driver) {
     let (cluster, port) = (Cluster::start(), unused_port());
     let shop = Shop::new(&cluster, driver, "0.6").await;
     let settings = format!("ignore_startup_parameters = extra_float_digits{}", shop.scene.pooled_login());
-    let pooler = PgBouncer::start_on(port, &cluster, &cluster.port().to_string(), &settings).await;
+    let pooler = PgBouncer::start_on(port, &cluster, cluster.port(), &settings).await;
     let database = shop.scene.url_at(&pooler.address);
     let mut worker =
         shop.worker(json!({"pool": shop.pool_at(&port.to_string()), "database": database, "has_pooler": true})).await;

@@ -48,7 +48,7 @@ impl<'a> Shop<'a> {
         let mut command = Command::new(language.command[0]);
         command.arg(language.neighbours);
         let defaults = json!({
-            "driver": self.driver.name, "pool": self.pool_at(&cluster.port().to_string()), "pool_size": null,
+            "driver": self.driver.name, "pool": self.pool_at(cluster.port()), "pool_size": null,
             "health_file": folder.join("health"), "lease": 30, "grace": 1, "has_pooler": false,
         });
         _ = std::fs::remove_file(folder.join("health"));

@@ -89,7 +89,7 @@ async fn worker_has_booked(shop: &Shop<'_>, ids: &[String]) {
 pub async fn a_pool_that_cannot_connect_costs_no_attempt(driver: Driver) {
     let cluster = Cluster::start();
     let shop = Shop::new(&cluster, driver, "0.6").await;
-    let pool = with(shop.pool_at(&cluster.port().to_string()), json!({"user": "mistyped"}));
+    let pool = with(shop.pool_at(cluster.port()), json!({"user": "mistyped"}));
     let broken = shop.worker(json!({"pool": pool})).await;
     let ids = shop.push("book", 3).await;
     logged(driver, &broken, NO_CONNECTION).await;
@@ -126,7 +126,7 @@ pub async fn the_log_names_a_full_pooler(driver: Driver) {
     let shop = Shop::new(&cluster, driver, "0.6").await;
     let login = shop.scene.pooled_login();
     let settings = format!("default_pool_size = 4\nignore_startup_parameters = extra_float_digits{login}");
-    let pooler = PgBouncer::start_on(port, &cluster, &cluster.port().to_string(), &settings).await;
+    let pooler = PgBouncer::start_on(port, &cluster, cluster.port(), &settings).await;
     let (pool, database) = (shop.pool_at(&port.to_string()), shop.scene.url_at(&pooler.address));
     let worker = shop.worker(json!({"pool": pool, "pool_size": 17, "database": database, "has_pooler": true})).await;
     let ids = shop.push("linger", 16).await;
