@@ -1,6 +1,7 @@
 """The projects in `examples/` work: outside of the checkout, from the wheel, and with a login that is no superuser."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -119,22 +120,27 @@ class Project:
         assert (options["completedRetentionSeconds"], options["deadLetterTo"] or None) == (WEEK, None)
 
 
+def copy_example(example: str, parent: Path) -> Path:
+    """Return a copy of an example's folder that fits the installed Django."""
+    folder = shutil.copytree(ROOT / "examples" / example, parent / example)
+    if example == "django" and django.VERSION >= (6,):
+        for file in folder.glob("shop/*.py"):
+            file.write_text(file.read_text().replace("django_tasks", "django.tasks"))
+    return folder
+
+
 @pytest.fixture
 def copy(installed: Path, login: str, tmp_path: Path, database: psycopg.Connection) -> Iterator[Callable[..., Project]]:
     """Return a function that copies an example, and creates a database for it."""
     with ExitStack() as stack:
 
         def copy(example: str, template: str = login) -> Project:
-            name, folder = f"example_{uuid4().hex}", tmp_path / example
+            name, folder = f"example_{uuid4().hex}", copy_example(example, tmp_path)
             database.execute(f"CREATE DATABASE {name} OWNER {login} TEMPLATE {template}")
             stack.callback(database.execute, f"DROP DATABASE {name} WITH (FORCE)")
-            shutil.copytree(ROOT / "examples" / example, folder)
             server = {key: text for key, text in conninfo_to_dict(URL).items() if key in ("host", "port")}
             url = f"postgresql://{login}:a%20secret@/{name}?{urlencode(server)}"
             environment = {**os.environ, "DATABASE_URL": url, "PYTHONPATH": str(installed), "PYTHONUNBUFFERED": "1"}
-            if example == "django" and django.VERSION >= (6,):
-                for file in folder.glob("shop/*.py"):
-                    file.write_text(file.read_text().replace("django_tasks", "django.tasks"))
             return Project(folder, environment, stack.enter_context(psycopg.connect(URL, dbname=name, autocommit=True)))
 
         yield copy
@@ -258,6 +264,7 @@ def test_the_migration_creates_the_extension_or_says_who_can(copy: Callable[...,
     shop.environment["DATABASE_URL"] = psycopg.conninfo.make_conninfo(URL, dbname=shop.database.info.dbname)
     shop.run("manage.py", "migrate")
     assert value(shop.database, "SELECT count(*) FROM queen.queues") == 0
+    assert value(shop.database, "SELECT queen.defaults() ->> 'version'")
 
 
 CUT_TASKS = """
@@ -541,6 +548,26 @@ def test_djangos_check_warns_of_sqlite(copy: Callable[..., Project]) -> None:
     assert "queen_jobs.W001" not in shop.run("manage.py", "check")
     shop.append("config/settings.py", "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3'}}")
     assert "queen_jobs.W001" in shop.run("manage.py", "check")
+
+
+ZONES = """
+TIME_ZONE = os.environ.get("ZONE", "Asia/Tokyo")
+crons = dict(fixed="30 9 * * *", daily="@daily", hourly="@hourly", step="0 */2 * * *", utc="30 9 * * * UTC",
+             local="@daily Asia/Tokyo", prefix="CRON_TZ=Asia/Tokyo 30 9 * * *")
+TASKS["default"]["OPTIONS"]["CRON"] = {name: {"cron": crons[name], "task": "shop.tasks.summarize"} for name in crons}
+"""
+
+
+def test_a_worker_warns_of_a_fixed_hour_that_is_not_in_djangos_zone(copy: Callable[..., Project]) -> None:
+    shop = copy("django")
+    shop.append("config/settings.py", ZONES)
+    shop.append("shop/jobs.py", "from queen_jobs import job\n@job('default', cron='0 3 * * *')\ndef plain(): pass")
+    worker = ("manage.py", "queen_worker", "shop.jobs", "--until-empty")
+    assert re.findall(r"`(\w+)` runs in UTC", shop.run(*worker)) == ["fixed", "daily", "plain"]
+    assert value(shop.database, "SELECT time_zone FROM queen.schedules WHERE name = 'fixed'") == "UTC"
+    shop.run("manage.py", "check", "--fail-level", "WARNING")
+    shop.environment["ZONE"] = "Etc/UTC"
+    assert "runs in UTC" not in shop.run(*worker)
 
 
 TRACING = """

@@ -93,7 +93,7 @@ def _task_worker(backend: Backend, found: list[Job[..., Any]], queues: list[str]
         lookup=Lookup(jobs, queues, backend),
         queues=options["queue"],
         rates={queue: rate for queue, rate in rates.items() if queue in queues},
-        schedules=[*schedules(backend), *(schedule for job in jobs for schedule in job.schedules)],
+        schedules=schedules(backend, (schedule for job in jobs for schedule in job.schedules)),
         around=around_job,
         convert=backend.convert,
         command_defaults=True,
