@@ -1,3 +1,5 @@
+import os
+
 import sqlalchemy as sa
 from alembic import op
 
@@ -6,9 +8,11 @@ down_revision = None
 
 
 def upgrade() -> None:
-    # Needs a superuser, unless the database has the extension already.
-    op.execute("CREATE EXTENSION IF NOT EXISTS queen")
-    op.execute("SELECT queen.use_defaults('0.6')")
+    # Tests with `capture` also run on a PostgreSQL without queen.
+    if os.environ.get("TEST_WITHOUT_QUEEN") != "1":
+        # Needs a superuser, unless the database has the extension already.
+        op.execute("CREATE EXTENSION IF NOT EXISTS queen")
+        op.execute("SELECT queen.use_defaults('0.6')")
     op.create_table(
         "customer",
         sa.Column("id", sa.Uuid, primary_key=True),

@@ -5,7 +5,9 @@ from typing import Any
 from django.apps import AppConfig
 from django.core import checks
 from django.db import connections
+from django.db.backends.signals import connection_created
 
+from ._test_databases import extend_flush
 from .backend import backends
 
 
@@ -16,8 +18,9 @@ class QueenJobsConfig(AppConfig):
     label = "queen_jobs"
 
     def ready(self) -> None:
-        """Register the check."""
+        """Register the check, and the cleanup after tests."""
         checks.register(_check_databases)
+        connection_created.connect(extend_flush)
 
 
 def _check_databases(**_: Any) -> list[Any]:
