@@ -17,7 +17,7 @@
 --   headers    A JSON object.
 -- Result: One row. status is created, changed, unchanged, or superseded while a newer version holds.
 -- Errors: Those of schedule, if it creates or changes one. The renewal of an unchanged schedule waits for no other change.
--- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report"}');
+-- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report", "payload": {}}');
 -- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
 -- Locks: Those of schedule.
 -- Read-only: no

@@ -24,7 +24,7 @@
 --         while a run is due, but not stored yet.
 -- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the
 --         schedule has run or changed since the snapshot.
--- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
+-- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report", "payload": {}}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
 --        and other changes of the tenant's schedules wait. So transactions can declare several in any order. A change does
