@@ -9,21 +9,24 @@ import sentry_sdk
 from sentry_sdk.integrations import logging
 
 from . import hooks
+from ._once.outcome import late_error_listeners
 from .context import Context
 
 
 def instrument() -> None:
-    """Send one event for each job that a worker makes a dead letter, and name the job in all its events."""
+    """Report each dead letter of a worker, and each error after a commit of `once`. Name the job in all events."""
     uninstrument()
     _add_processor()
     hooks.around_attempt(_named)
     hooks.after_attempt(_report)
+    late_error_listeners.add(_report_late_error)
 
 
 def uninstrument() -> None:
     """Undo `instrument`."""
     hooks.remove(_named)
     hooks.remove(_report)
+    late_error_listeners.discard(_report_late_error)
 
 
 @cache
@@ -61,3 +64,8 @@ def _report(attempt: hooks.Attempt) -> None:
         sentry_sdk.capture_message(attempt.reason or "dead letter", "error", fingerprint=fingerprint)
     else:
         sentry_sdk.capture_exception(attempt.error, fingerprint=fingerprint)
+
+
+def _report_late_error(job: Context, error: Exception) -> None:
+    _name(job)
+    sentry_sdk.capture_exception(error, fingerprint=["{{ default }}", job.job_type or ""])

@@ -217,7 +217,7 @@ class Worker:
                 kept = declared.result()
                 has_once = any(job.once for job in self.jobs.values())
                 loop = Loop(self, database, name, ordered=ordered, has_own_leases=has_once)
-                self.can_start_jobs = lambda: not loop.slots.is_stuck()
+                self.can_start_jobs = lambda: not (loop.slots.is_stuck() or loop.stalls.fails_probe())
                 self.readiness = lambda: loop.taker.readiness
                 self.lacks_grant = lambda: bool(loop.taker.forbidden)
                 if health:

@@ -1,7 +1,9 @@
 """Helpers for the library's log."""
 
 import logging
+import math
 import re
+import time
 
 logger = logging.getLogger("queen_jobs")
 
@@ -22,3 +24,19 @@ def warn_once(template: str, *names: str) -> None:
     if key not in _warned and len(_warned) < MAX_WARNINGS:
         _warned.add(key)
         logger.warning(*key)
+
+
+class Throttle:
+    """Keeps a lasting condition from flooding the log."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._allowed_at: dict[str, float] = {}
+
+    def allows(self, topic: str) -> bool:
+        """Return true at most once in the interval for each topic."""
+        now = time.monotonic()
+        if now < self._allowed_at.get(topic, -math.inf) + self._seconds:
+            return False
+        self._allowed_at[topic] = now
+        return True

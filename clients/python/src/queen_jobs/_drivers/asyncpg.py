@@ -92,6 +92,28 @@ class Asyncpg(Adapter):
         with suppress(Exception):
             driver_connection.terminate()
 
+    def take_back(self, driver_connection: Any) -> bool:
+        # `terminate` has done that.
+        return is_instance(driver_connection, "asyncpg.pool", "PoolConnectionProxy")
+
+    def is_closed(self, driver_connection: Any) -> bool:
+        # The pool takes a lost connection back at once, which then refuses all calls.
+        with suppress(Exception):
+            return bool(driver_connection.is_closed())
+        return True
+
+    def fileno(self, driver_connection: Any) -> int:
+        return int(driver_connection._transport.get_extra_info("socket").fileno())
+
+    def backend_pid(self, driver_connection: Any) -> int:
+        return int(driver_connection.get_server_pid())
+
+    def size_of(self, pool: Any) -> int:
+        return int(pool.get_max_size())
+
+    def count_waiters(self, pool: Any) -> int:
+        return len(pool._queue._getters)
+
     def is_async_pool(self, source: object) -> bool:
         return is_instance(source, "asyncpg", "Pool")
 

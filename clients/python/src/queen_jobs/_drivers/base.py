@@ -9,7 +9,7 @@ import json
 import socket
 import sys
 from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AbstractContextManager, AsyncExitStack, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -98,10 +98,16 @@ class Transaction:
     is_nested = False
     """Whether a block of the user surrounds the transaction. Only the end of that block can commit."""
     is_commit_sent = False
+    has_committed_another = False
+    """Whether the handler is known to have ended this transaction, and committed a later one."""
     source: object = None
 
     def __init__(self, connection: Any, driver: Driver, adapter: "Adapter") -> None:
         self.connection, self.driver, self.adapter = connection, driver, adapter
+
+    def pool_to_ask(self) -> object:
+        """Return the pool or engine for which `connect` will wait, if any."""
+        return None
 
     async def connect(self) -> None:
         """Wait for the connection, if an ORM takes it from its pool only at the first use."""
@@ -109,15 +115,19 @@ class Transaction:
     async def begin(self, first: Statement) -> Any:
         """Begin, and return the result of the first statement."""
         await self._begin()
-        return await self._fetch(first)
+        return await self.fetch(first)
 
     async def join(self) -> str:
         """Take the open transaction of a test instead of beginning one, and return its id."""
-        return str(await self._fetch(ASSIGN_ID))
+        return str(await self.fetch(ASSIGN_ID))
 
     async def status_of(self, transaction_id: str) -> str:
         """Return the result of `pg_xact_status`."""
-        return str(await self._fetch((STATUS, transaction_id)))
+        return str(await self.fetch((STATUS, transaction_id)))
+
+    def around_handler(self) -> AbstractContextManager[object]:
+        """Return what sets `has_committed_another`, and keeps a handler from replacing a connection that was cut."""
+        return nullcontext()
 
     def has_ended(self) -> bool:
         """Return whether the driver knows that the handler has committed or rolled back."""
@@ -128,7 +138,7 @@ class Transaction:
 
     async def commit(self, last: Statement) -> None:
         """Commit if the last statement succeeds, which it cannot in an aborted transaction."""
-        await self._fetch(last)
+        await self.fetch(last)
         self.is_commit_sent = True
         await self._commit()
 
@@ -149,13 +159,36 @@ class Transaction:
         if (connection := self.driver_connection()) is not None:
             self.adapter.cut(connection)
 
+    def take_back(self) -> bool:
+        """Let the pool replace a connection that was cut, although its handler goes on. Return whether that worked."""
+        connection = self.driver_connection()
+        return connection is None or self.adapter.take_back(connection)
+
+    def is_closed(self) -> bool:
+        """Return whether the driver knows that the connection is lost."""
+        connection = self.driver_connection()
+        return connection is None or self.adapter.is_closed(connection)
+
+    def fileno(self) -> int | None:
+        """Return the connection's socket, if it is open and the driver shows it."""
+        with suppress(Exception):
+            return self.adapter.fileno(self.driver_connection())
+        return None
+
+    def backend_pid(self) -> int | None:
+        """Return the process id that the server has announced at the login, if the driver shows it."""
+        with suppress(Exception):
+            return self.adapter.backend_pid(self.driver_connection())
+        return None
+
     async def _begin(self) -> None:
         """By default, the driver begins at the first statement."""
 
     async def _commit(self) -> None:
         await resolved(self.connection.commit())
 
-    async def _fetch(self, statement: Statement) -> Any:
+    async def fetch(self, statement: Statement) -> Any:
+        """Return the result of a statement."""
         return await resolved(self.driver.fetch(*statement, lambda answer: answer))
 
 
@@ -192,6 +225,42 @@ class Adapter:
     def cut(self, driver_connection: Any) -> None:
         """Make the running statement and all later ones fail."""
         shut_down_socket(driver_connection)
+
+    def take_back(self, driver_connection: Any) -> bool:
+        """See `Transaction`. This serves psycopg_pool, also below an ORM or a function."""
+        pool: Any = getattr(driver_connection, "_pool", None)
+        for module, kind in (("pool", "ConnectionPool"), ("pool_async", "AsyncConnectionPool")):
+            if is_instance(pool, "psycopg_pool", kind):
+                # `putconn` would free libpq's memory while the handler's thread may use it.
+                pool.run_task(sys.modules[f"psycopg_pool.{module}"].AddConnection(pool))
+                # The pool now refuses the connection when the handler returns it.
+                driver_connection._pool = None
+                return True
+        return False
+
+    def is_closed(self, driver_connection: Any) -> bool:
+        """See `Transaction`."""
+        return bool(getattr(driver_connection, "closed", False))
+
+    def fileno(self, driver_connection: Any) -> int:
+        """See `Transaction`."""
+        return int(driver_connection.fileno())
+
+    def backend_pid(self, driver_connection: Any) -> int:
+        """See `Transaction`."""
+        return int(driver_connection.info.backend_pid)
+
+    def pool_below(self, source: Any) -> object:
+        """Return what has the connections of one of its pools, or `None` if only `pool_to_ask` can tell."""
+        return source
+
+    def size_of(self, pool: Any) -> int | None:
+        """Return the most connections of a result of `pool_below`, if it has a known limit."""
+        return None
+
+    def count_waiters(self, pool: Any) -> int | None:
+        """Return how many callers wait for a result of `pool_below`, if that is known."""
+        return None
 
     def is_sync_pool(self, source: object) -> bool:
         """Return whether this is one of its pools, for handlers with `def`."""

@@ -23,12 +23,19 @@ def is_django(candidate: Any) -> bool:
 
 
 class _DjangoTransaction(Transaction):
+    def pool_to_ask(self) -> object:
+        return getattr(self.connection, "pool", None) if self.connection.connection is None else None
+
     async def connect(self) -> None:
+        if self.adapter.is_closed(self.connection.connection) and not self.connection.in_atomic_block:
+            self.connection.close()
         self.connection.ensure_connection()
         self._raw = self.connection.connection
+        # `django.db.connection` is a proxy, which would give the watchdog's thread another connection.
+        self._wrapper = self.connection.ops.connection
 
     def driver_connection(self) -> Any:
-        return self._raw
+        return self._raw if self._wrapper.connection is self._raw else None
 
     async def _begin(self) -> None:
         self._block = ExitStack()

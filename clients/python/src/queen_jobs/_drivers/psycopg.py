@@ -56,7 +56,7 @@ class _PsycopgTransaction(Transaction):
         # psycopg waits for the answer to its own BEGIN. Switching autocommit on would save that round trip, but would
         # store what a handler writes after a rollback.
         if self._was_open or not self.connection.autocommit:
-            return await self._fetch(first)
+            return await self.fetch(first)
         level = self.connection.isolation_level
         begin = f"BEGIN ISOLATION LEVEL {level.name.replace('_', ' ')}" if level else "BEGIN"
         return await self._send_together(begin, first)
@@ -84,7 +84,7 @@ class _PsycopgTransaction(Transaction):
 
     async def savepoint(self, stack: AsyncExitStack) -> None:
         # Before the first statement of a transaction, the block would commit.
-        await self._fetch(NO_OPERATION)
+        await self.fetch(NO_OPERATION)
         await super().savepoint(stack)
 
     async def _send_together(self, *steps: str | Statement) -> Any:
@@ -117,6 +117,13 @@ class Psycopg(Adapter):
         if isinstance(connection, psycopg.AsyncConnection) or _wraps_async_psycopg(connection):
             return Driver(partial(_execute_async, connection), is_async=True)
         return None
+
+    def size_of(self, pool: Any) -> int | None:
+        return pool.max_size or None
+
+    def count_waiters(self, pool: Any) -> int:
+        # In some versions, `get_stats` also counts those that have given up.
+        return sum(not waiter.error for waiter in tuple(pool._waiting))
 
     def is_sync_pool(self, source: object) -> bool:
         return is_instance(source, "psycopg_pool", "ConnectionPool")

@@ -1,8 +1,8 @@
 """psycopg2 and its pools."""
 
 import threading
-from collections.abc import Iterator
-from contextlib import AsyncExitStack, contextmanager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any
 
@@ -10,6 +10,9 @@ from .base import Adapter, Driver, Transaction, is_instance
 from .psycopg import for_cursor
 
 _simple_pool_lock = threading.Lock()
+
+_discards: dict[int, Callable[[], None]] = {}
+"""By the `id` of each borrowed connection. Whoever removes the entry returns the connection to its pool."""
 
 
 def execute_on_cursor(connection: Any, sql: str, argument: str) -> Any:
@@ -26,11 +29,20 @@ def _psycopg2_connection(pool: Any) -> Iterator[object]:
     lock = _simple_pool_lock if is_instance(pool, "psycopg2.pool", "SimpleConnectionPool") else nullcontext()
     with lock:
         connection = pool.getconn()
+
+    def discard() -> None:
+        # The pool may be closed.
+        with suppress(Exception), lock:
+            connection.close()
+            pool.putconn(connection)
+
+    _discards[id(connection)] = discard
     try:
         yield connection
     finally:
-        with lock:
-            pool.putconn(connection)
+        if _discards.pop(id(connection), None):
+            with lock:
+                pool.putconn(connection)
 
 
 class _Psycopg2Transaction(Transaction):
@@ -68,6 +80,19 @@ class Psycopg2(Adapter):
 
     def driver(self, connection: Any) -> Driver | None:
         return None if connection.async_ else Driver(partial(execute_on_cursor, connection), is_async=False)
+
+    def take_back(self, driver_connection: Any) -> bool:
+        if discard := _discards.pop(id(driver_connection), None):
+            # The pool holds its lock while it connects, which must not block the event loop.
+            threading.Thread(target=discard, name="queen-jobs-discard", daemon=True).start()
+        return discard is not None
+
+    def size_of(self, pool: Any) -> int:
+        return int(pool.maxconn)
+
+    def count_waiters(self, pool: Any) -> int | None:
+        # Its own pools raise an error instead of waiting.
+        return 0 if type(pool).__module__ == "psycopg2.pool" else None
 
     def is_sync_pool(self, source: object) -> bool:
         return is_instance(source, "psycopg2.pool", "AbstractConnectionPool")

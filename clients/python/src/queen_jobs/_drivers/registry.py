@@ -4,13 +4,16 @@ from dataclasses import replace
 from typing import Any
 
 from .asyncpg import Asyncpg
-from .base import Adapter, Driver
+from .base import Adapter, Driver, is_instance
 from .django import Django
 from .psycopg import Psycopg
 from .psycopg2 import Psycopg2
 from .sqlalchemy import SqlAlchemy
 
 ADAPTERS = (Psycopg(), SqlAlchemy(), Asyncpg(), Psycopg2(), Django())
+
+CONNECTION_FAILURES = ("08", "25P03", "28", "3D", "53300", "57P")
+"""How the SQLSTATE of a lost or refused connection begins."""
 
 
 def adapter_of(connection: object) -> Adapter:
@@ -30,6 +33,23 @@ def sqlstate_of(error: BaseException) -> str | None:
     """Return PostgreSQL's code. SQLAlchemy and Django raise their own exceptions from that of the driver."""
     codes = (getattr(one, adapter.sqlstate_attribute, None) for one in (error, error.__cause__) for adapter in ADAPTERS)
     return next(filter(None, codes), None)
+
+
+def is_connection_failure(error: BaseException) -> bool:
+    """Return whether a connection was lost or refused. A pool that the program has closed is no such case."""
+    if code := sqlstate_of(error):
+        return code.startswith(CONNECTION_FAILURES)
+    both = (error, error.__cause__)
+    if any(is_instance(one, "psycopg_pool", "PoolClosed") or "pool has already been" in str(one) for one in both):
+        return False
+    # Errors of libpq's login have no SQLSTATE.
+    return any(
+        isinstance(one, OSError)
+        or is_instance(one, "psycopg", "OperationalError")
+        or is_instance(one, "psycopg2", "OperationalError")
+        or is_instance(one, "asyncpg", "TargetServerAttributeNotMatched")
+        for one in both
+    )
 
 
 def driver_of(connection: Any, call: str) -> Driver:

@@ -1,7 +1,7 @@
 """SQLAlchemy's sessions, connections and engines, on any driver."""
 
-from collections.abc import Iterator
-from contextlib import AsyncExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
@@ -50,7 +50,38 @@ def _sqlalchemy_statement(sql: str) -> Iterator[object]:
         raise
 
 
+def _bind(session: Any) -> Any:
+    """Return what runs a session's plain SQL. A session with only `binds` gets their engine for that."""
+    import sqlalchemy.exc
+
+    try:
+        return session.get_bind()
+    except sqlalchemy.exc.UnboundExecutionError:
+        # The attribute is private before SQLAlchemy 2.1.
+        binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
+        if len(engines := set(binds.values())) != 1:
+            raise TypeError("give the sessions of `once` the engine of the worker's database as `bind`") from None
+        session.bind = engines.pop()
+        return session.bind
+
+
+def _connection_of(session: Any, **options: Any) -> Any:
+    # It may have `autobegin=False`.
+    if not session.in_transaction():
+        session.begin()
+    return session.connection(**options)
+
+
 class _SqlAlchemyTransaction(MaybeOldAsyncpg):
+    _is_cut = False
+
+    def pool_to_ask(self) -> object:
+        owner = _sync_owner(self.connection)
+        if not hasattr(owner, "flush"):
+            return None
+        engine, begun = _bind(owner), owner.get_transaction()
+        return None if begun and getattr(begun, "_connections", True) else engine
+
     async def connect(self) -> None:
         if self.driver.is_async:
             await self.connection.run_sync(self._connect)
@@ -61,7 +92,7 @@ class _SqlAlchemyTransaction(MaybeOldAsyncpg):
     def _connect(self, owner: Any) -> None:
         """`owner` is a `Session` or a `Connection`."""
         is_session, was_open = hasattr(owner, "flush"), owner.in_transaction()
-        connection = owner.connection() if is_session else owner
+        connection = _connection_of(owner) if is_session else owner
         if getattr(connection.connection.dbapi_connection, "autocommit", False):
             if was_open:
                 raise TypeError(
@@ -72,7 +103,7 @@ class _SqlAlchemyTransaction(MaybeOldAsyncpg):
             options = {"isolation_level": "READ COMMITTED"}
             if is_session:
                 owner.rollback()
-                connection = owner.connection(execution_options=options)
+                connection = _connection_of(owner, execution_options=options)
             else:
                 owner.execution_options(**options)
         self.is_nested = is_session and owner.bind is connection
@@ -83,11 +114,55 @@ class _SqlAlchemyTransaction(MaybeOldAsyncpg):
     def driver_connection(self) -> Any:
         return self._pooled.driver_connection if self._pooled.is_valid else None
 
+    def cut(self) -> None:
+        self._is_cut = True
+        super().cut()
+
+    def take_back(self) -> bool:
+        if (below := self.driver_connection()) is not None:
+            # A `NullPool` may have it from a pool of the driver.
+            _adapter_below(below).take_back(below)
+            self._pooled.detach()
+        return True
+
+    @contextmanager
+    def around_handler(self) -> Iterator[None]:
+        from sqlalchemy import event
+
+        def listen(target: object, name: str, listener: Callable[..., None]) -> None:
+            event.listen(target, name, listener)
+            listeners.callback(event.remove, target, name, listener)
+
+        def refuse_if_cut(*_: object) -> None:
+            if self._is_cut:
+                raise RuntimeError("the attempt has ended, so `tx` cannot be used any more")
+
+        def before_commit(_: object) -> None:
+            refuse_if_cut()
+            self.has_committed_another |= self.has_ended()
+
+        def watch(connection: object) -> None:
+            listen(connection, "commit", before_commit)
+            listen(connection, "before_cursor_execute", refuse_if_cut)
+
+        def after_begin(_: object, __: object, connection: object) -> None:
+            if self.has_ended() and not event.contains(connection, "commit", before_commit):
+                watch(connection)
+
+        with ExitStack() as listeners:
+            if hasattr(self._owner, "flush"):
+                listen(self._owner, "after_begin", after_begin)
+            else:
+                watch(self._owner)
+            yield
+
     def has_ended(self) -> bool:
         return self._owner.get_transaction() is not self._root
 
     async def join(self) -> str:
         self._owner = _sync_owner(self.connection)
+        if hasattr(self._owner, "flush"):
+            _bind(self._owner)
         self._root = self._owner.get_transaction()
         return await super().join()
 
@@ -149,6 +224,26 @@ class SqlAlchemy(Adapter):
 
     def cut(self, driver_connection: Any) -> None:
         _adapter_below(driver_connection).cut(driver_connection)
+
+    def is_closed(self, driver_connection: Any) -> bool:
+        return _adapter_below(driver_connection).is_closed(driver_connection)
+
+    def fileno(self, driver_connection: Any) -> int:
+        return _adapter_below(driver_connection).fileno(driver_connection)
+
+    def backend_pid(self, driver_connection: Any) -> int:
+        return _adapter_below(driver_connection).backend_pid(driver_connection)
+
+    def pool_below(self, source: Any) -> object:
+        return None if callable(source) else source.pool
+
+    def size_of(self, pool: Any) -> int | None:
+        overflow = getattr(pool, "_max_overflow", -1)
+        return pool.size() + overflow if overflow >= 0 else None
+
+    def count_waiters(self, pool: Any) -> int:
+        queue = pool._pool
+        return len(queue.not_empty._waiters if hasattr(queue, "not_empty") else vars(queue)["_queue"]._getters)
 
     def is_sync_pool(self, source: object) -> bool:
         is_engine = is_instance(source, "sqlalchemy.engine", "Engine")

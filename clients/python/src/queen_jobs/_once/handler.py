@@ -1,9 +1,7 @@
 """The wrapper around a handler. `sources` borrows its connection, and `run` has its part in an attempt."""
 
-import asyncio
 import functools
 import inspect
-import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack, suppress
 from contextvars import ContextVar
@@ -12,20 +10,18 @@ from typing import Any, TypeVar
 
 from .._common.log import warn_once
 from .._drivers.base import NO_OPERATION, Transaction, resolved
+from .._drivers.registry import adapter_of_pool
 from .._drivers.sqlalchemy import may_follow_ended_block
 from .._events.subscriber import subscribed_functions
 from .._values.decode import Parameters
 from ..context import current_job
 from ..job import ONCE_ATTRIBUTE, is_generator
 from ..policy import CommittedEarlyError
+from .begin import begin
 from .run import DoneMeanwhileError, OnceRun, current_run, explain_aborted
-from .sources import borrow, check_source, close_idle, is_pool_exhausted, transaction_on
-from .watchdog import Step, Watched
+from .sources import borrow, check_source, is_pool_exhausted, resolve, transaction_on
 
 R = TypeVar("R")
-
-POOL_RETRY_PAUSE = 0.05
-"""The pause before a pool without a free connection is asked again, in seconds."""
 
 test_connections: list[object] = []
 """The open blocks of `testing.use_transaction`. Like those of `capture`, they apply to all threads."""
@@ -85,9 +81,18 @@ class _Handler:
         self.signature = whole.replace(parameters=[one for one in whole.parameters.values() if one.name != parameter])
 
     async def run(self, arguments: dict[str, Any]) -> Any:
-        surrounding = _surrounding.get()
-        if surrounding and surrounding.transaction and surrounding.source == self._source:
-            return await self._run_in_savepoint(surrounding.transaction, arguments)
+        source, surrounding = self._source, _surrounding.get()
+        if surrounding and (outer := surrounding.transaction):
+            if surrounding.source == source:
+                return await self._run_in_savepoint(outer, arguments)
+            if self._parameter and adapter_of_pool(outer.source):
+                # Two functions may return one pool.
+                given = await resolve(source, is_async=self.is_async)
+                if given is outer.source and surrounding.transaction:
+                    check_source(given, is_async=self.is_async)
+                    return await self._run_in_savepoint(outer, arguments)
+                # A second call could open a second connection.
+                source = functools.partial(lambda result: result, given)
         run = current_run.get()
         if run and run.handler is self:
             run.check_whole_batch(arguments)
@@ -97,7 +102,7 @@ class _Handler:
         if current_job().message:
             warn_once(
                 "`%s` is called by another job's function, so it commits on its own, and again in each attempt. Put "
-                "`@once` on the job itself. A decorator above it must use functools.wraps",
+                "`@once` on the job itself, with the same source. A decorator above it must use functools.wraps",
                 self._name,
             )
         if self._parameter is None:
@@ -106,30 +111,28 @@ class _Handler:
                 return await self._run_in_savepoint(await borrow(stack, self._source, is_async=False), arguments)
         if test_connections:
             return await self._run_in_test(transaction_on(test_connections[-1], is_async=self.is_async), arguments)
-        return await self._run_directly(arguments)
+        return await self._run_directly(source, arguments)
 
     async def _run_in_worker(self, run: OnceRun, arguments: dict[str, Any]) -> Any:
         async with AsyncExitStack() as stack:
-            transaction = await self._wait_for_connection(stack, run)
             run.check_may_go_on()
-            stack.callback(run.end)
-            stack.push_async_exit(_watched_rollback_after_error(transaction, run.watched))
+            run.limit.suspend()
             try:
-                await run.begin(transaction)
+                transaction = await begin(stack, run, self._source, is_async=self.is_async)
             finally:
-                if run.watched.is_cut:
-                    await close_idle(transaction.source)
+                run.limit.restart()
+            run.check_may_go_on()
             returned = None
             if any(run.is_new):
-                returned = await self._call(transaction, arguments | run.drop_done_events())
+                returned = await self._call_in_worker(run, transaction, arguments | run.drop_done_events())
                 await _prepare_commit(transaction)
             with explain_aborted():
                 await run.commit(transaction, returned)
             return returned
 
-    async def _run_directly(self, arguments: dict[str, Any]) -> Any:
+    async def _run_directly(self, source: object, arguments: dict[str, Any]) -> Any:
         async with AsyncExitStack() as stack:
-            transaction = await borrow(stack, self._source, is_async=self.is_async)
+            transaction = await borrow(stack, source, is_async=self.is_async)
             stack.push_async_exit(_rollback_after_error(transaction))
             await transaction.begin(NO_OPERATION)
             returned = await self._call(transaction, arguments)
@@ -163,26 +166,17 @@ class _Handler:
                 raise CommittedEarlyError from error
             raise
 
-    async def _wait_for_connection(self, stack: AsyncExitStack, run: OnceRun) -> Transaction:
-        run.check_may_go_on()
-        run.limit.suspend()
+    async def _call_in_worker(self, run: OnceRun, transaction: Transaction, arguments: dict[str, Any]) -> Any:
         try:
-            while True:
-                try:
-                    async with AsyncExitStack() as borrowed:
-                        transaction = await borrow(borrowed, self._source, is_async=self.is_async)
-                        stack.push_async_exit(borrowed.pop_all())
-                        return transaction
-                except Exception as error:
-                    if not is_pool_exhausted(error):
-                        raise
-                warn_once(
-                    "`%s` waits for a connection: its pool is too small, or cannot reach the database", self._name
-                )
-                await resolved((asyncio.sleep if self.is_async else time.sleep)(POOL_RETRY_PAUSE))
-                run.check_may_go_on()
-        finally:
-            run.limit.restart()
+            with transaction.around_handler():
+                return await self._call(transaction, arguments)
+        except Exception as error:
+            if transaction.has_committed_another:
+                raise CommittedEarlyError from error
+            # asyncpg's error is that of any other timeout.
+            if is_pool_exhausted(error) and not isinstance(error, TimeoutError):
+                run.watched.turn.note_exhaustion()
+            raise
 
     async def _call(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
         bound = self._whole_signature.bind_partial()
@@ -225,17 +219,5 @@ def _rollback_after_error(transaction: Transaction) -> Callable[..., Awaitable[N
             # On a broken connection, this fails too. The first exception says why.
             with suppress(Exception):
                 await transaction.rollback()
-
-    return end
-
-
-def _watched_rollback_after_error(transaction: Transaction, watched: Watched) -> Callable[..., Awaitable[None]]:
-    async def end(error_type: object, *_: object) -> None:
-        watched.enter(Step.ROLLING_BACK if error_type else Step.ENDING)
-        if error_type:
-            await _rollback_after_error(transaction)(error_type)
-            # The connection now returns to its pool, unless the user's block has yet to roll back.
-            if not transaction.is_nested:
-                watched.enter(Step.ENDING)
 
     return end

@@ -1,6 +1,7 @@
 """Decides how an attempt under `once` has ended. Where the handler cannot know, PostgreSQL is asked."""
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 
 import psycopg
@@ -10,8 +11,9 @@ from .._drivers.sqlalchemy import hide_parameters
 from .._worker.connection import WorkerConnection, is_lasting
 from .._worker.settlement import COMMITTED, LEASE_LOST, SKIPPED, Settlement
 from .._worker.statements import BRIEF_LOCK_TIMEOUT, RENEW, Message
+from ..context import Context
 from ..policy import CommittedEarlyError, JobError
-from .run import OnceRun
+from .run import ROLE_CHANGED, OnceRun
 from .statements import TRANSACTION_STATUS
 
 STATUS_PAUSES = (0, 0.05, 0.25, 1)
@@ -23,6 +25,9 @@ LEASE_NOT_FOUND = (
     "`once` cannot complete the job, although its lease lasts: its connection has another database or tenant than the "
     "worker, the handler has settled or erased its own message, or an event of its batch was cancelled or erased"
 )
+
+late_error_listeners: set[Callable[[Context, Exception], None]] = set()
+"""Hear of an error that follows a commit. For hooks, that job is simply done."""
 
 
 async def outcome_of(run: OnceRun, error: BaseException | None, connection: WorkerConnection) -> Settlement | None:
@@ -43,8 +48,12 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
         if isinstance(error, Exception):
             hide_parameters(error)
             logger.warning("job %s is done, although an error followed its commit", run.context.job_id, exc_info=error)
+            for listener in late_error_listeners.copy():
+                listener(run.context, error)
         return COMMITTED if any(run.is_new) else SKIPPED
     run.context.is_completed = False
+    if run.has_changed_role:
+        return Settlement("release", ROLE_CHANGED, after=0)
     if error is None:
         raise JobError("the transaction of `once` did not commit: its source or a decorator has hidden the cause")
     return None

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from itertools import compress
 from typing import Any
+from weakref import WeakSet
 
 from .._drivers.base import SHARED_CONNECTION, Statement, Transaction
 from .._drivers.registry import sqlstate_of
@@ -16,7 +17,7 @@ from .._worker.leases import Held
 from .._worker.settlement import DONE
 from .._worker.time_limit import TimeLimit
 from ..context import LEASE_LOST_TEXT, LeaseLostError
-from ..policy import CommittedEarlyError, JobError
+from ..policy import CommittedEarlyError, Deferred, JobError
 from .statements import (
     ABORTED_TRANSACTION,
     BEGIN,
@@ -25,9 +26,16 @@ from .statements import (
     LEASE_AFTER_PROGRESS,
     LEASE_ENDED,
     OTHER_TRANSACTION,
+    PERMISSION_DENIED,
+    SWITCH_ROLE,
     UNSUPPORTED,
 )
 from .watchdog import Step, Watchdog, Watched
+
+ROLE_CHANGED = "its handler seems to change its role, so from now on `once` completes its jobs with the earlier role"
+
+_role_changers: WeakSet[object] = WeakSet()
+"""The handlers whose completion was refused. Only they pay the round trips for switching the role."""
 
 
 class DoneMeanwhileError(Exception):
@@ -61,7 +69,8 @@ class OnceRun:
         self._transaction: Transaction | None = None
         self.transaction_id: str | None = None
         self.is_new: list[bool] = []
-        self.has_lost_lease = False
+        self.has_lost_lease = self.has_changed_role = False
+        self._first_role = "none"
 
     @property
     def is_commit_sent(self) -> bool:
@@ -100,7 +109,8 @@ class OnceRun:
             raise TypeError(SHARED_CONNECTION)
         self.transaction_id, self.is_new = answer["transaction"], answer["isNew"]
         self.watched.names = {"id": answer["transaction"], "server": answer["server"]}
-        self.watched.enter(Step.WORKING)
+        self._first_role = answer["role"]
+        self.watched.start_work(transaction)
         self.held.handled_ids = list(compress(self._ids, self.is_new))
 
     def end(self) -> None:
@@ -125,7 +135,13 @@ class OnceRun:
         self.check_may_go_on()
         # From here on, a renewal would wait for this transaction, and then take the lease for lost.
         context.is_completed = True
+        switches_role = self.handler in _role_changers
         try:
+            if switches_role:
+                own_role, _ = await transaction.fetch((SWITCH_ROLE, self._first_role))
+                await transaction.fetch(statement)
+                # Deferred triggers run as the role at the commit.
+                statement = SWITCH_ROLE, own_role
             await transaction.commit(statement)
         except BaseException as error:
             context.is_completed = transaction.is_commit_sent
@@ -134,6 +150,11 @@ class OnceRun:
                 raise CommittedEarlyError from None
             if code == DONE_MEANWHILE:
                 raise DoneMeanwhileError from None
+            if code == PERMISSION_DENIED and not (switches_role or transaction.is_commit_sent):
+                _role_changers.add(self.handler)
+                # The job is delivered again, because the handler may have changed its arguments.
+                self.has_changed_role = True
+                raise Deferred(ROLE_CHANGED, after=0) from None
             if code == LEASE_ENDED:
                 self.has_lost_lease = True
                 raise LeaseLostError(LEASE_LOST_TEXT) from None

@@ -1,12 +1,16 @@
 """Borrows a connection for `once` from a pool, an engine, a sessionmaker or a function."""
 
 import inspect
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from typing import Any
 
-from .._drivers.base import Transaction, reserve
+from .._drivers.base import Adapter, Transaction, reserve
 from .._drivers.registry import ADAPTERS, adapter_of, adapter_of_pool, driver_of
 from .._drivers.sqlalchemy import unscoped
+
+Admit = Callable[[Adapter, object], Awaitable[None]]
+"""Waits until the handler may ask a pool."""
 
 
 def check_source(source: Any, *, is_async: bool) -> None:
@@ -25,16 +29,32 @@ def _is_manager(candidate: object) -> bool:
     return hasattr(type(candidate), "__enter__") or hasattr(type(candidate), "__aenter__")
 
 
-async def borrow(stack: AsyncExitStack, source: Any, *, is_async: bool) -> Transaction:
+async def resolve(source: Any, *, is_async: bool) -> Any:
+    """Return a pool as it is, and for a function its result."""
+    if adapter_of_pool(source):
+        return source
+    given = source()
+    if inspect.isawaitable(given) and not _is_manager(given):
+        check_async(source=True, handler=is_async)
+        return await given
+    return given
+
+
+async def _wait_for_turn(source: object, admit: Admit | None) -> None:
+    adapter = None if source is None else adapter_of_pool(source)
+    if admit and adapter and (pool := adapter.pool_below(source)) is not None:
+        await admit(adapter, pool)
+
+
+async def borrow(stack: AsyncExitStack, source: Any, *, is_async: bool, admit: Admit | None = None) -> Transaction:
     """Return a transaction that has not begun. The stack gives its connection back."""
-    if not adapter_of_pool(source):
-        source = source()
-        if inspect.isawaitable(source) and not _is_manager(source):
-            check_async(source=True, handler=is_async)
-            source = await source
-    manager = source
+    if inspect.ismethod(source):
+        # Such as `engine.begin` or `pool.connection`.
+        await _wait_for_turn(source.__self__, admit)
+    manager = source = await resolve(source, is_async=is_async)
     if adapter := adapter_of_pool(source):
-        check_source(source, is_async=is_async)
+        check_async(source=adapter.is_async_pool(source), handler=is_async)
+        await _wait_for_turn(source, admit)
         manager = await adapter.checkout(stack, source)
     if not _is_manager(manager):
         raise TypeError(
@@ -50,12 +70,13 @@ async def borrow(stack: AsyncExitStack, source: Any, *, is_async: bool) -> Trans
     reserve(stack, connection)
     transaction = transaction_on(connection, is_async=is_async)
     transaction.source = source
+    await _wait_for_turn(transaction.pool_to_ask(), admit)
     await transaction.connect()
     return transaction
 
 
 async def close_idle(source: Any) -> None:
-    """Replace the connections of a pool that has given a silent one."""
+    """Replace the connections of a pool that has given a silent or stale one."""
     if adapter := adapter_of_pool(source):
         await adapter.close_idle(source)
 

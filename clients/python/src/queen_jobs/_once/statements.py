@@ -20,10 +20,13 @@ SELECT coalesce((
     SELECT CASE WHEN query_start > now() - interval '3 s' THEN 'heard' WHEN {_IS_SILENT} THEN 'silent' ELSE 'busy' END
     {_SESSION} LIMIT 1), 'gone')"""
 
-END_SILENT_SESSION = f"SELECT pg_terminate_backend(pid) {_SESSION} AND {_IS_SILENT}"
+END_SESSION = f"SELECT pg_terminate_backend(pid) {_SESSION}"
+
+END_SILENT_SESSION = f"{END_SESSION} AND {_IS_SILENT}"
 
 BEGIN = f"""
-SELECT (queen.begin_once(o.consumer, o.ids, o.consumer_group)::jsonb || jsonb_build_object('server', {SERVER}))::text
+SELECT (queen.begin_once(o.consumer, o.ids, o.consumer_group)::jsonb
+        || jsonb_build_object('server', {SERVER}, 'role', current_setting('role')))::text
   FROM json_to_record(CAST(
 $1
        AS text)::json) o (consumer text, ids uuid[], consumer_group text)"""
@@ -40,6 +43,10 @@ LEASE_AFTER_PROGRESS = f"""
 CASE WHEN octet_length(o.progress::jsonb::text) > {MAX_BYTES} THEN o.lease_id
      WHEN queen.set_progress(o.lease_id, o.transaction_id, o.progress::jsonb) IS NOT NULL THEN o.lease_id END"""
 
+SWITCH_ROLE = "SELECT json_build_array(current_setting('role'), set_config('role', CAST($1 AS text), true))::text"
+"""Returns the roles before and after."""
+
+PERMISSION_DENIED = "42501"
 ABORTED_TRANSACTION = "25P02"
 OTHER_TRANSACTION = "QN032"
 LEASE_ENDED = "QN033"

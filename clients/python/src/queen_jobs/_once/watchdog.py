@@ -1,24 +1,47 @@
-"""Notices that the connection of a handler under `once` has gone silent. The worker would renew its lease for ever.
+"""Makes sure that an attempt under `once` holds nothing after its end, and waits for no connection in vain.
 
+It cuts the connection of an ended attempt, gives the pool its place back, and ends a session that outlives the cut.
+
+It also notices a connection that has gone silent, for which the worker would renew the lease for ever.
 A statement or a commit may take any time, so they have no deadline. The server is asked instead: once a commit is slow,
 or after the worker's own connection was silent.
 """
 
 import asyncio
+import math
 import threading
 import time
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from enum import Enum, auto
+from typing import Any, LiteralString, Protocol
 
 import psycopg
 
-from .._common.log import logger
+from .._common.log import Throttle, logger, warn_once
 from .._drivers.base import Transaction
-from .._worker.connection import WorkerConnection, is_lasting
+from .._worker.connection import FULL_POOLER, MAX_PROCESS_ID, is_lasting
+from .._worker.defaults import Defaults
 from .._worker.leases import Held
-from .statements import END_SILENT_SESSION, SESSION_STATE
+from .forks import ForkGuard
+from .pool import Pool, PoolFacts, Turn
+from .statements import END_SESSION, END_SILENT_SESSION, SESSION_STATE
 
 CHECK_INTERVAL = 2.0
+"""The seconds between questions to the server. An async driver has so long to cancel its statement and roll back, and
+the server to notice a cut."""
+
+TICKS_PER_CHECK = 8
+"""What needs only the clock is checked so many times as often."""
+
+LONG_WAIT_TIME = 30.0
+"""A job is given back after so many seconds without a working connection, unless it waits behind live handlers."""
+
+POOL_MEMORY = 60.0
+"""For so many seconds after its last use, a pool can be the reason for a stall."""
+
+POOLER_WARNING_INTERVAL = 60.0
 
 ANSWER_TIMEOUT = 10.0
 """The seconds for a step that waits for no lock."""
@@ -40,8 +63,29 @@ class Step(Enum):
     DONE = auto()
 
 
+class Server(Protocol):
+    """What the watchdog needs from the worker's own connection."""
+
+    silent_at: float
+    has_pooler: bool
+
+    async def fetch(self, sql: LiteralString, arguments: Mapping[str, Any]) -> list[Any]:
+        """Return the rows of a statement."""
+
+
+@dataclass(frozen=True)
+class _Abandoned:
+    """A transaction whose rollback may not have reached the server."""
+
+    names: dict[str, str]
+    since: float
+    is_commit_sent: bool
+
+
 class Watched:
     """A context manager around each transaction of an attempt, which may run in a thread."""
+
+    turn: Turn
 
     def __init__(self, held: Held, watchdog: "Watchdog") -> None:
         self.held, self._watchdog = held, watchdog
@@ -52,7 +96,23 @@ class Watched:
         self.transaction: Transaction | None = None
         self.names: dict[str, str] = {}
         """The arguments `id` and `server` for statements about the transaction."""
-        self.is_cut = False
+        self.cut_at = math.inf
+
+    @property
+    def is_cut(self) -> bool:
+        """Whether the watchdog has cut the connection."""
+        return self.cut_at < math.inf
+
+    def wait_for_connection(self) -> None:
+        """Enter the first step, also after a connection has failed."""
+        self.enter(Step.CONNECTING)
+        self.transaction, self.names, self.cut_at = None, {}, math.inf
+
+    def start_work(self, transaction: Transaction) -> None:
+        """Note that the transaction has begun."""
+        self.turn.note_connection()
+        self._watchdog.forks.note(transaction)
+        self.enter(Step.WORKING)
 
     def enter(self, step: Step) -> None:
         """Note that the step before has ended."""
@@ -61,61 +121,119 @@ class Watched:
 
     def __enter__(self) -> None:
         """Begin to watch."""
-        self.transaction, self.names = None, {}
-        self.enter(Step.CONNECTING)
+        self.turn = Turn(leaves_connection=self._watchdog.defaults.once_leaves_connection)
+        self.wait_for_connection()
         self._watchdog.running.add(self)
 
     def __exit__(self, *_: object) -> None:
         """Stop watching. A driver may have closed the connection of a cancelled statement."""
         self.enter(Step.DONE)
+        self.turn.leave()
+        self._watchdog.used_pools[self.turn.pool] = self.heard_at
         self._watchdog.running.discard(self)
-        if self.names and (self.held.is_task_cancelled or time.monotonic() > self.held.overdue_at):
-            self._watchdog.abandoned.append(self.names)
+        if self.held.is_task_cancelled or time.monotonic() > self.held.overdue_at:
+            self._watchdog.abandon(self)
 
 
 class Watchdog:
-    """Watches the transactions of one worker."""
+    """Watches the transactions of one worker. `give_back` interrupts a job that gets no connection."""
 
-    def __init__(self, connection: WorkerConnection) -> None:
-        self._connection = connection
+    def __init__(self, connection: Server, defaults: Defaults, give_back: Callable[[Held], None]) -> None:
+        self._connection, self.defaults, self._give_back = connection, defaults, give_back
         self.running: set[Watched] = set()
-        self.abandoned: list[dict[str, str]] = []
-        """The transactions whose rollback may not have reached the server."""
+        self.used_pools: dict[Pool, float] = {}
+        self.forks = ForkGuard(self._has_connection, drops_connections=defaults.forks_drop_connections)
+        self._abandoned: dict[str, _Abandoned] = {}
+        self._throttle = Throttle(POOLER_WARNING_INTERVAL)
+
+    async def watch_clock(self) -> None:
+        """Do for ever what must not wait for the server."""
+        with self.forks:
+            while True:
+                await asyncio.sleep(CHECK_INTERVAL / TICKS_PER_CHECK)
+                self.forks.known_sockets.clear()
+                for watched in self.running.copy():
+                    with watched.lock:
+                        self._check_clock(watched)
 
     async def run(self) -> None:
-        """Watch for ever."""
+        """Ask the server for ever."""
         while True:
             await asyncio.sleep(CHECK_INTERVAL)
-            for watched in self.running.copy():
-                with watched.lock:
-                    self._check_clock(watched)
             # The renewals report an outage.
             with suppress(psycopg.Error):
                 for watched in self.running.copy():
                     await self._ask_server(watched)
-                for names in self.abandoned.copy():
-                    await self._free_locks(names)
+                for abandoned in self._abandoned.copy().values():
+                    await self._end_session(abandoned)
+
+    def pool_facts(self) -> list[PoolFacts]:
+        """Describe the pools that the worker has lately used."""
+        for pool, used_at in self.used_pools.copy().items():
+            if time.monotonic() > used_at + POOL_MEMORY:
+                del self.used_pools[pool]
+        pools = {watched.turn.pool for watched in self.running.copy()}.union(self.used_pools.copy())
+        return [pool.facts() for pool in pools]
+
+    def abandon(self, watched: Watched) -> None:
+        """Have the transaction's session ended, unless it ends the transaction by itself. Any thread may call this."""
+        if watched.names and watched.transaction:
+            abandoned = _Abandoned(watched.names, time.monotonic(), watched.transaction.is_commit_sent)
+            self._abandoned.setdefault(watched.names["id"], abandoned)
 
     def cut_uncommitted(self) -> None:
         """End the transactions of jobs that a stopping worker has given back. Their next attempts need the locks."""
         for watched in self.running.copy():
             with watched.lock:
-                if watched.held.is_task_cancelled and watched.step in (Step.BEGINNING, Step.WORKING, Step.ROLLING_BACK):
+                has_ended = watched.held.is_task_cancelled or time.monotonic() > watched.held.overdue_at
+                if has_ended and watched.step in (Step.BEGINNING, Step.WORKING, Step.ROLLING_BACK):
                     self._cut(watched)
+                    self._take_back(watched)
+
+    async def end_sessions(self) -> None:
+        """Return when the abandoned transactions that cannot commit are gone, or the server is."""
+        with suppress(psycopg.Error):
+            pause = 0.0
+            while left := [one for one in self._abandoned.copy().values() if not one.is_commit_sent]:
+                await asyncio.sleep(pause)
+                pause = CHECK_INTERVAL / TICKS_PER_CHECK
+                for abandoned in left:
+                    await self._end_session(abandoned)
+
+    def _has_connection(self) -> bool:
+        return any(watched.transaction for watched in self.running.copy())
 
     def _check_clock(self, watched: Watched) -> None:
-        held, now = watched.held, time.monotonic()
-        waited = now - watched.heard_at
+        held, now, tick = watched.held, time.monotonic(), CHECK_INTERVAL / TICKS_PER_CHECK
+        waited, ended_at = now - watched.heard_at, min(held.lost_at, held.overdue_at)
+        grace = tick if held.has_thread and held.context.should_stop else CHECK_INTERVAL
+        # A handler that was in a statement has returned its connection by then.
+        if now > max(watched.cut_at, ended_at) + tick:
+            self._take_back(watched)
         match watched.step:
-            case Step.CONNECTING if waited > POOL_TIMEOUT and now < self._connection.silent_at + POOL_SUSPECT_TIME:
-                self._give_up(watched)
+            case Step.CONNECTING:
+                self._check_wait(watched, now)
             case Step.BEGINNING if waited > ANSWER_TIMEOUT:
                 self._give_up(watched)
-            case Step.WORKING | Step.ROLLING_BACK if now > min(held.lost_at, held.overdue_at) + CHECK_INTERVAL:
+            case Step.WORKING | Step.ROLLING_BACK if now > ended_at + grace:
                 # Nothing else ends the statement of a thread, or one whose cancel request is lost.
                 self._cut(watched)
             case Step.ROLLING_BACK | Step.ENDING if waited > ANSWER_TIMEOUT and not watched.names:
                 self._cut(watched)
+
+    def _check_wait(self, watched: Watched, now: float) -> None:
+        turn = watched.turn
+        if turn in turn.pool.queued:
+            watched.heard_at = now
+        if watched.held.is_task_cancelled:
+            # Its thread may hang in the pool.
+            if turn in turn.pool.asking:
+                turn.leave()
+        elif now > turn.starves_since() + LONG_WAIT_TIME:
+            turn.note_starvation()
+            self._give_back(watched.held)
+        elif watched.heard_at + POOL_TIMEOUT < now < self._connection.silent_at + POOL_SUSPECT_TIME:
+            self._give_up(watched)
 
     async def _ask_server(self, watched: Watched) -> None:
         heard_at = watched.heard_at
@@ -138,28 +256,53 @@ class Watchdog:
     def _give_up(self, watched: Watched) -> None:
         held = watched.held
         if not held.is_task_cancelled:
-            logger.warning("job %s is interrupted: its connection to the database has gone silent", held.context.job_id)
+            pid = watched.transaction.backend_pid() if watched.transaction else None
+            text = "job %s is interrupted: its connection to the database has gone silent"
+            if not self._connection.has_pooler and (pid is None or 0 < pid <= MAX_PROCESS_ID):
+                logger.warning(text, held.context.job_id)
+            elif self._throttle.allows(FULL_POOLER):
+                logger.warning(f"{text}. %s", held.context.job_id, FULL_POOLER)
+            else:
+                logger.info(text, held.context.job_id)
             held.lost_at = time.monotonic()
         self._cut(watched)
         held.interrupt()
 
     def _cut(self, watched: Watched) -> None:
         if watched.transaction and not watched.is_cut:
-            watched.is_cut = True
+            watched.cut_at = time.monotonic()
             watched.transaction.cut()
-            if watched.names:
-                self.abandoned.append(watched.names)
+            self.abandon(watched)
 
-    async def _free_locks(self, names: dict[str, str]) -> None:
-        """End a session that a proxy keeps after its connection is closed, because the next attempt needs its locks."""
+    def _take_back(self, watched: Watched) -> None:
+        turn, is_free = watched.turn, False
+        if turn not in turn.pool.holding:
+            return
+        # In a later step, the handler's thread may be returning the connection itself.
+        if watched.step is Step.WORKING and watched.transaction:
+            # This needs private names of some pools. If it fails, `stalls` names the consequence.
+            with suppress(Exception):
+                is_free = watched.transaction.take_back()
+        turn.leave(keeps_connection=not is_free)
+
+    async def _end_session(self, abandoned: _Abandoned) -> None:
+        """End a session that a statement or a proxy keeps after the cut, because the next attempt needs its locks."""
+        names = abandoned.names
         try:
-            [(state,)] = await self._connection.fetch(SESSION_STATE, names)
-            if state == "silent":
-                await self._connection.fetch(END_SILENT_SESSION, names)
-            if state != "gone":
-                return
+            if abandoned.is_commit_sent or time.monotonic() < abandoned.since + CHECK_INTERVAL:
+                [(state,)] = await self._connection.fetch(SESSION_STATE, names)
+                if state == "silent" and abandoned.is_commit_sent:
+                    await self._connection.fetch(END_SILENT_SESSION, names)
+                if state != "gone":
+                    return
+            else:
+                await self._connection.fetch(END_SESSION, names)
         except psycopg.Error as error:
             if not is_lasting(error):
                 raise
-            logger.warning("cannot end the session of the abandoned transaction %s: %s", names["id"], error)
-        self.abandoned.remove(names)
+            warn_once(
+                "cannot end the session of an abandoned transaction, which keeps its locks: %s. Give the worker the "
+                "login of the pool, or run: GRANT pg_signal_backend TO <the worker's login>",
+                error.diag.message_primary or "",
+            )
+        self._abandoned.pop(names["id"], None)

@@ -52,6 +52,9 @@ class Host(Protocol):
     def note_overdue(self, held: Held) -> None:
         """Note that a function goes on after its time limit."""
 
+    def leave_to_others(self, held: Held) -> None:
+        """Interrupt a job that this worker cannot run at present."""
+
     def settle(self, held: Held, end: End) -> None:
         """Hand the acknowledgment over to the settler."""
 
@@ -64,7 +67,7 @@ class Attempts:
         self._outages = Outages()
         self._announcements: set[asyncio.Task[None]] = set()
         self._open_transactions: dict[str, OnceRun] = {}
-        self.watchdog = Watchdog(host.leases.connection)
+        self.watchdog = Watchdog(host.leases.connection, worker.defaults, host.leave_to_others)
 
     async def run(self, held: Held) -> End:
         """Run one attempt, and return its end as soon as it may be acknowledged."""
@@ -173,6 +176,8 @@ class Attempts:
             raise
         finally:
             current_run.set(None)
+            if run.has_lost_lease:
+                self._host.leases.explain_loss(held)
         # A thread that is still committing at its time limit is left to its transaction.
         return settlement if held.has_thread else await outcome_of(run, None, connection) or settlement
 

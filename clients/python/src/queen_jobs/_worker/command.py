@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import importlib
+import io
 import logging
 import os
 import sys
@@ -38,6 +39,11 @@ def serve(worker: Worker | Sequence[Worker], database: str, *, reload: bool = Fa
     With `reload`, the command runs in a child process, which starts again when a Python file below the current folder
     changes. With `declare`, it only sets up the queues and checks the schedules.
     """
+    # By default, a `dictConfig` in the program's modules disables each logger that exists by then.
+    logger.disabled = False
+    # Otherwise redirected output appears late, and is lost if the process is killed.
+    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed:
+        sys.stdout.reconfigure(line_buffering=True)
     if not logger.hasHandlers():
         logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
         logging.getLogger().handlers[-1].addFilter(_is_not_printed_yet)

@@ -58,6 +58,16 @@ _ROLE_OPTION = re.compile(r"(?:^|\s)-c\s*role=((?:\\.|[^\s\\])+)")
 _NO_PRIMARY_YET = re.compile(r"session is read-only|server is in hot standby mode|FATAL: +the database system is")
 """Errors of libpq's login have no SQLSTATE."""
 
+_LOGIN_REFUSED = re.compile(
+    r'authentication failed|not permitted to log in|role ".*" does not exist|pg_hba\.conf|no such user|no password supp'
+)
+"""The texts of the class 28, also those of PgBouncer."""
+
+FULL_POOLER = (
+    "The pooler may be full: give the worker's connections a pool of their own, and the handlers as many server "
+    "connections as they have worker slots"
+)
+
 
 class DeadlineError(psycopg.OperationalError):
     """The database has not answered in time."""
@@ -85,9 +95,9 @@ def explain(error: psycopg.Error, role: str = "queen_consumer") -> str:
     """Return the text of an error for the log. `role` is the one that the failed statement needs."""
     if grant := missing_grant(error):
         return f"{error.diag.message_primary}. {grant}"
-    return (
-        f"the login needs the role {role}: {error}" if isinstance(error, errors.InsufficientPrivilege) else str(error)
-    )
+    if isinstance(error, errors.InsufficientPrivilege):
+        return f"without queen_service and a grant for the queue, the login needs the role {role}: {error}"
+    return str(error)
 
 
 def connection_parameters(database: str) -> dict[str, Any]:
@@ -169,6 +179,10 @@ class WorkerConnection:
         """When the last statement was sent, by `time.monotonic`."""
         self.silent_at = -math.inf
         """When this connection or its sibling was last given up as silent."""
+        self.has_pooler = False
+        self.login_error: str | None = None
+        self.login_refused_at = math.inf
+        """Since when the server has refused each login. An outage is no refusal."""
         self.sibling: WorkerConnection | None = None
         """A connection to the same server. If this one misses a deadline, the sibling is probably dead, too."""
 
@@ -242,9 +256,11 @@ class WorkerConnection:
         try:
             connection, is_standby = await self._open(self._parameters)
         except psycopg.OperationalError as error:
+            self._note_login(str(error))
             if _NO_PRIMARY_YET.search(str(error)):
                 raise errors.CannotConnectNow(str(error)) from None
             raise
+        self._note_login(error="")
         if is_standby and "target_session_attrs" not in self._parameters:
             with suppress(psycopg.OperationalError):
                 connection, is_standby = await self._open({**self._parameters, "target_session_attrs": "primary"})
@@ -252,6 +268,10 @@ class WorkerConnection:
             await connection.close()
             raise errors.ReadOnlySqlTransaction("the server is a standby, but a worker needs the primary")
         return connection
+
+    def _note_login(self, error: str) -> None:
+        self.login_error = next(filter(_LOGIN_REFUSED.search, error.splitlines()), None)
+        self.login_refused_at = min(self.login_refused_at, time.monotonic()) if self.login_error else math.inf
 
     async def _open(self, parameters: dict[str, Any]) -> tuple[AsyncConnection[Any], bool]:
         """Replace the connection. Also return whether its server is a standby."""
@@ -268,6 +288,8 @@ class WorkerConnection:
         # Tracers replace the factory, and would make a trace of each statement of an idle worker.
         connection.cursor_factory = AsyncCursor
         self._connection, self._cursors, self._is_cut = connection, {}, False
+        # A full pooler would not answer the next statement.
+        self.has_pooler |= not 0 < connection.info.backend_pid <= MAX_PROCESS_ID
         try:
             [(is_standby, has_usual_defaults, session_role, pid)] = await self._execute(
                 connection, _SESSION, {}, self._deadline
@@ -282,7 +304,8 @@ class WorkerConnection:
         self._needs_begin |= not (has_usual_defaults or is_standby) or self.role is not None
         # A pooler makes up a process id. Behind it, the next transaction may get a session without the statement.
         # In a pipeline, psycopg would take a statement for prepared although that has failed.
-        if pid == connection.info.backend_pid and not self._needs_begin:
+        self.has_pooler = pid != connection.info.backend_pid
+        if not self.has_pooler and not self._needs_begin:
             connection.prepare_threshold = 1
         return connection, is_standby
 
@@ -328,7 +351,8 @@ class WorkerConnection:
             if error.sqlstate is None and time.monotonic() >= self.sent_at + MIN_SILENCE:
                 self.silent_at = time.monotonic()
             if self._is_cut:
-                raise DeadlineError("the database has not answered in time") from None
+                advice = f". {FULL_POOLER}" if self.has_pooler else ""
+                raise DeadlineError(f"the database has not answered in time{advice}") from None
             raise
         finally:
             self._timer.cancel()

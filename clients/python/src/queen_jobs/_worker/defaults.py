@@ -30,6 +30,9 @@ class Defaults:
     gathers_events: bool = False
     retries_inherit: bool = False
     timeouts_hold_keys: bool = False
+    once_leaves_connection: bool = False
+    stalls_fail_probe: bool = False
+    forks_drop_connections: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -66,4 +69,7 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         gathers_events=found.get("gatherEvents", False),
         retries_inherit=found.get("retriesInherit", False),
         timeouts_hold_keys=found.get("timeoutsHoldKeys", False),
+        once_leaves_connection=found.get("onceLeavesConnection", False),
+        stalls_fail_probe=found.get("stallsFailProbe", False),
+        forks_drop_connections=found.get("forksDropConnections", False),
     )

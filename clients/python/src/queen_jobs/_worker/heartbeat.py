@@ -46,6 +46,7 @@ class Heartbeat:
         self._is_stopped, self._is_done = asyncio.Event(), asyncio.Event()
         self._has_warned = False
         self.on_answer: Callable[[], None] = lambda: None
+        self.stall_reason: Callable[[], str | None] = lambda: None
 
     async def run(self) -> None:
         """Report until `stop` is called."""
@@ -65,6 +66,8 @@ class Heartbeat:
         leases = list({str(held.message.lease_id) for held in self._leases.held.values()})
         details = {"library": LIBRARY, "concurrency": worker.concurrency, "leases": leases, "stopped": is_stopped}
         details |= {"jobTypes": worker.job_types, "stuck": self._stuck()}
+        if reason := self.stall_reason():
+            details["stallReason"] = reason
         if worker.reads_events:
             details["subscriber"] = json.loads(worker.queue_settings[worker.queues[0]])
         arguments = {"name": self._name, "group": worker.group, "queues": worker.queues, "details": json.dumps(details)}

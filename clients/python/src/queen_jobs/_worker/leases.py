@@ -10,16 +10,22 @@ from uuid import UUID
 
 import psycopg
 
-from .._common.log import logger
+from .._common.log import Throttle, logger
 from ..context import Context
 from .attempt_end import End, State
 from .call import Caller
-from .connection import LOST_SHARD, WorkerConnection, explain, missing_grant
+from .connection import FULL_POOLER, LOST_SHARD, WorkerConnection, explain, missing_grant
+from .loop_delay import LoopDelay
 from .settlement import Settlement
 from .statements import BRIEF_LOCK_TIMEOUT, RENEW, RETRY_PAUSE, Message
 
 CHECK_INTERVAL = 0.5
 """How often a worker asks whether its jobs are cancelled, once they have run so long, in seconds."""
+
+NOTABLE_DELAY = 1.0
+"""A renewal needs many turns of the event loop, so a delay of so many seconds in each can cost a lease."""
+
+ADVICE_INTERVAL = 60.0
 
 
 @dataclass(frozen=True)
@@ -54,6 +60,8 @@ class Held(Caller):
     sent_progress: str | None = None
     waits_for_connection: bool = False
     """Whether `once` waits for its pool, so that the handler has not begun."""
+    is_left_to_others: bool = False
+    """Whether it is given back because `once` has got no connection."""
     handled_ids: Sequence[str] = ()
     """The events of a batch that the handler has got under `once`."""
     if_undone: IfUndone | None = None
@@ -106,6 +114,8 @@ class Leases:
     def __init__(self, connection: WorkerConnection, seconds: int) -> None:
         self.connection, self.seconds = connection, seconds
         self.held: dict[UUID, Held] = {}
+        self.loop_delay = LoopDelay(memory=2 * seconds)
+        self._advice = Throttle(ADVICE_INTERVAL)
         self.changed = asyncio.Event()
         """Is set when a job may have made room for another."""
 
@@ -131,7 +141,21 @@ class Leases:
             logger.warning("job %s is interrupted: %s", held.context.job_id, cause)
             held.lost_at = time.monotonic()
             held.interrupt()
+        self.explain_loss(held)
         self.remove(held)
+
+    def explain_loss(self, held: Held) -> None:
+        """Log the likely cause if a lease has run out. One that has ended before its time was cancelled."""
+        if time.monotonic() < held.expires_at:
+            return
+        if (delay := self.loop_delay.measure()) >= NOTABLE_DELAY and self._advice.allows("delay"):
+            logger.warning(
+                "a lease has run out, and the event loop that renews it was delayed by %.1f s: a job may hold the GIL, "
+                "or block the loop. Run such jobs with --processes, or lower --concurrency",
+                delay,
+            )
+        if self.connection.has_pooler and self._advice.allows(FULL_POOLER):
+            logger.warning("a lease has run out. %s", FULL_POOLER)
 
     def _leased(self) -> list[Held]:
         # A job that its function has completed is no longer in the lease, but the function may go on.

@@ -15,7 +15,7 @@ from .._common.log import logger
 from .._events.blocked_keys import BlockedKeys
 from .._events.pops import EventPops, Next, Pace
 from ..context import Context
-from .connection import WorkerConnection, explain, is_lasting, missing_grant
+from .connection import WorkerConnection, explain, is_lasting
 from .heartbeat import Heartbeat
 from .leases import Held, Leases
 from .message import events_of, job_of, set_original
@@ -27,6 +27,7 @@ from .schedules_and_rates import Kept
 from .settings import WorkerSettings
 from .settler import Settler
 from .slots import Slots
+from .stalls import Stalls
 from .statements import HAS_WORK, RETRY_PAUSE, TAKE, WAIT, Message
 from .unknown_jobs import UnknownJobs
 
@@ -42,6 +43,9 @@ CLEANUP_TIME = 2.0
 
 SETTLE_TIME = 6.0
 """How long a stopping worker tries to settle its jobs after `grace`, in seconds."""
+
+SESSION_END_TIME = 4.0
+"""How long a stopping worker tries meanwhile to end the sessions of the attempts that it has cut off, in seconds."""
 
 POLL_TIME = 0.25
 """How often a worker looks if it cannot wait for messages, or runs until its queues are empty, in seconds."""
@@ -59,9 +63,9 @@ class Taker:
             slots.settler.offer_to_pop = self.event_pops.offer
         self.blocked_keys = BlockedKeys(slots.ordered, worker.group)
         self.paused: dict[str, float] = {}
-        """The queues whose last pop has failed, and when to ask them again."""
+        """The queues whose last pop has failed or whose jobs get no connection, and when to ask them again."""
         self.forbidden: set[str] = set()
-        """The queues for which the login lacks a grant."""
+        """The queues for which the login lacks a role or a grant."""
         self.is_waiting = False
         self.may_wait = True
         self.readiness = Readiness.NOT_READY
@@ -94,6 +98,10 @@ class Taker:
                 if self.paused or await self.pace.pause() is Next.WAIT:
                     self.event_pops.release()
                     await self.wait()
+
+    def pause(self, queue: str, seconds: float) -> None:
+        """Take no jobs of a queue for a while."""
+        self.paused[queue] = time.monotonic() + seconds
 
     async def stop(self, task: asyncio.Task[None]) -> None:
         """End the task of `run`. A running pop may finish, so that the worker can give its messages back."""
@@ -135,7 +143,7 @@ class Taker:
             rows = []
             if self.readiness is not Readiness.READY:
                 self.readiness = Readiness.after_failure(error.sqlstate)
-            if missing_grant(error):
+            if isinstance(error, psycopg.errors.InsufficientPrivilege):
                 self.forbidden.add(queue)
                 self.on_forbidden()
         else:
@@ -156,7 +164,7 @@ class Taker:
             originals = await read_originals(self.connection, [held.message for held in taken])
         except psycopg.Error as error:
             logger.warning("cannot look up the replays in the queue `%s`: %s", queue, explain(error))
-            self.paused[queue] = time.monotonic() + RETRY_PAUSE
+            self.pause(queue, RETRY_PAUSE)
             originals = None
         for held in taken:
             if originals is None and may_be_replay(held.message):
@@ -235,6 +243,9 @@ class Loop:
         self.taker = Taker(worker, self.taking, self.slots)
         self.heartbeat = Heartbeat(worker, name, self.leases, self.slots.stuck_slots, self.taker.blocked_keys)
         self.heartbeat.on_answer = self.slots.note_answered_report
+        self.slots.pause_queue = self.taker.pause
+        self.stalls = Stalls(self.slots, [self.taking, self.settling])
+        self.heartbeat.stall_reason = self.stalls.reason
 
     async def run(self, stop: asyncio.Future[Any], kept: Sequence[Kept]) -> None:
         """Run jobs until `stop` is done, or the worker stops by itself."""
@@ -248,6 +259,9 @@ class Loop:
                 self.background_tasks.append(tasks.create_task(self.heartbeat.run()))
                 self.background_tasks.append(tasks.create_task(self.progress.run()))
                 self.background_tasks.append(tasks.create_task(self.slots.attempts.watchdog.run()))
+                self.background_tasks.append(tasks.create_task(self.slots.attempts.watchdog.watch_clock()))
+                self.background_tasks.append(tasks.create_task(self.leases.loop_delay.run()))
+                self.background_tasks.append(tasks.create_task(self.stalls.run()))
                 self.background_tasks += [tasks.create_task(one.run(self.settling)) for one in kept]
                 await asyncio.wait([stop, self.slots.own_stop], return_when=asyncio.FIRST_COMPLETED)
                 if stop.done():
@@ -293,6 +307,8 @@ class Loop:
         for held in self.slots.running:
             self.slots.give_back(held)
         self.slots.attempts.watchdog.cut_uncommitted()
+        sessions_end_at = time.monotonic() + SESSION_END_TIME
+        self.background_tasks.append(sessions := asyncio.create_task(self.slots.attempts.watchdog.end_sessions()))
         if going_on := sum(not held.context.is_completed for held in self.slots.running):
             logger.warning("%d functions go on although their jobs are given back; end the process now", going_on)
         limit = max(SETTLE_TIME, min(grace_ends_at - time.monotonic(), self.worker.lease))
@@ -301,6 +317,7 @@ class Loop:
         await self.until(lambda: self.taker_task.done() and not self.leases.held, limit)
         if left := len(self.leases.held):
             logger.warning("%d jobs are not settled; other workers get them when their leases end", left)
+        await asyncio.wait([sessions], timeout=max(0, sessions_end_at - time.monotonic()))
 
     async def close(self) -> None:
         """End the worker's own tasks. The connections go first, because psycopg waits if a statement is cancelled."""

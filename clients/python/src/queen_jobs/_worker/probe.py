@@ -39,7 +39,7 @@ class HealthFile:
     """The file of one running worker.
 
     It appears after the first pop that succeeds. A blocked event loop ends the touches; a later outage does not.
-    It is gone while the login lacks the grant for a queue.
+    It is gone while the login lacks the role or the grant for a queue.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:

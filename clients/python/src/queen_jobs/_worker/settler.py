@@ -206,6 +206,8 @@ class Settler:
                 is_dead = is_completed and held.if_undone and held.if_undone.settlement.dead
                 effect = "a dead letter" if is_dead else "delivered again"
                 logger.warning("message %s is %s, because %s", held.message.message_id, effect, cause)
+                if not is_completed:
+                    self._leases.explain_loss(held)
             undone = held.if_undone if is_completed and index not in refused else None
             self._remove(held, undone.announce(held) if undone else None)
 

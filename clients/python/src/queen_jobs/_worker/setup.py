@@ -148,7 +148,7 @@ async def declare_queues(
         if isinstance(error, errors.InvalidSchemaName):
             error.add_note("Add queen to this database: CREATE EXTENSION queen; SELECT queen.use_defaults('0.6')")
         if isinstance(error, errors.InsufficientPrivilege) and not missing_grant(error):
-            error.add_note(f"Setting up queues needs the role {role}.")
+            error.add_note(f"Without queen_service and a grant, setting up queues needs the role {role}.")
         if isinstance(error, errors.UndefinedFunction):
             error.add_note("This library needs a newer queen: ALTER EXTENSION queen UPDATE")
         raise

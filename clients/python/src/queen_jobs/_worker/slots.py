@@ -7,6 +7,7 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Collection
+from dataclasses import replace
 from functools import partial
 from uuid import UUID
 
@@ -25,6 +26,11 @@ STUCK_TIME = 10.0
 
 TIME_TO_END = 2.0
 """How long a function may go on after the loss of its lease before it counts as stuck, in seconds."""
+
+LEFT_JOB_PAUSE = 1.0
+LEFT_QUEUE_PAUSE = 5.0
+"""A job that gets no connection is given back for `LEFT_JOB_PAUSE` seconds. This worker stays away from its queue for
+longer, so that a healthy one can take it."""
 
 MAX_UNSETTLED = 16
 """The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
@@ -59,6 +65,7 @@ class Slots:
         self.running: set[Held] = set()
         """The jobs that take a slot. A function in a thread does until it returns, even without a lease."""
         self.is_stopping = False
+        self.pause_queue: Callable[[str, float], None] = lambda queue, seconds: None
         self._reported_at = -math.inf
         self.suspect: UUID | None = None
         self.ordered = ordered
@@ -110,8 +117,16 @@ class Slots:
     def _acknowledge(self, held: Held, end: End) -> None:
         if end.ack is None:
             self.leases.remove(held)
-        elif end.ack is not GIVEN_BACK or self.leases.has(held):
+        elif end.ack is not GIVEN_BACK:
             self.settler.add(held, end.ack)
+        elif self.leases.has(held):
+            self.settler.add(held, replace(GIVEN_BACK, after=LEFT_JOB_PAUSE) if held.is_left_to_others else GIVEN_BACK)
+
+    def leave_to_others(self, held: Held) -> None:
+        """Interrupt a job that this worker cannot run at present."""
+        self.pause_queue(held.message.queue, LEFT_QUEUE_PAUSE)
+        held.is_left_to_others = True
+        held.interrupt()
 
     def end_task(self, held: Held, task: asyncio.Task[None]) -> None:
         """Make sure that a job has a settlement, and free its slot."""
@@ -152,10 +167,11 @@ class Slots:
 
     def stuck_slots(self) -> int:
         """Return how many slots are held by functions that should have ended."""
-        return self._count_stuck(lost_before=time.monotonic())
+        return len(self.stuck(lost_before=time.monotonic()))
 
-    def _count_stuck(self, *, lost_before: float) -> int:
-        return sum(held.is_stuck or held.lost_at + TIME_TO_END <= lost_before for held in self.running)
+    def stuck(self, *, lost_before: float) -> list[Held]:
+        """Return the jobs whose functions should have ended."""
+        return [held for held in self.running if held.is_stuck or held.lost_at + TIME_TO_END <= lost_before]
 
     def note_answered_report(self) -> None:
         """Let lost leases count for the probe, which must not restart all workers while an outage lasts."""
@@ -167,7 +183,7 @@ class Slots:
 
     def is_stuck(self) -> bool:
         """Return whether no slot can be expected to become free."""
-        return self._count_stuck(lost_before=self._reported_at) >= self.worker.concurrency
+        return len(self.stuck(lost_before=self._reported_at)) >= self.worker.concurrency
 
     def note_overdue(self, held: Held) -> None:
         """Look at a function again that goes on although it should have ended."""

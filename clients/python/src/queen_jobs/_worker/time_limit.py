@@ -6,11 +6,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from .._common.log import logger
 from .leases import Held
-
-LONG_WAIT_TIME = 30.0
-"""A job that waits for a connection says so in the log at this interval, in seconds."""
 
 
 class TimeLimit:
@@ -62,17 +58,9 @@ class TimeLimit:
         held = self._held
         if held.waits_for_connection:
             held.move_time_limit(None)
-            self._timer = self._loop.call_later(LONG_WAIT_TIME, self._warn_of_wait)
             if held.context.should_stop:
                 held.interrupt()
         elif self.seconds is not None:
             held.move_time_limit(self._loop.time() + self.seconds)
             if self._abandon:
                 self._timer = self._loop.call_later(self.seconds + self._abandon_after, self._abandon, self.seconds)
-
-    def _warn_of_wait(self) -> None:
-        logger.warning(
-            "job %s still waits for a connection: the pool of `once` is too small, or cannot reach its database",
-            self._held.context.job_id,
-        )
-        self._set_timers()

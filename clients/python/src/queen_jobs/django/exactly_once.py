@@ -1,16 +1,20 @@
 """`once` in a block of Django's `transaction.atomic`."""
 
 import inspect
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+import re
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any, TypeVar, cast, overload
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
+from .._common.log import warn_once
 from .._once.handler import wrap
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+_WRITE = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE)\b", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -18,7 +22,21 @@ class _Database:
     alias: str
 
     def __call__(self) -> AbstractContextManager[object]:
-        return nullcontext(connections[self.alias])
+        return nullcontext(connections[self.alias]) if self.alias == DEFAULT_DB_ALIAS else self._watching_default()
+
+    @contextmanager
+    def _watching_default(self) -> Iterator[object]:
+        with connections[DEFAULT_DB_ALIAS].execute_wrapper(self._warn_of_write):
+            yield connections[self.alias]
+
+    def _warn_of_write(self, execute: Callable[..., object], sql: object, *others: object) -> object:
+        if isinstance(sql, str) and _WRITE.match(sql) and connections[self.alias].in_atomic_block:
+            warn_once(
+                'a handler under @once(using="%s") writes to the database `default`. That is outside its transaction, '
+                "so each attempt writes again. Keep the queue in the database of these models",
+                self.alias,
+            )
+        return execute(sql, *others)
 
 
 @overload
@@ -28,7 +46,8 @@ def once(*, using: str = DEFAULT_DB_ALIAS) -> Callable[[F], F]: ...
 def once(handler: F | None = None, /, *, using: str = DEFAULT_DB_ALIAS) -> F | Callable[[F], F]:
     """Run a task, job or event handler in `transaction.atomic`, complete it there, and skip what was done before.
 
-    Put it below `@task`. `using` is the alias of the database that has the queue.
+    Put it below `@task`. `using` is the alias of the database that has the queue. Changes to other databases are no
+    part of the transaction, so each attempt repeats them.
     """
 
     def decorate(function: F) -> F:

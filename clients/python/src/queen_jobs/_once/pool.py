@@ -1,0 +1,199 @@
+"""Lets the handlers of a pool take turns, and knows who holds its connections.
+
+Each pool of the process has one record, which all handlers, workers and ORMs share. Any thread may use it.
+"""
+
+import asyncio
+import math
+import os
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+from weakref import WeakValueDictionary
+
+from .._drivers.base import Adapter
+
+THREAD_WAKE_INTERVAL = 0.25
+"""How often a thread that waits for its turn looks whether its attempt has ended, in seconds."""
+
+_lock = threading.RLock()
+_records: WeakValueDictionary[int, "Pool"] = WeakValueDictionary()
+
+
+@dataclass(frozen=True)
+class PoolFacts:
+    """What `stalls` needs to know about a pool. Each `since_` is the seconds since that has last happened."""
+
+    size: int | None = None
+    holders: int = 0
+    """The live handlers with a connection."""
+    ended_holders: int = 0
+    is_full: bool = False
+    """Whether live handlers have all the connections that they may, or can get."""
+    other_waiters: int | None = None
+    """How many callers besides `once` wait for the pool, if it shows that."""
+    since_change: float = 0.0
+    """A handler has begun or finished."""
+    since_exhaustion: float = math.inf
+    """A handler has failed for lack of a second connection."""
+    since_starvation: float = math.inf
+    """A job was given back for lack of a connection, and none has got one afterwards."""
+    error: str | None = None
+    """Why that job's last connection was lost or refused."""
+
+
+class Pool:
+    """The record of a pool. All sources that hide theirs share one, because they may hide the same pool."""
+
+    def __init__(self, adapter: Adapter, pool: Any) -> None:
+        self._adapter, self._pool = adapter, pool
+        self.size: int | None = None
+        self.limit = math.inf
+        self.queued: dict[Turn, Callable[[], object]] = {}
+        """Those that may not ask yet, in order, and how to wake each."""
+        self.asking: set[Turn] = set()
+        self.holding: set[Turn] = set()
+        self.ended: set[Turn] = set()
+        """Those whose attempt has ended, but whose connection could not be taken back."""
+        self.changed_at = self.exhausted_at = self.starved_at = -math.inf
+        self.error: str | None = None
+
+    @property
+    def is_full(self) -> bool:
+        """See `PoolFacts`."""
+        return len(self.holding) >= self.limit if self.size else bool(self.holding and self.asking)
+
+    @property
+    def has_room(self) -> bool:
+        """Whether another handler may ask for a connection."""
+        return len(self.asking) + len(self.holding) < self.limit
+
+    def admit(self) -> None:
+        """Wake those whose turn has come. The caller has the lock."""
+        while self.queued and self.has_room:
+            turn = next(iter(self.queued))
+            self.asking.add(turn)
+            # Its event loop may be closed.
+            with suppress(RuntimeError):
+                self.queued.pop(turn)()
+
+    def facts(self) -> PoolFacts:
+        """Return the present state."""
+        now, waiters = time.monotonic(), None
+        # Some pools show this only under private names.
+        with suppress(Exception):
+            waiters = self._adapter.count_waiters(self._pool)
+        return PoolFacts(
+            size=self.size,
+            holders=len(self.holding),
+            ended_holders=len(self.ended),
+            is_full=self.is_full,
+            other_waiters=None if waiters is None else max(0, waiters - len(self.asking)),
+            since_change=now - self.changed_at,
+            since_exhaustion=now - self.exhausted_at,
+            since_starvation=now - self.starved_at,
+            error=self.error,
+        )
+
+
+def _record_of(adapter: Adapter, pool: object) -> Pool:
+    return _records.get(id(pool)) or _records.setdefault(id(pool), Pool(adapter, pool))
+
+
+class Turn:
+    """The claim of one transaction to a connection. Its pool counts as hidden until `wait` names it."""
+
+    def __init__(self, *, leaves_connection: bool) -> None:
+        self._leaves_connection = leaves_connection
+        self._wanted_at, self._failed_at = time.monotonic(), math.inf
+        self._error: str | None = None
+        with _lock:
+            # Keeping the first record saves making it again for each job.
+            self.pool = self._hidden = _record_of(Adapter(), None)
+            self.pool.asking.add(self)
+
+    async def wait(self, adapter: Adapter, pool: object, *, is_async: bool, check: Callable[[], None]) -> None:
+        """Return when the handler may ask this pool. `check` raises an exception to end the wait of a thread."""
+        size = adapter.size_of(pool)
+        with _lock:
+            record = _record_of(adapter, pool)
+            if record is self.pool:
+                return
+            self.leave()
+            self.pool, record.size = record, size
+            record.limit = max(1, size - self._leaves_connection) if size else math.inf
+            record.admit()
+            if record.has_room:
+                record.asking.add(self)
+                return
+            if is_async:
+                admitted = asyncio.Event()
+                record.queued[self] = partial(asyncio.get_running_loop().call_soon_threadsafe, admitted.set)
+            else:
+                barrier = threading.Lock()
+                barrier.acquire()
+                record.queued[self] = barrier.release
+        if is_async:
+            await admitted.wait()
+        else:
+            while not barrier.acquire(timeout=THREAD_WAKE_INTERVAL):
+                check()
+        check()
+
+    def note_failure(self, error: str | None) -> None:
+        """Note why a connection was lost or refused. `None` means that the pool merely had none free."""
+        self._failed_at = min(self._failed_at, time.monotonic()) if error else math.inf
+        self._error = error
+
+    def note_connection(self) -> None:
+        """Note that the transaction has begun."""
+        with _lock:
+            self.pool.asking.discard(self)
+            self.pool.holding.add(self)
+            self.pool.changed_at, self.pool.starved_at = time.monotonic(), -math.inf
+
+    def note_exhaustion(self) -> None:
+        """Note that the handler has failed because a pool had no free connection."""
+        if self.pool.is_full:
+            self.pool.exhausted_at = time.monotonic()
+
+    def note_starvation(self) -> None:
+        """Note that the job is given back."""
+        self.pool.starved_at = time.monotonic()
+        if self not in self.pool.queued:
+            self.pool.error = self._error
+
+    def starves_since(self) -> float:
+        """Return since when the job waits in vain. A wait behind live handlers does not count."""
+        with _lock:
+            unused_at = math.inf if self.pool.holding else max(self._wanted_at, self.pool.changed_at)
+        return min(self._failed_at, unused_at)
+
+    def leave(self, *, keeps_connection: bool = False) -> None:
+        """Let the next handler ask. This can be repeated."""
+        with _lock:
+            pool = self.pool
+            pool.queued.pop(self, None)
+            pool.asking.discard(self)
+            pool.ended.discard(self)
+            if self in pool.holding:
+                pool.holding.remove(self)
+                pool.changed_at = time.monotonic()
+            if keeps_connection:
+                pool.ended.add(self)
+            pool.admit()
+
+
+def _forget() -> None:
+    """Begin anew in the child of a fork, which lacks the other threads."""
+    global _lock
+    _lock = threading.RLock()
+    _records.clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_forget)
