@@ -25,6 +25,8 @@ mod router;
 mod rust_flow_worker;
 #[path = "programs/ledger.rs"]
 mod rust_ledger;
+#[path = "programs/neighbours.rs"]
+mod rust_neighbours;
 #[path = "programs/subscriber.rs"]
 mod rust_subscriber;
 #[path = "programs/telemetry.rs"]
@@ -145,6 +147,10 @@ fn main() -> ExitCode {
         }
         Some(RUST_SUBSCRIBER) => {
             rust_subscriber::main();
+            return ExitCode::SUCCESS;
+        }
+        Some(RUST_NEIGHBOURS) => {
+            rust_neighbours::main();
             return ExitCode::SUCCESS;
         }
         Some(RUST_LEDGER) => {
