@@ -59,6 +59,9 @@ export const delayedJobs = shared("delayed-jobs", () => ({ areLinked: false }));
 /** An integration keeps the statements of workers out of its traces with this. */
 export const ownStatements = shared<{ wrap?: (<T>(run: () => T) => T) | undefined }>("own-statements", () => ({}));
 
+/** Integrations hear of an error after a job's commit through these. No retry and no dead letter would show it. */
+export const afterCommitListeners = shared("after-commit", () => new Set<(context: AttemptContext, error: unknown) => void>());
+
 function register<Kind extends keyof Hooks>(kind: Kind, hook: Hooks[Kind][number]): () => void {
   if (typeof hook !== "function") throw new TypeError("a hook must be a function");
   const lists: Record<Kind, readonly unknown[]> = hooks;

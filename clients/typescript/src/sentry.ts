@@ -1,6 +1,6 @@
 // Gives each job a scope of its own in Sentry, and reports its final failure.
 
-import { afterAttempt, aroundAttempt, type AttemptContext, integrate } from "./hooks.js";
+import { afterAttempt, afterCommitListeners, aroundAttempt, type AttemptContext, integrate } from "./hooks.js";
 
 interface Description {
   fingerprint: string[];
@@ -33,7 +33,7 @@ function describe({ name, queue, id, attempt }: AttemptContext): Description {
 
 /**
  * Runs each attempt in an isolation scope of its own, and reports each dead letter that a worker makes as one event.
- * Returns a function that turns this off.
+ * It also reports an error after the commit of a job. Returns a function that turns this off.
  */
 export function enableSentry(sentry: SentrySdk): () => void {
   if (typeof sentry?.withIsolationScope !== "function" || typeof sentry.captureException !== "function") {
@@ -50,13 +50,15 @@ export function enableSentry(sentry: SentrySdk): () => void {
       scope.setContext("queen", contexts.queen);
       return sentry.startNewTrace && !sentry.getActiveSpan?.() ? sentry.startNewTrace(action) : action();
     });
+  const report = (context: AttemptContext, error: unknown) => {
+    // This runs in the scope of the function, if that was called.
+    if (isolated.has(context)) sentry.captureException(error, describe(context));
+    else isolate(context, () => sentry.captureException(error, describe(context)));
+  };
+  afterCommitListeners.add(report);
   return integrate("sentry", [
     aroundAttempt(isolate),
-    afterAttempt(({ context, outcome, error }) => {
-      if (outcome !== "dead") return;
-      // This hook runs in the scope of the function, if that was called.
-      if (isolated.has(context)) sentry.captureException(error, describe(context));
-      else isolate(context, () => sentry.captureException(error, describe(context)));
-    }),
+    afterAttempt(({ context, outcome, error }) => outcome === "dead" && report(context, error)),
+    () => afterCommitListeners.delete(report),
   ]);
 }

@@ -146,7 +146,7 @@ describe("a worker", { concurrency: 4 }, () => {
     const log = await withWorker({ jobs: [task], concurrency: 1, lease: "15s", healthFile }, async (lines) => {
       await until("the start", () => isRunning);
       await task.cancel(pool, id);
-      await logged(lines, /all 1 worker slots are stuck/);
+      await logged(lines, /all 1 places are stuck/);
       rmSync(healthFile);
       await withWorker(clock, async () => {
         await until("the clock", () => existsSync(clock.healthFile));

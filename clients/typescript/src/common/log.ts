@@ -1,3 +1,5 @@
+import { now } from "./waiting.js";
+
 /** `console`, pino and winston fit. */
 export interface Logger {
   info(message: string): void;
@@ -36,15 +38,20 @@ export const STDERR: Logger = { info: writer("INFO"), warn: writer("WARN"), erro
 /** Producers choose some of the topics, so they must fill neither the memory nor the log. */
 const MAX_TOPICS = 1000;
 
-/** Warns of each topic once. */
+/** Warns of each topic once, or at intervals. */
 export class Warnings {
-  readonly #topics = new Set<string>();
+  readonly #quietUntil = new Map<string, number>();
 
   constructor(private readonly logger: Logger) {}
 
   once(message: string, topic = message): void {
-    if (this.#topics.has(topic) || this.#topics.size >= MAX_TOPICS) return;
-    this.#topics.add(topic);
+    this.every(Infinity, message, topic);
+  }
+
+  every(seconds: number, message: string, topic = message): void {
+    const quietUntil = this.#quietUntil.get(topic);
+    if (quietUntil === undefined ? this.#quietUntil.size >= MAX_TOPICS : now() < quietUntil) return;
+    this.#quietUntil.set(topic, now() + seconds);
     this.logger.warn(message);
   }
 }

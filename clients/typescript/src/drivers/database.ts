@@ -7,18 +7,20 @@ import { knex } from "./knex.js";
 import { kysely } from "./kysely.js";
 import { pg } from "./pg.js";
 import { postgresJs } from "./postgres-js.js";
+import { prisma } from "./prisma.js";
 
-/** A client, pool or transaction of `pg`, postgres.js, Drizzle, Kysely or Knex, or a function for any other driver. */
+/** A client, pool or transaction of `pg`, postgres.js, Drizzle, Kysely, Knex or Prisma, or a function for any other driver. */
 export type Database =
   | { query(text: string, values: string[]): PromiseLike<unknown> }
   | { unsafe(text: string, values: string[]): PromiseLike<unknown> }
   | { execute(query: never): PromiseLike<unknown>; selectDistinctOn: unknown }
   | { executeQuery(query: never): PromiseLike<unknown> }
   | { raw(text: string): unknown; queryBuilder: unknown }
+  | { $queryRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown> }
   | Query;
 
-/** `pg` comes last, because others have a `query`, too. */
-const DRIVERS = [postgresJs, knex, kysely, drizzle, pg];
+/** The drivers before `pg` have a `query`, too. */
+const DRIVERS = [postgresJs, knex, kysely, drizzle, pg, prisma];
 
 /** Returns the answer of the first driver that has one. */
 export function askDrivers<T>(ask: (driver: Driver) => T | false | undefined): T | undefined {
@@ -35,8 +37,8 @@ export function queryOf(database: Database): Query {
   if (query) return query;
   if (isFunction) return database;
   throw new TypeError(
-    "the first argument must be a client, pool or transaction of pg, postgres.js, Drizzle, Kysely or Knex, or a function " +
-      `(text, values) => rows${database instanceof Promise ? "; this is a promise, so await it" : ""}`,
+    "the first argument must be a client, pool or transaction of pg, postgres.js, Drizzle, Kysely, Knex or Prisma, or a " +
+      `function (text, values) => rows${database instanceof Promise ? "; this is a promise, so await it" : ""}`,
   );
 }
 
@@ -58,12 +60,6 @@ export async function fetchText(query: Query, text: string, values: string[]): P
   throw new TypeError(
     "the database has not returned the rows of the statement; a function must return a promise of them",
   );
-}
-
-/** Returns the SQLSTATE of an error, or else the driver's own code. Drizzle has it in `cause`, and Prisma in `meta`. */
-export function codeOf(error: unknown): string | undefined {
-  const { meta, code, cause } = Object(error);
-  return [meta?.code, code, cause?.code].find((one) => typeof one === "string");
 }
 
 /** Removes the payload from the error of an ORM, because programs log errors. Its class and its cause stay. */

@@ -12,8 +12,12 @@ export interface Session {
   readonly beginWith?: Query;
   /** Sends a statement and COMMIT in the same way. */
   readonly commitWith?: Query;
-  /** Makes the transaction fail while its handler still runs. */
-  abort(): void;
+  readonly isBehindPooler: boolean;
+  /**
+   * Undoes the transaction while its handler still runs, and returns the connection to the pool if the handler then cannot
+   * reach it. Returns whether the driver is known to survive it if the server ends the session.
+   */
+  abort(): boolean;
   /** Closes a silent connection, so that its pool replaces it. Not all ORMs allow that. */
   cut(): void;
 }
@@ -21,9 +25,27 @@ export interface Session {
 /** What a transaction function calls inside its transaction. A driver that the library does not know needs `query`. */
 export type Transactional<Tx> = (tx: Tx, query?: Query) => Promise<void>;
 
+/** The worker's own `pg`, which a producer must not import. */
+export type PgClasses = Record<"Pool" | "Client", { prototype: object }>;
+
+/** The worker's side of a transaction. */
+export interface Borrower {
+  readonly pg: PgClasses;
+  /** Is called when the pool has its connection back, which may be before the handler ends. */
+  onReturned(): void;
+}
+
+export interface PoolView {
+  /** The same for all ORMs on one pool. */
+  readonly identity: object;
+  size(): number | undefined;
+  /** Counts the requests that wait for a connection. */
+  waiting?(): number | undefined;
+}
+
 export interface Transactions {
   /** Commits if `action` resolves. Otherwise it rolls back, and rejects. */
-  run(action: (session: Session) => Promise<void>): Promise<void>;
+  run(action: (session: Session) => Promise<void>, borrower?: Borrower): Promise<void>;
   /** Whether a function of the user opens them, which may do so wrongly. */
   readonly needsCheck?: boolean;
 }
@@ -48,12 +70,27 @@ export interface Driver {
   senderOf?(tx: Foreign): [owner: object, method: string] | undefined;
   /** Is needed if a transaction cannot ask the server for its status after its end. */
   hasEnded?(tx: Foreign): boolean | undefined;
-  /** Closes the connection below a transaction. */
-  cut?(tx: Foreign): Promise<void> | undefined;
+  poolOf(source: Foreign, pg: PgClasses): PoolView | Promise<PoolView | undefined> | undefined;
+  /** Returns the client of `pg` below a transaction, or its promise, if a pool would replace it. */
+  clientOf?(tx: Foreign, pg: PgClasses): Foreign;
+  /** Recognizes a transaction that sends no statement once its callback has rejected. */
+  refusesLateStatements?(tx: Foreign): boolean;
   /** Recognizes the error of a pool that has had no free connection in time. */
   isPoolTimeout?(error: Foreign, code: string | undefined): boolean;
 }
 
 export function hasMethods(given: Foreign, ...names: string[]): boolean {
   return names.every((name) => typeof given[name] === "function");
+}
+
+/** Replaces a method only for the synchronous part of `action`, so that no other task meets the replacement. */
+export function withMethod<T>(owner: object, name: string, method: (...values: Foreign[]) => unknown, action: () => T): T {
+  const own = Object.getOwnPropertyDescriptor(owner, name);
+  Reflect.defineProperty(owner, name, { value: method, configurable: true, writable: true });
+  try {
+    return action();
+  } finally {
+    if (own) Reflect.defineProperty(owner, name, own);
+    else Reflect.deleteProperty(owner, name);
+  }
 }

@@ -1,7 +1,7 @@
 // Drizzle, on top of `pg` or postgres.js.
 
-import { type Driver, hasMethods } from "./driver.js";
-import { pg } from "./pg.js";
+import { type Driver, type Foreign, hasMethods, type Transactional, withMethod } from "./driver.js";
+import { pg, viewOfPool } from "./pg.js";
 import { postgresJs } from "./postgres-js.js";
 
 export const drizzle: Driver = {
@@ -10,13 +10,50 @@ export const drizzle: Driver = {
     // An `SQLWrapper`.
     return (sql, params) => db.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) });
   },
-  transactionsOf: (db) => (hasMethods(db, "transaction", "selectDistinctOn") ? (run) => db.transaction(run) : undefined),
-  isOneConnection: (db) => Boolean(db.rollback) || [pg, postgresJs].some((one) => one.isOneConnection(Object(db.$client))),
+  transactionsOf: (db) => (hasMethods(db, "transaction", "selectDistinctOn") ? (run) => transact(db, run) : undefined),
+  isOneConnection: (db) =>
+    hasMethods(db, "rollback") || [pg, postgresJs].some((one) => one.isOneConnection(Object(db.$client))),
   // postgres.js needs its own savepoints.
   savepointsOf: (tx) => (tx.selectDistinctOn && tx.rollback ? (run) => tx.transaction(run) : undefined),
   senderOf: (tx) => pg.senderOf?.(Object(tx.session?.client)),
-  cut: (tx) => pg.cut?.(Object(tx.session?.client)),
+  poolOf: (db, classes) => viewOfPool(db.session?.client) ?? postgresJs.poolOf(Object(db.session?.client), classes),
+  clientOf: (tx, classes) => pg.clientOf?.(Object(tx.session?.client), classes),
+  refusesLateStatements: (tx) => postgresJs.refusesLateStatements?.(Object(tx.session?.client)) ?? false,
 };
+
+/** Drizzle never releases a client of `pg` whose BEGIN has failed, so each stale connection would shrink the pool. */
+async function transact(db: Foreign, run: Transactional<unknown>): Promise<unknown> {
+  const pool = db.session?.client;
+  if (!viewOfPool(pool)) return db.transaction(run);
+  const { connect } = pool;
+  let release: ((error: unknown) => void) | undefined;
+  const watchedConnect = async (...given: unknown[]) => {
+    const client = await connect.apply(pool, given);
+    release = client?.release;
+    return client;
+  };
+  const onBegun = (tx: unknown) => {
+    release = undefined;
+    return run(tx);
+  };
+  try {
+    return await withMethod(pool, "connect", watchedConnect, () => db.transaction(onBegun));
+  } catch (error) {
+    try {
+      release?.(error);
+    } catch {
+      // This version of Drizzle has released it.
+    }
+    throw error;
+  }
+}
+
+/** Drizzle's message has only the statement. The cause goes before it, where no mask and no limit of length removes it. */
+export function withCause(message: string, error: Foreign): string {
+  const cause = message.includes("Failed query: ") && error?.cause?.message;
+  if (typeof cause !== "string" || message.includes(cause)) return message;
+  return message.replace("Failed query: ", (start) => `${cause}\n${start}`);
+}
 
 /** Drizzle ends the message of a failed statement with its parameters, which often come from the payload. */
 export function withoutParameters(message: string): string {

@@ -1,7 +1,7 @@
 // Knex, on top of `pg`.
 
 import { type Driver, hasMethods } from "./driver.js";
-import { pg } from "./pg.js";
+import { viewOfPool } from "./pg.js";
 
 export const knex: Driver = {
   isCallable: true,
@@ -15,6 +15,11 @@ export const knex: Driver = {
   // It refuses statements after its own `commit` or `rollback`.
   hasEnded: (tx) => tx.isCompleted?.(),
   senderOf: (tx) => (tx.queryBuilder && tx.isTransaction ? [tx.client, "query"] : undefined),
-  cut: (tx) => tx.client?.acquireConnection?.().then(pg.cut),
+  poolOf({ queryBuilder, client }) {
+    if (!queryBuilder || !client) return undefined;
+    if (!client.pool?.numPendingAcquires) return viewOfPool(client.config?.connectionPool);
+    return { identity: client.pool, size: () => client.pool?.max, waiting: () => client.pool?.numPendingAcquires() };
+  },
+  clientOf: (tx) => tx.queryBuilder && tx.isTransaction && tx.client.acquireConnection(),
   isPoolTimeout: (error) => error.name === "KnexTimeoutError",
 };

@@ -1,14 +1,16 @@
 // The driver `pg`. BEGIN and COMMIT share their round trips with the statements of `once`.
 
-import { type Driver, hasMethods, type Query, type Session } from "./driver.js";
+import { type Borrower, type Driver, type Foreign, hasMethods, type PoolView, type Query, type Session } from "./driver.js";
 
 type Answer = { command: string };
 
 export interface PoolClient {
+  processID?: number;
   connection?: { stream: { destroy(): void } };
   query(text: string, values?: string[]): Promise<Answer | Answer[]>;
   escapeLiteral(text: string): string;
   getTransactionStatus(): string | null;
+  end(): Promise<void>;
   release(destroy?: unknown): void;
   on(event: "error", listener: () => void): unknown;
   off(event: "error", listener: () => void): unknown;
@@ -37,17 +39,38 @@ export interface Request {
 export const pg: Driver = {
   queryOf: (client) => (hasMethods(client, "query") ? (text, values) => client.query(text, values) : undefined),
   transactionsOf: (pool) =>
-    hasMethods(pool, "connect") && "totalCount" in pool ? { run: (action) => inPgTransaction(pool, action) } : undefined,
-  isOneConnection: (client) => Boolean(client.escapeLiteral || client.release),
+    hasMethods(pool, "connect") && "totalCount" in pool ? { run: (...given) => inPgTransaction(pool, ...given) } : undefined,
+  isOneConnection: (client) => hasMethods(client, "escapeLiteral") || hasMethods(client, "release"),
   senderOf: (client) => (client.escapeLiteral ? [client, "query"] : undefined),
-  cut: (client) => (hasMethods(client, "escapeLiteral") ? client.end() : undefined),
+  poolOf: viewOfPool,
+  clientOf: (client) => hasMethods(client, "escapeLiteral", "release") && client,
   isPoolTimeout: (error) => error.message === "timeout exceeded when trying to connect",
 };
 
 const ignore = () => {};
 
-async function inPgTransaction(pool: Pool, action: (session: Session) => Promise<void>): Promise<void> {
-  const session = new PgSession(await pool.connect());
+export function viewOfPool(pool: Foreign): PoolView | undefined {
+  if (typeof pool?.totalCount !== "number" || !pool.options) return undefined;
+  return { identity: pool.options, size: () => pool.options.max, waiting: () => pool.waitingCount };
+}
+
+/** Closes a client that an ORM has borrowed, without waiting for the server. It then refuses all statements. */
+export function cutClient(client: PoolClient): Promise<void> {
+  client.on("error", ignore);
+  const closed = client.end();
+  client.connection?.stream.destroy();
+  return closed.catch(ignore);
+}
+
+const MAX_LINUX_PID = 2 ** 22;
+
+/** A pooler announces 32 random bits as its process id. */
+export function leadsToPooler({ processID = 0 }: PoolClient): boolean {
+  return processID < 0 || processID > MAX_LINUX_PID;
+}
+
+async function inPgTransaction(pool: Pool, action: (session: Session) => Promise<void>, borrower?: Borrower): Promise<void> {
+  const session = new PgSession(await pool.connect(), borrower);
   try {
     await action(session);
     await session.end("COMMIT");
@@ -61,7 +84,10 @@ class PgSession implements Session {
   readonly tx: PoolClient;
   #state: "idle" | "open" | "ending" | "released" = "idle";
 
-  constructor(private readonly client: PoolClient) {
+  constructor(
+    private readonly client: PoolClient,
+    private readonly borrower: Borrower | undefined,
+  ) {
     // The running or the next statement reports a lost connection. Without a listener, it would end the process.
     client.on("error", ignore);
     const query = (...values: Parameters<PoolClient["query"]>) =>
@@ -91,14 +117,19 @@ class PgSession implements Session {
     return [answers].flat()[0];
   };
 
-  abort(): void {
-    this.#release({ destroy: true });
+  get isBehindPooler(): boolean {
+    return leadsToPooler(this.client);
+  }
+
+  abort(): boolean {
+    this.cut();
+    return true;
   }
 
   /** Between two statements, `pg` would wait for the server to close its end. */
   cut(): void {
     if (this.#state === "released") return;
-    this.abort();
+    this.#release({ destroy: true });
     this.client.connection?.stream.destroy();
   }
 
@@ -121,6 +152,7 @@ class PgSession implements Session {
     this.#state = "released";
     this.client.release(destroy);
     this.client.off("error", ignore);
+    this.borrower?.onReturned();
   }
 }
 

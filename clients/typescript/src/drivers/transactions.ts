@@ -1,16 +1,19 @@
 // Takes transactions from the pool or ORM of the library's user, without importing it.
 
-import { askDrivers, codeOf, type Database, queryOf } from "./database.js";
-import type { Transactional, TransactionFunction, Transactions } from "./driver.js";
+import { askDrivers, type Database, queryOf } from "./database.js";
+import type { Query, Session, Transactional, TransactionFunction, Transactions } from "./driver.js";
+import { codeOf } from "./error-codes.js";
+import { cutClient, leadsToPooler, type PoolClient } from "./pg.js";
 
 /**
- * A `pg.Pool`, an instance of postgres.js, Drizzle, Kysely or Knex, or a function that calls `run` in a new transaction,
- * commits if that resolves, and rolls back if it rejects.
+ * A `pg.Pool`, an instance of postgres.js, Drizzle, Kysely, Knex or Prisma, or a function that calls `run` in a new
+ * transaction, commits if that resolves, and rolls back if it rejects.
  */
 export type TransactionSource =
   | { totalCount: number; connect: unknown }
   | { unsafe: unknown; begin: unknown }
   | { transaction: unknown }
+  | { $transaction: unknown }
   // biome-ignore lint/suspicious/noExplicitAny: the user then gives the type, either of `run` or of the handler's `tx`.
   | ((run: Transactional<any>) => PromiseLike<unknown>);
 
@@ -25,13 +28,15 @@ export type TransactionOf<Source> = Source extends { connect(): Promise<infer Tx
         ? Tx
         : Source extends (run: Transactional<infer Tx>) => unknown
           ? Tx
-          : never;
+          : Source extends { $transaction(run: (tx: infer Tx) => never): unknown }
+            ? Tx
+            : never;
 
 /**
- * An ORM would lend the connection to others after a ROLLBACK, while the handler can still use it. An error frees the
- * locks as well, and PostgreSQL refuses all later statements.
+ * After a plain ROLLBACK, the handler's later statements would commit one by one. These free all locks, also from within
+ * a savepoint, and leave a failed transaction, in which PostgreSQL refuses statements.
  */
-const ABORT = "DO 'BEGIN RAISE ''the attempt has ended, so once aborts its transaction''; END'";
+const ABORT = ["ROLLBACK AND CHAIN", "DO 'BEGIN RAISE ''the attempt has ended, so once aborts its transaction''; END'"];
 
 export function transactionsOf(source: TransactionSource): Transactions {
   const given = Object(source);
@@ -42,7 +47,7 @@ export function transactionsOf(source: TransactionSource): Transactions {
   if (known) return typeof known === "function" ? managedBy(known) : known;
   if (typeof source === "function") return { ...managedBy(given), needsCheck: true };
   throw new TypeError(
-    "the first argument of `once` must be a pg.Pool, an instance of postgres.js, Drizzle, Kysely or Knex, or a " +
+    "the first argument of `once` must be a pg.Pool, an instance of postgres.js, Drizzle, Kysely, Knex or Prisma, or a " +
       "function such as (run) => db.transaction(run)",
   );
 }
@@ -64,22 +69,73 @@ export function savepointsOf(transaction: unknown, query = queryOf(transaction a
   });
 }
 
+/** A transaction that an ORM or a function of the user begins and ends around a callback. */
+class ManagedSession implements Session {
+  /** Whether the callback has settled, after which the connection may be back in its pool at any time. */
+  #isOver = false;
+  #aborting: Promise<unknown> | undefined;
+
+  constructor(
+    readonly tx: unknown,
+    readonly query: Query,
+    private readonly client: PoolClient | undefined,
+    private readonly rejectCallback: (error: Error) => void,
+  ) {}
+
+  get isBehindPooler(): boolean {
+    return this.client !== undefined && leadsToPooler(this.client);
+  }
+
+  async perform(action: (session: Session) => Promise<void>): Promise<void> {
+    try {
+      await action(this);
+    } finally {
+      this.#isOver = true;
+      if (this.#aborting) await this.#aborting;
+    }
+  }
+
+  abort(): boolean {
+    const tx = Object(this.tx);
+    if (this.#isOver || hasEnded(tx)) return false;
+    // Prisma needs ABORT, too: a nested write that has begun would go on after its rollback.
+    this.#aborting ??= this.client ? cutClient(this.client) : Promise.allSettled(ABORT.map(async (text) => this.query(text, [])));
+    // The ORM lends the connection to others after a rejection, so the handler must have lost its way to it.
+    if (!this.client && !askDrivers((driver) => driver.refusesLateStatements?.(tx))) return false;
+    void this.#aborting.then(() => this.rejectCallback(new Error("the attempt has ended")));
+    return true;
+  }
+
+  cut(): void {
+    if (this.client) this.#aborting ??= cutClient(this.client);
+  }
+}
+
+const hasEnded = (tx: unknown) => askDrivers((driver) => driver.hasEnded?.(Object(tx)));
+
 function managedBy(transact: TransactionFunction): Transactions {
   return {
-    async run(action) {
-      const start: Transactional<unknown> = async (tx, query = queryOf(tx as Database)) => {
-        const abort = async () => query(ABORT, []);
-        const cut = async () => askDrivers((driver) => driver.cut?.(Object(tx)));
-        await action({ tx, query, cut: () => void cut().catch(() => {}), abort: () => void abort().catch(() => {}) });
+    async run(action, borrower) {
+      const start = async (reject: (error: Error) => void, tx: unknown, query = queryOf(tx as Database)) => {
+        const client = borrower && (await askDrivers((driver) => driver.clientOf?.(Object(tx), borrower.pg)));
+        await new ManagedSession(tx, query, client?.escapeLiteral ? client : undefined, reject).perform(action);
       };
       let running: Promise<void> | undefined;
+      const callback: Transactional<unknown> = (tx, query) =>
+        new Promise((resolve, reject) => {
+          // Knex calls back even if its BEGIN has failed, and rejects with that error.
+          if (borrower && hasEnded(tx)) throw new TypeError("the transaction given to `once` has ended");
+          running = start(reject, tx, query);
+          running.then(resolve, reject);
+        });
       try {
         await transact((tx, query) => {
-          running = start(tx, query);
-          running.catch(() => {});
-          return running;
+          const settled = callback(tx, query);
+          settled.catch(() => {});
+          return settled;
         });
       } finally {
+        borrower?.onReturned();
         // Knex returns as soon as a handler ends the transaction itself, and a failed rollback can hide the first error.
         await running;
       }
@@ -88,11 +144,9 @@ function managedBy(transact: TransactionFunction): Transactions {
   };
 }
 
-/** Prisma has no driver here: programs give `once` a function for it. */
-const PRISMA_POOL_TIMEOUTS = ["P2024", "P2028"];
-
 /** Returns whether a pool has had no free connection in time. */
 export function isPoolTimeout(error: unknown): boolean {
   const code = codeOf(error);
-  return askDrivers((driver) => driver.isPoolTimeout?.(Object(error), code)) ?? PRISMA_POOL_TIMEOUTS.includes(code ?? "");
+  const errors = [Object(error), Object(Object(error).cause)];
+  return askDrivers((driver) => errors.some((one) => driver.isPoolTimeout?.(one, code))) ?? false;
 }

@@ -14,6 +14,7 @@ import { ASSIGN_ID, STATUS } from "./statements.js";
 
 /** A call of a handler that `once` has wrapped. */
 export interface OnceCall {
+  readonly source: object;
   readonly transactions: Transactions;
   readonly payload: unknown;
   readonly handle: (payload: unknown, tx: unknown, query?: Query) => unknown;
@@ -65,7 +66,7 @@ export function once<
       return joinTransaction(outer, ({ tx, query }) => handleInner(payload, tx, query)) as Promise<Result>;
     }
     const handle = handleWith(context);
-    return run({ transactions, payload, handle }) as Promise<Result>;
+    return run({ source, transactions, payload, handle }) as Promise<Result>;
   };
   onceHandlers.add(wrapped);
   return wrapped;

@@ -3,7 +3,7 @@
 import { setTimeout as pause } from "node:timers/promises";
 import type { Logger } from "../common/log.js";
 import { now, sleep } from "../common/waiting.js";
-import { codeOf } from "../drivers/database.js";
+import { codeOf } from "../drivers/error-codes.js";
 import { LeaseLostError } from "../errors.js";
 import type { Attempt } from "../worker/attempt-context.js";
 import { type Connection, isLasting } from "../worker/connection/connection.js";

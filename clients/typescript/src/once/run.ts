@@ -1,21 +1,26 @@
 // Runs the transaction of a handler of `once` in a worker's attempt.
 
-import type { Logger } from "../common/log.js";
-import { aborted, sleep, Stopwatch } from "../common/waiting.js";
-import { codeOf, fetchJson, fetchText } from "../drivers/database.js";
-import type { Session, Transactions } from "../drivers/driver.js";
+import pg from "pg";
+import type { Logger, Warnings } from "../common/log.js";
+import { aborted, now, sleep, Stopwatch } from "../common/waiting.js";
+import { fetchJson, fetchText } from "../drivers/database.js";
+import type { Query, Session, Transactions } from "../drivers/driver.js";
+import { codeOf, isConnectionLost, isConnectionLostOrRefused } from "../drivers/error-codes.js";
 import { isPoolTimeout } from "../drivers/transactions.js";
 import { LeaseLostError } from "../errors.js";
 import { type Returned, returnedOf } from "../values/returned.js";
 import type { Attempt } from "../worker/attempt-context.js";
-import type { Connection } from "../worker/connection/connection.js";
+import { INSUFFICIENT_PRIVILEGE } from "../worker/connection/advice.js";
+import { type Connection, FULL_POOLER } from "../worker/connection/connection.js";
 import type { Held } from "../worker/leases.js";
 import { type Marks, marksOf } from "../worker/message.js";
-import { explainAborted, summary } from "../worker/settlement.js";
+import { explainAborted, isExpected, type Settlement, summary } from "../worker/settlement.js";
+import { noConnection } from "../worker/stalls.js";
 import type { OnceCall } from "./handler.js";
 import { OnceOutcome } from "./outcome.js";
-import { BEGIN, type Begun, CURRENT_TRANSACTION, FINISH } from "./statements.js";
-import { type Step, Watchdog } from "./watchdog.js";
+import { type Pool, poolOf, Wait } from "./pool.js";
+import { BEGIN, type Begun, CURRENT_TRANSACTION, FINISH, ROLE, SET_ROLE } from "./statements.js";
+import { type AbandonedTransactions, type Step, Watchdog } from "./watchdog.js";
 
 /** The schema or the function is missing, or a router refuses it. */
 const UNSUPPORTED = ["3F000", "42883", "0A000"];
@@ -23,8 +28,12 @@ const UNSUPPORTED = ["3F000", "42883", "0A000"];
 /** The SQLSTATE of a refused statement, as opposed to the code of a lost connection. */
 const REFUSAL = /^(?!08|57P|E)[\dA-Z]{5}$/;
 
-/** The seconds before a pool without a free connection is asked again. */
-const POOL_RETRY_PAUSE = 0.05;
+/** The seconds before a job without a connection comes again. This worker stays away longer, so that others get it. */
+const JOB_PAUSE = 2;
+const QUEUE_PAUSE = 10;
+
+/** A full pooler holds up all jobs alike, so one warning in so many seconds is enough. */
+const POOLER_WARNING_INTERVAL = 60;
 
 const NO_OWN_TRANSACTION =
   "the function given to `once` must open a transaction on a connection of its own for each call; use a pool";
@@ -35,7 +44,27 @@ const openTransactions = new WeakMap<Connection, Map<string, Promise<unknown>>>(
 /** The sources that have given one connection to two handlers. Their next ROLLBACK could hit another handler. */
 const unsafeSources = new WeakSet<Transactions>();
 
+/** The handlers after which `finish_once` was refused. Only they pay for the statements that switch the role back. */
+const changingRole = new WeakSet<Transactions>();
+
+/** What all attempts of a worker share under `once`. */
+export interface OnceParts {
+  readonly connection: Connection;
+  readonly warnings: Warnings;
+  readonly abandoned: AbandonedTransactions;
+  readonly pools: Set<Pool>;
+  readonly leavesConnection: boolean;
+  /** The queues that the worker does not pop, and until when. */
+  readonly pausedQueues: Map<string, number>;
+}
+
+class SilentEnd extends Error {}
+
 export class OnceRun {
+  /** Is present if the job has got no connection. */
+  givenBack: Settlement | undefined;
+  /** What a transaction function has thrown after its commit. */
+  errorAfterCommit: unknown;
   readonly outcome: OnceOutcome;
   /** For each message of the delivery, whether the handler has got it. */
   #isNew: boolean[] = [];
@@ -44,14 +73,19 @@ export class OnceRun {
   readonly #marks: Marks;
   readonly #stopped: Promise<void>;
   #value: unknown;
+  #wait: Wait | undefined;
+  /** The role at the BEGIN, if the handler is known to change it. */
+  #role: string | undefined;
+  #refusedFinish: unknown;
+  #begunAt = 0;
 
   constructor(
     private readonly held: Held,
     private readonly context: Attempt,
-    private readonly connection: Connection,
+    private readonly parts: OnceParts,
     private readonly logger: Logger,
   ) {
-    this.outcome = new OnceOutcome(held, context, connection, logger);
+    this.outcome = new OnceOutcome(held, context, parts.connection, logger);
     this.#marks = marksOf(held.message, context);
     this.#stopped = aborted(context.stopping);
   }
@@ -68,73 +102,149 @@ export class OnceRun {
     control.isInsideOnce = true;
     control.onComplete?.();
     try {
-      while (!control.hasCommitted) await this.#transact(call).catch((error) => this.outcome.recover(error));
+      this.givenBack = undefined;
+      this.waiting.start();
+      const pool = await poolOf(call.source);
+      while (!control.hasCommitted) await this.#transact(call, pool).catch((error) => this.#recover(call, error));
       return this.#value;
     } catch (error) {
       control.undoCompletion();
       throw error;
     } finally {
+      this.#endWait();
       control.isInsideOnce = false;
     }
   }
 
-  /** Runs one transaction. Returns without a commit if the pool has had no connection for it. */
-  async #transact(call: OnceCall): Promise<void> {
-    const { stopping } = this.context;
-    const { waiting } = this;
+  /** Returns if the transaction has succeeded after all, or if another one should begin. */
+  async #recover({ transactions }: OnceCall, error: unknown): Promise<void> {
+    try {
+      await this.outcome.recover(error);
+      const isLostAnswer = error instanceof SilentEnd || isConnectionLostOrRefused(error);
+      if (this.held.control.hasCommitted && transactions.needsCheck && !isLostAnswer) this.errorAfterCommit = error;
+    } catch (failure) {
+      if (!this.#refusedFinish || failure !== this.#refusedFinish || this.#role !== undefined) throw failure;
+      changingRole.add(transactions);
+      this.waiting.add(now() - this.#begunAt);
+      this.logger.info(`job ${this.context.id} runs again, because its handler seems to change its role: ${summary(error)}`);
+    }
+  }
+
+  /** Runs one transaction. Returns without a commit if the pool has had no working connection for it. */
+  async #transact(call: OnceCall, pool: Pool): Promise<void> {
+    const { stopping, signal } = this.context;
+    const { control } = this.held;
+    const { abandoned, connection, pools } = this.parts;
     this.#reset();
     stopping.throwIfAborted();
     if (unsafeSources.has(call.transactions)) throw new TypeError(NO_OWN_TRANSACTION);
-    const isFirstWait = waiting.seconds === 0;
-    waiting.start();
-    const watchdog = new Watchdog(this.connection, this.logger);
+    this.waiting.start();
+    this.#wait ??= new Wait(pool);
+    const wait = this.#wait;
+    const watchdog = new Watchdog(connection, wait);
+    const loan = pool.borrow(wait.since, this.parts);
+    pools.add(pool);
     let lent: Session | undefined;
-    const ended: Promise<void> = call.transactions.run(async (session) => {
+    let isOver = false;
+    const onReturned = () => pool.move(loan, "returned");
+    const abort = () => {
+      if (!lent || loan.state !== "live" || control.isCompleted) return;
+      pool.move(loan, "ended");
+      abandoned.add(watchdog, lent.abort() ? "end" : "cancel");
+    };
+    const action = async (session: Session) => {
       stopping.throwIfAborted();
-      waiting.stop();
+      if (isOver) throw new Error("the job has stopped waiting for this connection");
       lent = session;
       let returned: Returned | undefined;
       try {
         watchdog.enter("beginning");
-        await this.#begin(session);
+        await this.#begin(session, call);
         watchdog.names = [this.outcome.transaction as string, this.outcome.server];
         watchdog.enter("working");
         if (call.transactions.needsCheck) await this.#checkOwnership(session, call.transactions, ended);
-        returned = await this.#handle(session, call);
-        await this.held.control.beforeComplete?.();
+        this.#endWait();
+        pool.move(loan, "live");
+        returned = await this.#handle(session, call, pool);
+        await control.beforeComplete?.();
       } finally {
-        watchdog.enter("ending");
+        watchdog.enter(loan.state === "returned" ? "done" : "ending");
       }
       await this.#finish(session, returned);
-    });
+    };
+    const ask = () => {
+      watchdog.enter("connecting");
+      return call.transactions.run(action, { pg, onReturned });
+    };
+    const ended: Promise<void> = loan.turn ? loan.turn.then(ask) : ask();
+    ended.catch(onReturned);
+    signal.addEventListener("abort", abort);
     const givenUp = watchdog.silence.then((step) => {
-      void watchdog.freeLocks();
+      if (step === "queued") this.#giveBack(wait);
       // A function of the user may go on after it has returned the connection to its pool.
-      this.#giveUp(step, step === "ending" && call.transactions.needsCheck ? undefined : lent);
+      if (loan.state !== "returned" && !(step === "ending" && call.transactions.needsCheck)) lent?.cut();
+      this.#giveUp(step, lent);
     });
+    let pause: number;
     try {
       await Promise.race([ended, givenUp, this.#stopped]);
-      if (waiting.isRunning) stopping.throwIfAborted();
+      if (!lent) stopping.throwIfAborted();
       await Promise.race([ended, givenUp]);
-      this.held.control.state = "committed";
+      control.state = "committed";
+      return;
     } catch (error) {
-      if (this.held.control.ending.reason) void watchdog.freeLocks();
-      if (!waiting.isRunning || !isPoolTimeout(error)) throw error;
-      if (isFirstWait) this.logger.warn(`job ${this.context.id} goes on waiting for a connection: ${summary(error)}`);
-      await sleep(POOL_RETRY_PAUSE, stopping);
+      if (control.ending.reason || error instanceof SilentEnd) abandoned.add(watchdog, "wait");
+      if (!this.#wait || this.givenBack) throw error;
+      pause = this.#pauseAfter(error, wait, { isOfPool: !lent && !call.transactions.needsCheck });
     } finally {
-      waiting.stop();
+      isOver = true;
+      signal.removeEventListener("abort", abort);
       watchdog.enter("done");
+      if (loan.state === "queued") onReturned();
+      else if (loan.state === "live") pool.move(loan, "ended");
     }
+    await sleep(pause, stopping);
+  }
+
+  #endWait(): void {
+    this.waiting.stop();
+    this.#wait = undefined;
+    this.#begunAt = now();
+  }
+
+  /** Returns the seconds until the pool is asked again, after an error before the handler. Throws that of the program. */
+  #pauseAfter(error: unknown, wait: Wait, { isOfPool }: { isOfPool: boolean }): number {
+    const kind = isPoolTimeout(error) ? "full" : isConnectionLost(error) ? "stale" : "refused";
+    // Errors of TLS and of the login have too many forms for a list.
+    const isOfProgram = isOfPool ? error instanceof TypeError : kind === "refused" && !isConnectionLostOrRefused(error);
+    if (isOfProgram || isExpected(error)) throw error;
+    this.context.stopping.throwIfAborted();
+    const pause = wait.pauseAfter(kind, summary(error)) ?? this.#giveBack(wait);
+    if (pause > 0 && !wait.hasWarned) {
+      wait.hasWarned = true;
+      this.logger.warn(`job ${this.context.id} goes on waiting for a connection: ${summary(error)}`);
+    }
+    return pause;
+  }
+
+  #giveBack({ pool, error }: Wait): never {
+    pool.noteFailure(error);
+    this.parts.pools.add(pool);
+    this.parts.pausedQueues.set(this.context.queue, now() + QUEUE_PAUSE);
+    this.givenBack = { status: "release", error: noConnection(error), delay: JOB_PAUSE };
+    throw new Error(this.givenBack.error);
   }
 
   /** After a silent commit, the attempt asks whether it has succeeded. Before it, the job is given back. */
   #giveUp(step: Step, session: Session | undefined): never {
+    const { connection, warnings } = this.parts;
     const cause = "its connection to the database has gone silent";
-    this.logger.warn(`job ${this.context.id} is interrupted: ${cause}`);
-    session?.cut();
+    const warning = `job ${this.context.id} is interrupted: ${cause}`;
+    if (this.#wait && (connection.isBehindPooler || session?.isBehindPooler)) {
+      warnings.every(POOLER_WARNING_INTERVAL, `${warning}. ${FULL_POOLER}`, FULL_POOLER);
+    } else this.logger.warn(warning);
     this.outcome.mayHaveSentCommit ||= this.held.control.isCompleted;
-    if (step === "ending") throw new Error(`the transaction has not ended: ${cause}`);
+    if (step === "ending") throw new SilentEnd(`the transaction has not ended: ${cause}`);
     this.held.control.end(new LeaseLostError(`the job is interrupted: ${cause}`));
     throw this.held.control.ending.reason;
   }
@@ -146,7 +256,8 @@ export class OnceRun {
     this.held.control.undoCompletion();
   }
 
-  async #begin({ query, beginWith = query }: Session): Promise<void> {
+  async #begin(session: Session, { transactions }: OnceCall): Promise<void> {
+    const { query, beginWith = query } = session;
     // A transaction function may try again by itself.
     this.#reset();
     const { consumer, ids } = this.#marks;
@@ -156,7 +267,9 @@ export class OnceRun {
       this.outcome.transaction = begun.transaction;
       this.outcome.server = server;
       this.#isNew = begun.isNew;
+      this.#role = changingRole.has(transactions) ? await fetchText(query, ROLE, []) : undefined;
     } catch (cause) {
+      if (isConnectionLostOrRefused(cause)) session.cut();
       if (!UNSUPPORTED.includes(codeOf(cause) ?? "")) throw cause;
       const need = "`once` needs queen 0.5 or later (ALTER EXTENSION queen UPDATE)";
       throw new Error(`${need}, and connections to the database of the queue, without a router`, { cause });
@@ -168,8 +281,8 @@ export class OnceRun {
     const id = this.outcome.transaction as string;
     // If the transaction is not this handler's, its commit says nothing about the handler.
     this.outcome.transaction = undefined;
-    const open = openTransactions.get(this.connection) ?? new Map<string, Promise<unknown>>();
-    openTransactions.set(this.connection, open);
+    const open = openTransactions.get(this.parts.connection) ?? new Map<string, Promise<unknown>>();
+    openTransactions.set(this.parts.connection, open);
     if (open.has(id)) {
       unsafeSources.add(source);
       // The rollback must not undo a part of the other handler's work.
@@ -183,7 +296,7 @@ export class OnceRun {
   }
 
   /** Calls the handler for what is new, and returns the result to store. */
-  async #handle(session: Session, { payload, handle }: OnceCall): Promise<Returned | undefined> {
+  async #handle(session: Session, { payload, handle }: OnceCall, pool: Pool): Promise<Returned | undefined> {
     const { control } = this.held;
     const { id, name, queue, signal } = this.context;
     signal.throwIfAborted();
@@ -191,13 +304,11 @@ export class OnceRun {
       this.logger.info(`job ${id} (${name.slice(0, 255)} in ${queue}) is skipped: it was done before`);
       return undefined;
     }
-    // A handler that hangs must not keep its locks from the next attempt.
-    const abort = () => session.abort();
-    signal.addEventListener("abort", abort);
     try {
       this.#value = await handle(this.#isNew.length > 1 ? this.#newEventsOf(payload) : payload, session.tx, session.query);
-    } finally {
-      signal.removeEventListener("abort", abort);
+    } catch (error) {
+      if (isPoolTimeout(error)) pool.noteTimeoutInHandler(this.parts.leavesConnection);
+      throw error;
     }
     if (control.keepsResult) control.returned ??= returnedOf(this.#value);
     return control.returned;
@@ -227,15 +338,25 @@ export class OnceRun {
     const transaction = this.outcome.transaction as string;
     const values = [transaction, consumer, newIds, this.context.group, leaseId, `${messages}`, acks];
     // A result or a transaction id must not become a part of the statement's text, which servers log.
-    const send = commitWith && !acks ? commitWith : query;
+    const send = commitWith && !acks && this.#role === undefined ? commitWith : query;
     // From here on, a renewal would wait for this transaction, and then take the completion for a lost lease.
     control.complete();
     try {
-      await fetchText(send, FINISH, values);
+      const finish = () => fetchText(send, FINISH, values);
+      await (this.#role === undefined ? finish() : asRole(query, this.#role, finish));
       this.outcome.mayHaveSentCommit = true;
     } catch (error) {
       this.outcome.mayHaveSentCommit = send === commitWith && !REFUSAL.test(codeOf(error) ?? "");
+      if (codeOf(error) === INSUFFICIENT_PRIVILEGE) this.#refusedFinish = error;
       throw explainAborted(error);
     }
   }
+}
+
+/** Returns to the handler's role afterwards, because deferred triggers run with the role at the commit. */
+async function asRole(query: Query, role: string, action: () => Promise<unknown>): Promise<void> {
+  const roleOfHandler = await fetchText(query, ROLE, []);
+  await fetchText(query, SET_ROLE, [role]);
+  await action();
+  await fetchText(query, SET_ROLE, [roleOfHandler]);
 }

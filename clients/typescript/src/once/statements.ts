@@ -16,7 +16,9 @@ const IS_SILENT = "wait_event_type = 'Client' AND state_change < now() - interva
 export const SESSION_STATE = `SELECT CASE WHEN query_start > now() - interval '3 s' THEN 'heard'
   WHEN ${IS_SILENT} THEN 'silent' ELSE 'busy' END ${SESSION}`;
 
-export const END_SILENT_SESSION = `SELECT pg_terminate_backend(pid) ${SESSION} AND ${IS_SILENT}`;
+export const END_SESSION = `SELECT pg_terminate_backend(pid) ${SESSION}`;
+export const END_SILENT_SESSION = `${END_SESSION} AND ${IS_SILENT}`;
+export const CANCEL_STATEMENT = `SELECT pg_cancel_backend(pid) ${SESSION}`;
 
 /** It is planned for each job, where the operators of `jsonb` would cost a fifth more. */
 export const BEGIN = `SELECT concat('json:[', queen.begin_once($1::text, $2::text::uuid[], $3::text), ',"', ${SERVER}, '"]') AS result`;
@@ -25,6 +27,9 @@ export type Begun = [{ transaction: string; isNew: boolean[] }, server: string];
 
 export const FINISH = `SELECT queen.finish_once($1::text, $2::text, $3::text::uuid[], $4::text, $5::text::uuid, $6::text::int,
   nullif($7::text, '')::json)::text AS result`;
+
+export const ROLE = "SELECT current_setting('role') AS result";
+export const SET_ROLE = "SELECT set_config('role', $1::text, true) AS result";
 
 export const ASSIGN_ID = "SELECT pg_current_xact_id()::text AS result";
 export const STATUS = "SELECT pg_xact_status($1::text::xid8) AS result";

@@ -2,20 +2,18 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { isObject } from "../common/input.js";
-import type { Warnings } from "../common/log.js";
 import { now, within } from "../common/waiting.js";
 import { JobError } from "../errors.js";
 import type { Call, Outages } from "../events/outages.js";
-import { type AfterAttempt, callAround, hooks } from "../hooks.js";
+import { type AfterAttempt, afterCommitListeners, callAround, hooks } from "../hooks.js";
 import type { AnyJob } from "../job.js";
 import type { FirstTimes } from "../once/first-time.js";
-import { OnceRun } from "../once/run.js";
+import { type OnceParts, OnceRun } from "../once/run.js";
 import { Retry } from "../retry.js";
 import { returnedOf } from "../values/returned.js";
 import { PayloadError, type Schema, validateAtOnce } from "../values/schema.js";
 import { Attempt, Timeout } from "./attempt-context.js";
 import { type End, endOf } from "./attempt-end.js";
-import type { Connection } from "./connection/connection.js";
 import { retryOf, timeoutOf } from "./defaults.js";
 import type { Held } from "./leases.js";
 import { ALL_TYPES, type Envelope, isBatch, withoutJob } from "./message.js";
@@ -44,12 +42,10 @@ const DEFERRALS_BEFORE_WARNING = 20;
 const WITHOUT_HANDLER = new Retry({ attempts: 1 });
 
 /** What all attempts of a worker share. */
-export interface WorkerParts {
-  readonly connection: Connection;
+export interface WorkerParts extends OnceParts {
   readonly unknownJobs: UnknownJobs;
   readonly orderedQueues: ReadonlySet<string>;
   readonly outages: Outages;
-  readonly warnings: Warnings;
   readonly firstTimes: FirstTimes;
 }
 
@@ -84,7 +80,7 @@ export class Run {
       this.progress.set(json);
     };
     control.runOnce = (call) => {
-      this.#once ??= new OnceRun(held, this.#context, connection, settings.logger);
+      this.#once ??= new OnceRun(held, this.#context, parts, settings.logger);
       return this.#once.run(call);
     };
     held.retry = this.#job && retryOf(this.#job, settings.defaults);
@@ -144,6 +140,7 @@ export class Run {
     const end = this.#decide(returned ? { ...DONE, returned } : DONE);
     if (end.ack === COMMITTED_EARLY) return this.#reportEarlyCommit(end, new Error(end.ack.error));
     if (end.ack === GIVEN_BACK) return this.#tellHooks(end);
+    if (this.#once?.errorAfterCommit) this.#reportAfterCommit(this.#once.errorAfterCommit);
     this.#noteCall(job, "done");
     if (returned && "jobResultError" in returned) {
       this.settings.logger.warn(`job ${this.#context.id} has no result: ${returned.jobResultError}`);
@@ -152,6 +149,7 @@ export class Run {
   }
 
   #afterError(job: AnyJob, error: unknown): End {
+    if (this.#once?.givenBack) return this.#report(this.#decide(this.#once.givenBack, "running"), error);
     const retry = retryOf(job, this.settings.defaults);
     const own = isInterruption(error, this.held) ? GIVEN_BACK : afterError(error, this.#context.attempt, retry);
     // The text for a batch must not speak of a dead letter.
@@ -159,12 +157,20 @@ export class Run {
     if (end.ack === COMMITTED_EARLY) return this.#reportEarlyCommit(end, error);
     if (end.ack === GIVEN_BACK) return this.#tellHooks(end, error);
     if (end.hooks === "done") {
-      this.settings.logger.warn(`job ${this.#context.id} is committed, and so done despite ${summary(error)}`);
+      this.#reportAfterCommit(error);
       return this.#afterReturn(job, undefined);
     }
+    if (own.status === "failed" && end.hooks === "retry") this.held.onFoundCompleted = () => this.#reportAfterCommit(error);
     const delay = own.status === "failed" ? this.#noteCall(job, own.dead ? "dead" : "retry") : undefined;
     if (delay !== undefined) end = this.#decide({ status: "release", error: summary(error), delay, repeatsBatch: true });
     return this.#report(end, error, isExpected(error) ? undefined : own.traceback);
+  }
+
+  #reportAfterCommit(error: unknown): void {
+    this.#inScope(() => {
+      this.settings.logger.warn(`job ${this.#context.id} is committed, and so done despite ${summary(error)}`, tracebackOf(error));
+      for (const listener of afterCommitListeners) void this.#tell("an integration", () => listener(this.#context, error));
+    });
   }
 
   #noteCall({ handler }: AnyJob, outcome: Call["outcome"]): number | undefined {

@@ -15,6 +15,8 @@ export interface Defaults {
   readonly lostLeasesFailProbe?: boolean;
   readonly bigIntegersAsStrings?: boolean;
   readonly timeoutsHoldKeys?: boolean;
+  readonly onceLeavesConnection?: boolean;
+  readonly stallsFailProbe?: boolean;
   readonly gatherEvents?: boolean;
   /** Names them in the log. */
   readonly description: string;

@@ -31,7 +31,8 @@ export async function sendHeartbeats(
   const constant = { library: `typescript ${VERSION}`, concurrency, jobTypes: [...jobs.keys()], subscriber: events };
   let hasWarned = false;
   const report = async (more: { stopped?: true }) => {
-    const details = { ...constant, leases: loop.leases.ids(), stuck: loop.slots.countStuck(), ...more };
+    const state = { leases: loop.leases.ids(), stuck: loop.slots.countStuck(), stallReason: loop.stalls.reason };
+    const details = { ...constant, ...state, ...more };
     try {
       await connection.fetch(REPORT, [name, group, queues, JSON.stringify(details)]);
       loop.slots.reportedAt = now();

@@ -33,6 +33,8 @@ export interface Held {
   lostAt?: number;
   /** Is called when the worker has settled the message, or given it up. */
   onRemoved?: () => void;
+  /** Is called if the broker refuses the settlement, because the function has committed its `complete`. */
+  onFoundCompleted?: () => void;
 }
 
 export class Leases {
@@ -96,7 +98,7 @@ export class Leases {
       for (const held of this.leased()) {
         const left = held.expiresAt - now();
         if (left > 0) pause = Math.min(pause, left);
-        else if (!held.settlement) this.drop(held, "its lease could not be renewed in time");
+        else if (!held.settlement) this.drop(held, this.connection.withPoolerAdvice("its lease could not be renewed in time"));
       }
     } while (await sleep(pause, closed));
   }

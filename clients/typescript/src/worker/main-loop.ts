@@ -2,13 +2,13 @@
 // unless the worker has lost its lease.
 
 import { Warnings } from "../common/log.js";
-import { aborted, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
+import { aborted, now, RETRY_PAUSE, sleep, within } from "../common/waiting.js";
 import { BlockedKeys } from "../events/blocked-keys.js";
 import { EventPops, Pace } from "../events/pops.js";
 import { JsonReader } from "../values/decode.js";
 import { CLEANUP_TIME } from "./attempt.js";
 import { Control } from "./attempt-context.js";
-import { explain, missingGrant } from "./connection/advice.js";
+import { explain, INSUFFICIENT_PRIVILEGE } from "./connection/advice.js";
 import { Connection, isLasting, sqlState } from "./connection/connection.js";
 import type { Servers } from "./connection/servers.js";
 import { type Held, Leases } from "./leases.js";
@@ -21,6 +21,7 @@ import { GIVEN_BACK } from "./settlement.js";
 import { Settler } from "./settler.js";
 import type { Declared } from "./setup.js";
 import { Slots } from "./slots.js";
+import { Stalls } from "./stalls.js";
 import { HAS_WORK, TAKE, WAIT } from "./statements.js";
 
 /** The seconds of one wait for messages. An idle worker notices a dead connection only after that. */
@@ -35,12 +36,18 @@ const IDLE_POP_INTERVAL = 300;
 /** The seconds in which a stopping worker tries to settle its jobs after `grace`. */
 const SETTLE_TIME = 6;
 
+/** The seconds in which it meanwhile ends the sessions that its attempts have left. */
+const ABANDON_TIME = 3;
+
+const STALL_CHECK_INTERVAL = 1;
+
 const QUERY_CANCELED = "57014";
 
 export class MainLoop {
   readonly leases: Leases;
   readonly blockedKeys: BlockedKeys;
   readonly slots: Slots;
+  readonly stalls: Stalls;
   readonly #taking: Connection;
   readonly #settler: Settler;
   readonly #pace: Pace;
@@ -48,8 +55,8 @@ export class MainLoop {
   readonly #queueOrder: QueueOrder;
   readonly #reader: JsonReader;
   private readonly stop: AbortSignal;
-  /** The queues whose last pop has failed, and when to ask them again. */
-  readonly #paused = new Map<string, number>();
+  /** The queues whose last pop has failed or whose jobs get no connection, and when to ask them again. */
+  readonly #paused: Map<string, number>;
   #isReady = false;
   #isWaiting = false;
 
@@ -76,6 +83,8 @@ export class MainLoop {
     this.#queueOrder = new QueueOrder(settings.queues, settings.rankedQueues, settings.concurrency);
     this.#reader = new JsonReader(settings.defaults, new Warnings(settings.logger));
     this.slots = new Slots(settings, declared, this.leases, this.#settler, name);
+    this.#paused = this.slots.parts.pausedQueues;
+    this.stalls = new Stalls(settings, servers, this.slots.parts.pools);
   }
 
   /** Runs jobs until the worker has stopped. */
@@ -88,12 +97,20 @@ export class MainLoop {
       this.leases.renew(closed),
       this.leases.watchClock(closed),
       this.leases.watchCancels(closed),
+      this.#watchStalls(closed),
     ];
     await aborted(this.stop);
     await this.#end(taker);
     closing.abort();
     await Promise.all([this.#taking.close(), this.leases.connection.close()]);
     await Promise.all([taker, ...background]);
+  }
+
+  async #watchStalls(closed: AbortSignal): Promise<void> {
+    while (await sleep(STALL_CHECK_INTERVAL, closed)) {
+      this.stalls.check(this.slots.running.size, this.slots.reportedAt);
+      this.slots.logStuck();
+    }
   }
 
   /** Waits for the running jobs, gives back those that do not end in time, and settles all. */
@@ -120,7 +137,9 @@ export class MainLoop {
     const limit = Math.max(SETTLE_TIME, Math.min(graceEndsAt - now(), this.settings.lease));
     // This leaves time for a second connection.
     connection.shortenDeadline(limit / 2);
+    const ending = within(ABANDON_TIME, this.slots.parts.abandoned.allEnded());
     await changed.until(() => !isTaking && held.size === 0, limit);
+    await ending;
     if (held.size > 0) {
       this.settings.logger.warn(`${held.size} jobs are not settled; other workers get them when their leases end`);
       for (const one of held.values()) one.onRemoved?.();
@@ -194,13 +213,16 @@ export class MainLoop {
       if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${explain(error)}`);
       const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
       for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);
-      if (missingGrant(error)) this.probe.forbid(queue);
+      if (sqlState(error) === INSUFFICIENT_PRIVILEGE) this.probe.forbid(queue);
       return undefined;
     });
     if (answer) this.probe.allow(queue);
     if (answer && !this.#isReady) {
       this.#isReady = true;
-      this.probe.start(() => this.slots.countStuckForProbe());
+      this.probe.start(
+        () => this.slots.countStuckForProbe(),
+        () => this.stalls.failsProbe,
+      );
     }
     const { rows, sentAt } = answer ?? { rows: [], sentAt: 0 };
     this.#queueOrder.record(queue, free, rows.length);

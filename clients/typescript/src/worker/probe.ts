@@ -8,9 +8,9 @@ import { summary } from "./settlement.js";
 const TOUCH_INTERVAL_MS = 1000;
 
 export interface Probe {
-  /** Creates the file, and touches it every second, unless all worker slots are stuck. */
-  start(stuckSlots: () => number): void;
-  /** The queues for which the login lacks a grant. While there is one, the file is gone. */
+  /** Creates the file, and touches it every second, unless all worker slots are stuck, or the worker is stalled. */
+  start(stuckSlots: () => number, isStalled: () => boolean): void;
+  /** The queues for which the login lacks a role or a grant. While there is one, the file is gone. */
   readonly forbidden: ReadonlySet<string>;
   forbid(queue: string): void;
   allow(queue: string): void;
@@ -40,12 +40,12 @@ export function prepareProbe({ healthFile, concurrency, logger }: Settings): Pro
   // That of a killed process must not pass for this one's.
   remove();
   const forbidden = new Set<string>();
-  const check = (stuckSlots: () => number) => {
+  const check = (stuckSlots: () => number, isStalled: () => boolean) => {
     const isStuck = stuckSlots() >= concurrency;
-    if (!isStuck && forbidden.size === 0) withFile(touch);
+    if (!isStuck && !isStalled() && forbidden.size === 0) withFile(touch);
     if (isStuck && !wasStuck) {
       logger.error(
-        `all ${concurrency} worker slots are stuck: their jobs have timed out, were cancelled or have lost their ` +
+        `all ${concurrency} places are stuck: the jobs in all worker slots have timed out, were cancelled or have lost their ` +
           "leases, but the functions ignore their signal. The worker starts no job until one returns, so restart it",
       );
     }
@@ -53,9 +53,9 @@ export function prepareProbe({ healthFile, concurrency, logger }: Settings): Pro
   };
   let timer: NodeJS.Timeout | undefined;
   return {
-    start(stuckSlots) {
-      check(stuckSlots);
-      timer = setInterval(check, TOUCH_INTERVAL_MS, stuckSlots);
+    start(stuckSlots, isStalled) {
+      check(stuckSlots, isStalled);
+      timer = setInterval(check, TOUCH_INTERVAL_MS, stuckSlots, isStalled);
     },
     forbidden,
     forbid(queue) {

@@ -1,8 +1,9 @@
 // The results of attempts, with their acknowledgments and texts.
 
 import { isObject } from "../common/input.js";
-import { codeOf } from "../drivers/database.js";
-import { withoutParameters } from "../drivers/drizzle.js";
+import { withCause, withoutParameters } from "../drivers/drizzle.js";
+import { codeOf } from "../drivers/error-codes.js";
+import { withoutArguments } from "../drivers/prisma.js";
 import { Deferred, Fatal, JobError } from "../errors.js";
 import type { Retry } from "../retry.js";
 import type { Returned } from "../values/returned.js";
@@ -124,23 +125,27 @@ export function isExpected(thrown: unknown): thrown is Error {
 
 /** Returns the text of anything that can be thrown. */
 export function summary(thrown: unknown): string {
-  return withoutParameters(textOf(thrown));
+  return masked(textOf(thrown)).slice(0, MAX_TEXT);
+}
+
+function masked(text: string): string {
+  return withoutArguments(withoutParameters(text));
 }
 
 /** Keeps the frames if it can tell where the message ends. */
 function stackOf({ stack = "", message }: Error): string {
   const start = message ? stack.indexOf(message) : -1;
   const end = start < 0 ? 0 : start + String(message).length;
-  return withoutParameters(stack.slice(0, end)) + withoutParameters(stack.slice(end));
+  return masked(stack.slice(0, end)) + masked(stack.slice(end));
 }
 
 function textOf(thrown: unknown): string {
   try {
-    if (isExpected(thrown)) return String(thrown.message).slice(0, MAX_TEXT);
+    if (isExpected(thrown)) return String(thrown.message);
     // Node.js throws an AggregateError without a text if no address of a host answers.
-    if (thrown instanceof AggregateError && !thrown.message) return thrown.errors.join("; ").slice(0, MAX_TEXT);
+    if (thrown instanceof AggregateError && !thrown.message) return thrown.errors.join("; ");
     const text = isObject(thrown) && !("toString" in thrown) ? "[object Object]" : String(thrown);
-    return (isObject(thrown) && text === "[object Object]" ? describe(thrown) : text).slice(0, MAX_TEXT);
+    return isObject(thrown) && text === "[object Object]" ? describe(thrown) : withCause(text, thrown);
   } catch {
     return "a value without a text was thrown";
   }

@@ -233,6 +233,8 @@ export class Settler {
     batch.forEach(({ held, settlement, mayBeSettled }, index) => {
       if (settlement.ifUndone && !refused.has(index)) held.control.state = "undone";
       this.leases.remove(held);
+      const isLeaseIntact = !mayBeSettled && now() < held.expiresAt;
+      if (refused.has(index) && held.control.isCompleted && isLeaseIntact) held.onFoundCompleted?.();
       if (refused.has(index) && !held.control.isCompleted) {
         const { id } = held.message;
         if (!mayBeSettled) this.logger.warn(`message ${id} is delivered again, because its lease had ended`);

@@ -161,7 +161,8 @@ function warnOfRefusals(others: Set<string>, { refusals }: Declared, { logger }:
     );
   } else if (others.size > 0) {
     logger.warn(
-      `this login lacks the role queen_admin, so it does not set the rate limit and other options of its queues ` +
+      "this login is no queen_service with the permission `declare`, and " +
+        `lacks the role queen_admin, so it does not set the rate limit and other options of its queues ` +
         `(${[...others].join(", ")}), which lack some. Let an administrator run \`worker.declare\` with the same jobs`,
     );
   }

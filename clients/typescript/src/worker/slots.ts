@@ -5,6 +5,7 @@ import { after, now } from "../common/waiting.js";
 import { Outages } from "../events/outages.js";
 import { FirstTimes } from "../once/first-time.js";
 import { onceHandlers } from "../once/handler.js";
+import { AbandonedTransactions } from "../once/watchdog.js";
 import { CLEANUP_TIME, Run, type WorkerParts } from "./attempt.js";
 import type { Held, Leases } from "./leases.js";
 import type { Settings } from "./settings.js";
@@ -24,6 +25,9 @@ const MAX_UNSETTLED = 16;
 const SUSPECT_LOSSES = 2;
 const SUSPECT_TIME = 5;
 
+/** The seconds after which a stuck slot is logged. */
+const STUCK_LOG_TIME = 10;
+
 export class Slots {
   /** The jobs that take a slot. A function does until it returns or times out, even without a lease. */
   readonly running = new Set<Run>();
@@ -37,7 +41,9 @@ export class Slots {
   /** Those of `running` that keep their slot after their timeout. */
   readonly #overdue = new WeakSet<Run>();
   #suspect: string | undefined;
-  readonly #parts: WorkerParts;
+  /** When to log each stuck one. */
+  readonly #logTimes = new WeakMap<Run, number>();
+  readonly parts: WorkerParts;
 
   constructor(
     private readonly settings: Settings,
@@ -46,12 +52,17 @@ export class Slots {
     private readonly settler: Settler,
     worker: string,
   ) {
-    this.#parts = {
+    const warnings = new Warnings(settings.logger);
+    this.parts = {
       connection: leases.connection,
       unknownJobs: new UnknownJobs(leases.connection, settings, worker),
       orderedQueues: declared.orderedQueues,
       outages: new Outages(),
-      warnings: new Warnings(settings.logger),
+      warnings,
+      abandoned: new AbandonedTransactions(leases.connection, warnings),
+      pools: new Set(),
+      leavesConnection: settings.defaults.onceLeavesConnection ?? false,
+      pausedQueues: new Map(),
       firstTimes: new FirstTimes(settings.group, settings.logger),
     };
     this.hasOwnLeases = [...settings.jobs.values()].some(({ handler }) => handler && onceHandlers.has(handler));
@@ -59,9 +70,26 @@ export class Slots {
 
   /** Counts the functions that hold a slot without their lease, or after their timeout. */
   countStuck(lostBefore = now()): number {
+    return this.#stuck(lostBefore).length;
+  }
+
+  logStuck(): void {
+    for (const run of this.#stuck(now())) {
+      const logAt = this.#logTimes.get(run) ?? now() + STUCK_LOG_TIME;
+      const isDue = now() >= logAt;
+      this.#logTimes.set(run, isDue ? Infinity : logAt);
+      if (!isDue) continue;
+      this.settings.logger.warn(
+        `the worker slot of job ${run.held.envelope?.id ?? run.held.message.id} is stuck: its attempt has ended, but ` +
+          "its function goes on. Pass its `signal` on, or give its calls timeouts of their own",
+      );
+    }
+  }
+
+  #stuck(lostBefore: number): Run[] {
     const isStuck = ({ held: { cancelledAt = Infinity, lostAt = Infinity } }: Run) =>
       cancelledAt + CLEANUP_TIME <= now() || lostAt + CLEANUP_TIME <= lostBefore;
-    return [...this.running].filter((run) => this.#overdue.has(run) || isStuck(run)).length;
+    return [...this.running].filter((run) => this.#overdue.has(run) || isStuck(run));
   }
 
   /** The probe must not restart all workers while an outage lasts. */
@@ -87,7 +115,7 @@ export class Slots {
         this.leases.changed.ring();
       }).unref();
     }
-    const run = new Run(held, this.settings, this.#parts);
+    const run = new Run(held, this.settings, this.parts);
     this.running.add(run);
     void this.#runJob(run);
   }

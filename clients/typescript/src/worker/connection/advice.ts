@@ -29,7 +29,8 @@ function adviceFor(error: unknown, role: Role): string | undefined {
   if (!isLasting(error)) return undefined;
   const state = sqlState(error) ?? "";
   if (state === INSUFFICIENT_PRIVILEGE) {
-    return missingGrant(error) ?? `The login needs the role ${role}: GRANT ${role} TO <login>`;
+    const service = "GRANT queen_service TO <login>, and allow its queues with queen.grant";
+    return missingGrant(error) ?? `${service}. For all queues instead, the login needs the role ${role}: GRANT ${role} TO <login>`;
   }
   return ADVICE[state] ?? (error as { hint?: string }).hint;
 }

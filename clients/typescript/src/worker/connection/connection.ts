@@ -27,6 +27,10 @@ const PASSING_CLASSES = /^(08|0A|25|40|53|55|57|58)/;
 /** A connection that fails after so many seconds without an answer was silent. */
 const MIN_SILENCE = 4;
 
+export const FULL_POOLER =
+  "The pooler may be full: give the worker's connections a pool of their own, and the handlers as many server " +
+  "connections as they have worker slots";
+
 const CANCEL_REQUEST_CODE = 80_877_102;
 
 const SESSION = `SELECT pg_is_in_recovery(), pg_backend_pid(),
@@ -112,12 +116,21 @@ export class Connection {
     return this.#servers.silentAt;
   }
 
+  get isBehindPooler(): boolean {
+    return this.#servers.isBehindPooler;
+  }
+
   get isClosedForGood(): boolean {
     return this.#isClosed;
   }
 
   get isOpen(): boolean {
     return this.#client !== undefined;
+  }
+
+  /** A full pooler looks like a dead network. */
+  withPoolerAdvice(silence: string): string {
+    return this.isBehindPooler ? `${silence}. ${FULL_POOLER}` : silence;
   }
 
   /** Runs a statement in a transaction of its own. Its `$1` is the `lock_timeout`, and the values follow. */
@@ -214,6 +227,8 @@ export class Connection {
         if (!(failure instanceof UnavailableError)) failure = error;
       }
     }
+    const since = this.#servers.refusedLogin?.since ?? now();
+    this.#servers.refusedLogin = sqlState(failure)?.startsWith("28") ? { since, at: now(), error: failure } : undefined;
     throw failure;
   }
 
@@ -253,6 +268,8 @@ export class Connection {
     this.#needsBegin ||= hasUsualDefaults !== "t";
     // A pooler makes up a process id. Behind it, the next transaction may get a session without the statement.
     this.#canPrepare = Number(pid) === client.processID;
+    this.#servers.isBehindPooler = !this.#canPrepare;
+    this.#servers.refusedLogin = undefined;
     if (this.#canPrepare && way.keepAlive && !client.host.startsWith("/")) await this.#setServerKeepalives(client);
     return client;
   }
@@ -302,7 +319,7 @@ export class Connection {
     try {
       return await answer;
     } catch (error) {
-      throw isMissed ? new UnavailableError("the database has not answered in time") : error;
+      throw isMissed ? new UnavailableError(this.withPoolerAdvice("the database has not answered in time")) : error;
     } finally {
       clearTimeout(running.timer);
       this.#running = undefined;

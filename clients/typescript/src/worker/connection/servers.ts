@@ -16,6 +16,10 @@ const PAIR = /\s*(\w+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^\s'\\]|\\.)*))\s*/gsy;
 export class Servers {
   /** When one of the connections was last given up as silent. */
   silentAt = -Infinity;
+  /** What the last login has shown. */
+  isBehindPooler = false;
+  /** Is present if the last logins were all refused for their credentials. */
+  refusedLogin: { since: number; at: number; error: unknown } | undefined;
   #configs: ClientConfig[];
   readonly #parameters: Parameters;
   /** Whether the program has chosen the encryption in the options of `pg`. */

@@ -1,0 +1,195 @@
+// What `once` has borrowed from each pool. All handlers, workers and ORMs of the process share a pool's record.
+
+import pg from "pg";
+import { shared } from "../common/shared.js";
+import { now } from "../common/waiting.js";
+import { askDrivers } from "../drivers/database.js";
+import type { PoolView } from "../drivers/driver.js";
+
+/** The seconds after which a job without a connection is given back, unless it waits behind live handlers. */
+export const CONNECTION_TIMEOUT = 30;
+
+/** The seconds for which a failure counts as the pool's state. A job that is given back fails again within them. */
+const FAILURE_MEMORY = 60;
+
+/** `queued` has not asked the pool yet. `ended` still holds its connection, although its attempt is over. */
+type LoanState = "queued" | "asking" | "live" | "ended" | "returned";
+
+/** One transaction's claim to a connection. */
+export interface Loan {
+  state: LoanState;
+  /** When its job began to wait. */
+  readonly since: number;
+  /** If present, the loan must not ask the pool before this resolves. */
+  turn?: Promise<void>;
+}
+
+/** Times are seconds. */
+export interface PoolFacts {
+  readonly size: number | undefined;
+  readonly live: number;
+  readonly ended: number;
+  /** The time since a handler has got or returned a connection, or its attempt has ended. */
+  readonly unchangedFor: number;
+  /** The longest wait of a job that has asked the pool. */
+  readonly jobsWaitFor: number;
+  /** How long other code than `once` has been waiting for the pool, if the pool shows that. */
+  readonly othersWaitFor: number | undefined;
+  /** Whether a handler has lately failed with the pool's timeout, while handlers held all connections. */
+  readonly hasHandlerTimedOut: boolean;
+  /** Is present if a job was lately given back for want of a connection. */
+  readonly failure: { readonly error: string | undefined } | undefined;
+}
+
+/** Returns how many connections the handlers may hold. */
+export function limitOf(size: number | undefined, leavesConnection: boolean | undefined): number {
+  return size && size > 1 && leavesConnection ? size - 1 : (size ?? Infinity);
+}
+
+export class Pool {
+  /** All but the queued ones. */
+  readonly #loans = new Set<Loan>();
+  readonly #queue = new Map<Loan, () => void>();
+  #changedAt = -Infinity;
+  #servedAt = -Infinity;
+  #handlerTimedOutAt = -Infinity;
+  #othersWaitSince: number | undefined;
+  #failure: { at: number; error: string | undefined } | undefined;
+
+  constructor(private readonly view?: PoolView) {}
+
+  get size(): number | undefined {
+    return Number(this.view?.size()) || undefined;
+  }
+
+  get isInUse(): boolean {
+    return this.#loans.size > 0 || now() < Math.max(this.#changedAt, this.#failure?.at ?? -Infinity) + FAILURE_MEMORY;
+  }
+
+  count(state: LoanState): number {
+    return [...this.#loans].filter((loan) => loan.state === state).length;
+  }
+
+  borrow(since: number, { leavesConnection = false }): Loan {
+    const mustQueue = leavesConnection && (this.#queue.size > 0 || !this.#hasRoom());
+    const loan: Loan = { state: mustQueue ? "queued" : "asking", since };
+    if (mustQueue) loan.turn = new Promise((resolve) => this.#queue.set(loan, resolve));
+    else this.#loans.add(loan);
+    return loan;
+  }
+
+  move(loan: Loan, state: "live" | "ended" | "returned"): void {
+    if (loan.state === "returned" || loan.state === state) return;
+    if (state === "live" || loan.state === "live" || loan.state === "ended") {
+      this.#changedAt = now();
+      this.#failure = undefined;
+    }
+    pools.live += Number(state === "live") - Number(loan.state === "live");
+    loan.state = state;
+    if (state !== "returned") return;
+    this.#queue.delete(loan);
+    this.#loans.delete(loan);
+    for (const [next, admit] of this.#queue) {
+      if (!this.#hasRoom()) break;
+      this.#queue.delete(next);
+      this.#loans.add(next);
+      next.state = "asking";
+      admit();
+    }
+  }
+
+  /** Returns whether a job has waited too long while no live handler had a connection. */
+  isWaitInVain(since: number): boolean {
+    // A function may hide any pool.
+    const live = this.view ? this.count("live") + pools.hidden.count("live") : pools.live;
+    if (live > 0) this.#servedAt = now();
+    return now() > Math.max(since, this.#servedAt, this.#changedAt) + CONNECTION_TIMEOUT;
+  }
+
+  /** Notes a job that is given back. It has no `error` if the pool was only silent or full. */
+  noteFailure(error: string | undefined): void {
+    this.#failure = { at: now(), error };
+  }
+
+  noteTimeoutInHandler(leavesConnection: boolean | undefined): void {
+    const held = this.count("live") + this.count("ended");
+    const isFull = this.size ? held >= limitOf(this.size, leavesConnection) : this.count("asking") > 0;
+    if (isFull) this.#handlerTimedOutAt = now();
+  }
+
+  /** Must be called regularly, because the pool shows only who waits now. */
+  sample(): PoolFacts {
+    const time = now();
+    const asking = [...this.#loans].filter(({ state }) => state === "asking");
+    const waiting = this.view?.waiting?.();
+    this.#othersWaitSince = (waiting ?? 0) > asking.length ? (this.#othersWaitSince ?? time) : undefined;
+    return {
+      size: this.size,
+      live: this.count("live"),
+      ended: this.count("ended"),
+      unchangedFor: time - this.#changedAt,
+      jobsWaitFor: asking.reduce((longest, { since }) => Math.max(longest, time - since), 0),
+      othersWaitFor: waiting === undefined ? undefined : time - (this.#othersWaitSince ?? time),
+      hasHandlerTimedOut: time < this.#handlerTimedOutAt + FAILURE_MEMORY,
+      failure: this.#failure && time < this.#failure.at + FAILURE_MEMORY ? this.#failure : undefined,
+    };
+  }
+
+  #hasRoom(): boolean {
+    return this.#loans.size < Math.max(1, (this.size ?? Infinity) - 1);
+  }
+}
+
+const pools = shared("once-pools", () => ({
+  bySource: new WeakMap<object, Promise<Pool>>(),
+  byIdentity: new WeakMap<object, Pool>(),
+  /** Stands for all pools that the library cannot see. */
+  hidden: new Pool(),
+  live: 0,
+}));
+
+export function poolOf(source: object): Promise<Pool> {
+  if (!pools.bySource.has(source)) pools.bySource.set(source, findPool(source));
+  return pools.bySource.get(source) as Promise<Pool>;
+}
+
+async function findPool(source: object): Promise<Pool> {
+  const view = await askDrivers((driver) => driver.poolOf(source, pg));
+  if (!view) return pools.hidden;
+  if (!pools.byIdentity.has(view.identity)) pools.byIdentity.set(view.identity, new Pool(view));
+  return pools.byIdentity.get(view.identity) as Pool;
+}
+
+/** The seconds before a full pool is asked again, and the bounds of the growing pause after an error. */
+const FIRST_PAUSE = 0.05;
+const MAX_PAUSE = 2;
+
+/** A pool of unknown size is taken to have at most so many stale connections. */
+const USUAL_SIZE = 10;
+
+/** A job's wait for a working connection, over several requests to the pool. */
+export class Wait {
+  readonly since = now();
+  /** The last error, other than the timeout of a full pool. */
+  error: string | undefined;
+  hasWarned = false;
+  #failingSince = Infinity;
+  #staleConnections = 0;
+  #pauses = 0;
+
+  constructor(readonly pool: Pool) {}
+
+  get isInVain(): boolean {
+    return this.pool.isWaitInVain(this.since);
+  }
+
+  /** Returns the seconds before the next request, or nothing if the job must be given back. */
+  pauseAfter(kind: "full" | "stale" | "refused", error: string): number | undefined {
+    if (kind !== "full") this.error = error;
+    this.#failingSince = kind === "full" ? Infinity : Math.min(this.#failingSince, now());
+    if (this.isInVain || now() > this.#failingSince + CONNECTION_TIMEOUT) return undefined;
+    if (kind === "full") return FIRST_PAUSE;
+    if (kind === "stale" && this.#staleConnections++ < (this.pool.size ?? USUAL_SIZE)) return 0;
+    return Math.min(FIRST_PAUSE * 2 ** this.#pauses++, MAX_PAUSE);
+  }
+}
