@@ -4,7 +4,9 @@ use crate::log;
 use crate::support::{DRIVERS, Database, Driver, Running, wait_for};
 use queen_jobs::AttemptResult::{self, Dead, Deferred, Done, Dropped, Retried};
 use queen_jobs::testing::{Harness, run_all};
-use queen_jobs::{Client, Context, Job, JobError, KeepResult, Retry, Subscriber, Worker, enqueue, once, publish};
+use queen_jobs::{
+    Client, Context, Job, JobError, KeepResult, Retry, State, Subscriber, Worker, enqueue, once, publish,
+};
 use queen_tests::pgbouncer::PgBouncer;
 use queen_tests::session::WAIT_TIMEOUT;
 use queen_tests::shared_cluster;
@@ -189,6 +191,87 @@ async fn a_serializable_handler_may_outlast_a_renewal() {
     let worker = worker(Driver::TokioPostgres, &url).await.lease(Duration::from_secs(6));
     assert_eq!(drain(worker, db.pool.clone()).await, [Done], "{:#?}", log::lines_with("WARN"));
     assert_eq!(db.session.one(BOOKED).await, "1");
+}
+
+#[tokio::test]
+async fn a_handler_may_change_its_role_and_deferred_triggers_keep_that_role() {
+    const CHECK_ROLE: &str = "
+        CREATE FUNCTION check_role() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN ASSERT current_setting('role') = 'pg_read_all_settings'; RETURN NULL; END $$;
+        CREATE CONSTRAINT TRIGGER check_role AFTER INSERT ON booking INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION check_role()";
+    let db = database().await;
+    let job = Book::new("SET LOCAL ROLE pg_read_all_settings", "");
+    db.session.run(CHECK_ROLE).await;
+    for driver in DRIVERS {
+        enqueue(&db.pool, &job).await.unwrap();
+        assert_eq!(drain(worker(driver, &db.url).await, db.pool.clone()).await, [Dropped, Done], "{driver:?}");
+        assert_eq!(db.session.one("DELETE FROM booking RETURNING n").await, "1");
+    }
+
+    let mut client = db.pool.get().await.unwrap();
+    let tx = client.transaction().await.unwrap();
+    enqueue(&tx, &job).await.unwrap();
+    assert_eq!(run_all(&tx, worker(Driver::TokioPostgres, &db.url).await).await.unwrap()[0].result, Done);
+    tx.rollback().await.unwrap();
+
+    db.session.run("CREATE OR REPLACE FUNCTION check_role() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE insufficient_privilege; END'").await;
+    enqueue(&db.pool, &job).await.unwrap();
+    assert_eq!(drain(worker(Driver::Sqlx, &db.url).await, db.pool.clone()).await, [Dropped, Retried, Dead]);
+}
+
+#[tokio::test]
+async fn stale_connections_cost_no_attempt() {
+    let db = database().await;
+    let address = (*crate::sqlx::pool(&db.url).await.connect_options()).clone().application_name("stale");
+    let pool = sqlx::postgres::PgPoolOptions::new().test_before_acquire(false).connect_lazy_with(address);
+    drop([pool.acquire().await.unwrap(), pool.acquire().await.unwrap()]);
+    wait_for("idle connections", async || pool.num_idle() == 2).await;
+    db.session
+        .run("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = 'stale'")
+        .await;
+    enqueue(&db.pool, &Book::default()).await.unwrap();
+    assert_eq!(drain(Worker::new().handle_with_result(once(&pool, book_with_sqlx)), db.pool.clone()).await, [Done]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_handler_that_blocks_its_thread_loses_its_locks_and_writes_nothing_later() {
+    type Gate = Arc<tokio::sync::Mutex<()>>;
+    async fn block(_: Book, tx: &Client, State(gate): State<Gate>) -> Result<(), JobError> {
+        tokio::task::block_in_place(|| {
+            tokio::runtime::Handle::current().block_on(async {
+                _ = tx.batch_execute("INSERT INTO booking VALUES (1); SELECT nextval('calls')").await;
+                drop(gate.lock().await);
+                _ = tx.batch_execute("INSERT INTO booking VALUES (2)").await;
+            });
+        });
+        Ok(())
+    }
+    let case = async |ending: &str| {
+        let db = database().await;
+        db.session.run("CREATE SEQUENCE calls").await;
+        let gate = Gate::default();
+        let closed = gate.lock().await;
+        let id = enqueue(&db.pool, &Book::default()).await.unwrap();
+        let limit = if ending == "time limit" { Duration::from_secs(2) } else { Duration::MAX };
+        let worker =
+            Worker::new().state(gate.clone()).handle(once(&db.pool, block)).timeout(limit).grace(Duration::ZERO);
+        let stats = worker.stats();
+        let running = Running::start(worker, db.pool.clone());
+        db.session.wait_for("SELECT is_called FROM calls").await;
+        let cancel = format!("SELECT queen.cancel('tasks', '{id}')");
+        match ending {
+            "cancel" => db.session.run(&cancel).await,
+            "stop" => running.stop().await,
+            _ => {}
+        }
+        db.session.run("BEGIN; SET LOCAL lock_timeout = '60s'; LOCK booking; COMMIT").await;
+        db.session.run(&cancel).await;
+        drop(closed);
+        wait_for("the handler's end", async || stats.running() == 0).await;
+        assert_eq!(db.session.one(BOOKED).await, "", "{ending}");
+    };
+    tokio::join!(case("time limit"), case("cancel"), case("stop"));
 }
 
 async fn book_all(events: Vec<Value>, tx: &Client, context: Context) -> Result<(), JobError> {

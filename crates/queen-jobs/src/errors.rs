@@ -67,6 +67,11 @@ impl Error {
         matches!(self.sqlstate().as_deref(), Some("08001" | "08006"))
     }
 
+    /// Returns whether the server is out of reach, has no free connection, or starts or stops.
+    pub(crate) fn is_outage(&self) -> bool {
+        self.sqlstate().is_none_or(|state| ["08", "53", "57"].iter().any(|class| state.starts_with(class)))
+    }
+
     /// Returns whether a statement has given up waiting for a lock.
     pub(crate) fn is_locked(&self) -> bool {
         self.sqlstate().as_deref() == Some("55P03")

@@ -15,6 +15,7 @@ pub struct Retry {
     max_pause: Duration,
     factor: f64,
     jitter: f64,
+    is_jitter_cut: bool,
     are_attempts_chosen: bool,
     is_max_pause_chosen: bool,
     /// Whether the program has made this rule, so that the database's default does not replace it.
@@ -61,6 +62,7 @@ impl Retry {
             max_pause: Duration::from_secs(300),
             factor: 2.0,
             jitter: 0.2,
+            is_jitter_cut: false,
             are_attempts_chosen: true,
             is_max_pause_chosen: false,
             is_chosen: true,
@@ -87,9 +89,9 @@ impl Retry {
         Self { max_pause: pause, is_max_pause_chosen: true, is_chosen: true, ..self }
     }
 
-    /// Sets the random part of each pause, from 0 (none) to 1.
+    /// Sets the random part of each pause, from 0 (none) to 1. Another value is cut to that range, and the worker warns of it.
     pub const fn jitter(self, share: f64) -> Self {
-        Self { jitter: share.clamp(0.0, 1.0), is_chosen: true, ..self }
+        Self { jitter: share.clamp(0.0, 1.0), is_jitter_cut: share < 0.0 || share > 1.0, is_chosen: true, ..self }
     }
 
     /// Returns how often a job is tried, at least once.
@@ -136,6 +138,11 @@ impl Retry {
         (!self.is_max_pause_chosen && self.first_pause > self.max_pause).then_some(self.max_pause)
     }
 
+    /// Returns the jitter that applies, if the user's was out of range.
+    pub(crate) fn cut_of_jitter(&self) -> Option<f64> {
+        self.is_jitter_cut.then_some(self.jitter)
+    }
+
     /// Returns the pause after the attempt `attempt`, which counts from 1. `random` is uniform in `[0, 1)`.
     pub(crate) fn pause(&self, attempt: u32, random: f64) -> Duration {
         let max = self.max_pause.as_secs_f64();
@@ -171,6 +178,12 @@ mod tests {
             assert_eq!(Some(pause), seconds(&vector["pause"]["rust"]), "{vector}");
             assert_eq!(retry.cut_of_first_pause().is_some(), max.is_none() && pause < first, "{vector}");
         }
+    }
+
+    #[test]
+    fn only_a_jitter_out_of_range_is_cut() {
+        let cuts = [-0.1, 0.0, 1.0, 20.0].map(|share| Retry::default().jitter(share).cut_of_jitter());
+        assert_eq!(cuts, [Some(0.0), None, None, Some(1.0)]);
     }
 
     #[test]

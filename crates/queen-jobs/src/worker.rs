@@ -15,6 +15,7 @@ mod schedules_and_rates;
 mod settler;
 pub(crate) mod setup;
 pub(crate) mod signals;
+mod stalls;
 mod start;
 mod statements;
 pub(crate) mod unknown_jobs;
@@ -378,6 +379,8 @@ impl Worker {
     /// The file ages if the runtime is blocked, or if all worker slots are stuck: their handlers block their threads after
     /// [`Self::timeout`], or after their jobs were cancelled. It stays fresh during an outage of the database.
     /// With the defaults 0.5, handlers that have lost their leases also count once the database answers again.
+    /// With the defaults 0.6, it also ages if ended attempts hold the whole pool of [`once`](crate::once), or if the login has
+    /// been refused for a minute and no job runs. It is gone while the login may not read one of the queues.
     pub fn health_file(self, path: impl Into<PathBuf>) -> Self {
         Self { health_file: Some(path.into()), ..self }
     }
@@ -459,6 +462,11 @@ impl Worker {
     /// Call it when the defaults are taken, which can raise the longest pause.
     fn warn_of_cut_pauses(&self) {
         for (name, job_type) in &self.handlers {
+            if let Some(share) = job_type.retry.cut_of_jitter() {
+                tracing::warn!(
+                    "the jitter of the job `{name}` must be a share from 0 to 1, so the worker uses {share}"
+                );
+            }
             if let Some(longest) = job_type.retry.cut_of_first_pause() {
                 tracing::warn!(
                     "the first pause of the job `{name}` is cut to the longest pause, {longest:?}; raise that with \

@@ -89,7 +89,7 @@ const TARGETS: &str = "
     context failover once::run once::watchdog progress queuey signal sql tokio_postgres trace_context unique
     unknown_jobs worker worker::arguments worker::attempt worker::blocked_keys worker::keep worker::leases
     worker::presence worker::probe worker::report worker::rivals worker::run worker::settle worker::setup
-    worker::start";
+    worker::stalls worker::start";
 
 /// Reads the source, because most lines need a fault of the database.
 fn targets_in(path: &Path, module: &str) -> BTreeSet<String> {

@@ -19,6 +19,8 @@ pub(crate) struct Defaults {
     pub undone_completion_fails: bool,
     pub lost_leases_fail_probe: bool,
     pub gather_events: bool,
+    pub once_leaves_connection: bool,
+    pub stalls_fail_probe: bool,
     /// Only `run_all` needs it, because a worker leaves this default to `queen.refuse_job`.
     pub unknown_jobs_wait: Option<u64>,
     #[cfg(feature = "opentelemetry")]

@@ -146,6 +146,8 @@ pub(crate) struct Progress {
     pub lock_timeouts: AtomicU32,
     /// Whether a pop that was to complete the message has got no answer.
     pub may_be_settled: AtomicBool,
+    /// Whether `once` gives the job back, because its pool has no working connection.
+    pub lacks_connection: AtomicBool,
     lost: Notify,
     result: OnceLock<Returned>,
     clock: Mutex<Clock>,
@@ -207,6 +209,11 @@ impl Progress {
     /// Returns whether the job may have left its lease through a transaction of its handler.
     pub fn is_completed(&self) -> bool {
         matches!(self.state(), AttemptState::Completed | AttemptState::Committed)
+    }
+
+    /// Returns whether the time or the lease of an uncompleted attempt is over. A handler that blocks its thread misses that.
+    pub fn must_have_ended(&self, started: Instant, time_limit: Option<Duration>) -> bool {
+        (self.is_lost() || time_limit.is_some_and(|limit| started.elapsed() > limit)) && !self.is_completed()
     }
 
     /// Records that the handler has ended, although the job's task may go on.

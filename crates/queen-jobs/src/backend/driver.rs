@@ -4,6 +4,7 @@ use super::statement::Statement;
 use crate::errors::Error;
 use futures_util::future::BoxFuture;
 use std::future::Future;
+use std::time::Duration;
 
 /// A connection, a transaction, a pool or a [`MemoryBackend`](crate::MemoryBackend), on which the library runs a
 /// statement.
@@ -45,6 +46,9 @@ pub(crate) trait Pool: Send + Sync + 'static {
     fn push(&self, push: Statement) -> impl Future<Output = Result<String, Error>> + Send;
     /// Returns whether the connection is known to have ended.
     fn is_closed(connection: &Self::Connection) -> bool;
+    fn has_pooler(_: &mut Self::Connection) -> impl Future<Output = bool> + Send {
+        async { false }
+    }
     /// Runs a statement, and returns the first column of each row, or its elements if it is an array. `settings` are statements that run before it in the
     /// same transaction. All is sent at once, so that a lost connection leaves no transaction open.
     fn query(
@@ -70,9 +74,28 @@ pub trait Source: Send + Sync {
 
     /// Closes the connections that nobody uses. If one is silent, each of them could cost another wait.
     fn close_idle(&self) {}
+
+    /// Returns an address that all handles of the pool share.
+    fn identity(&self) -> Option<usize> {
+        None
+    }
+
+    fn max_size(&self) -> Option<usize> {
+        None
+    }
+
+    /// Returns how many callers wait for a connection.
+    fn waiters(&self) -> Option<usize> {
+        None
+    }
+
+    /// Returns the time after which such a caller gets an error.
+    fn wait_timeout(&self) -> Option<Duration> {
+        None
+    }
 }
 
-/// Returns to its pool when it is dropped, unless it is silent.
+/// Returns to its pool when it is dropped, unless it is silent or still runs a statement.
 pub trait PooledConnection: Send {
     /// Returns a transaction that has not begun.
     fn transaction(&mut self) -> Box<dyn Transaction + '_>;
@@ -81,6 +104,9 @@ pub trait PooledConnection: Send {
 pub enum NoConnection {
     /// All connections may be in use, so waiting can help.
     Busy(Error),
+    /// The pool cannot connect at present.
+    Refused(Error),
+    /// The program has closed the pool, or has set it up wrongly.
     Failed(Error),
 }
 

@@ -32,6 +32,22 @@ pub(crate) const DATABASE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The `lock_timeout` of renewals, and of settlements that have met a lock before. All jobs share their connection.
 pub(crate) const BRIEF_LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 
+pub(crate) const POOLER_ADVICE: &str = "The pooler may be full: give the worker's connections a pool of their own, and \
+    the handlers as many server connections as they have worker slots";
+
+/// What a worker's own connections have shown about the way to its database.
+#[derive(Clone, Default)]
+pub(crate) struct Link {
+    /// Whether the last call has met an outage.
+    pub is_down: bool,
+    /// `None` before the first login.
+    pub has_pooler: Option<bool>,
+    /// When a statement last failed after a long wait without an answer.
+    pub last_silence: Option<Instant>,
+    /// Since when all logins were refused, and the first error.
+    pub refused_login: Option<(Instant, String)>,
+}
+
 /// The result of [`Backend::wait`].
 pub(crate) enum Waited {
     MayHaveMessages,
@@ -102,9 +118,8 @@ pub(crate) trait Backend: Send + Sync {
     fn ask<'a>(&'a self, _sql: &'a str, _argument: String) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async { Ok(String::new()) })
     }
-    /// Returns when a statement last failed after a long wait without an answer.
-    fn last_silence(&self) -> Option<Instant> {
-        None
+    fn link(&self) -> Link {
+        Link::default()
     }
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
@@ -261,6 +276,7 @@ pub(crate) struct Heartbeat {
     pub subscriber: Option<serde_json::Value>,
     /// The number of worker slots whose handlers should have ended.
     pub stuck: usize,
+    pub stall_reason: Option<String>,
     pub group: String,
     pub queues: Vec<String>,
     pub concurrency: usize,

@@ -7,6 +7,8 @@ use crate::common::lock;
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter, Write};
 use std::sync::Mutex;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Writes a text with its control characters and line separators escaped.
 pub(crate) struct Escaped<'a>(pub &'a str);
@@ -35,5 +37,21 @@ impl Warned {
     pub fn insert(&self, name: &str) -> bool {
         let mut names = lock(&self.0);
         names.len() < Self::MAX_NAMES && !names.contains(name) && names.insert(name.to_owned())
+    }
+}
+
+/// When a line that repeats was last written.
+#[derive(Default)]
+pub(crate) struct Throttle(Mutex<Option<Instant>>);
+
+impl Throttle {
+    /// Returns true at most once in each interval.
+    pub fn allows(&self, interval: Duration) -> bool {
+        let mut last = lock(&self.0);
+        let is_due = last.is_none_or(|time| time.elapsed() >= interval);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
     }
 }

@@ -1,6 +1,8 @@
 //! Wraps a function that takes a transaction as a [`Handler`].
 
+use super::pool::Pool;
 use super::run;
+use super::supervisor::Supervisor;
 use crate::backend::driver::{Source, Transaction};
 use crate::context::Context;
 use crate::errors::JobError;
@@ -10,6 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Runs a handler in a transaction that also completes its job or event, so that its changes are stored exactly once.
 ///
@@ -34,20 +37,27 @@ use std::sync::Arc;
 /// ```
 ///
 /// - What was done before is skipped, also if a person replays it. The handler of a batch gets only the new events.
-/// - An error, a deferral, the time limit and a lost lease roll the work back.
+/// - An error, a deferral, the time limit and a lost lease roll the work back, and end a statement that still runs.
 /// - A handler that ends the transaction itself gets a dead letter with the code `committed_early`. Savepoints are fine.
 /// - Waiting for a connection uses no attempt, and none of [`Worker::timeout`](crate::Worker::timeout).
+/// - With the defaults 0.6, all handlers of a pool leave one of its connections free, if its size is known and above 1.
 /// - With [`Worker::handle_with_result`](crate::Worker::handle_with_result), the transaction also stores the result.
 ///
 /// The pool must lead to the database of the queue, which needs queen 0.5 or later.
 pub fn once<P: OncePool, F>(pool: P, handler: F) -> Once<P::Connection, F> {
-    Once { source: pool.into_source(), handler: Arc::new(handler), connection: PhantomData }
+    Once {
+        pool: Pool::of(pool.into_source()),
+        changes_role: Arc::default(),
+        handler: Arc::new(handler),
+        connection: PhantomData,
+    }
 }
 
 /// The [`Handler`] that [`once`] returns.
 #[must_use]
 pub struct Once<C, F> {
-    source: Arc<dyn Source>,
+    pool: Arc<Pool>,
+    changes_role: Arc<AtomicBool>,
     handler: Arc<F>,
     connection: PhantomData<fn(C)>,
 }
@@ -163,6 +173,8 @@ where
             let context = job_context.clone();
             Ok(Box::pin(async move { running.await.map(|result| context.keep_returned(&result)) }))
         });
-        Some(Box::pin(run::run(self.source.clone(), work, context.clone(), context.once()?.clone())))
+        let supervisor = states.get::<Arc<Supervisor>>().unwrap_or_default();
+        let attempt = run::Attempt::new(work, context.clone(), supervisor, self.changes_role.clone())?;
+        Some(Box::pin(attempt.run(self.pool.clone())))
     }
 }

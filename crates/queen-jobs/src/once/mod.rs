@@ -1,6 +1,8 @@
 //! Handlers whose work is committed together with the completion of their job.
 
 pub(crate) mod handler;
+pub(crate) mod pool;
 mod run;
 mod statements;
+pub(crate) mod supervisor;
 pub(crate) mod watchdog;

@@ -1,17 +1,20 @@
 //! One attempt under `once`: take a connection, ask what is new, call the handler, complete and commit.
 
+use super::pool::{Borrower, Pool, no_answer};
 use super::statements::{self, Begun, TransactionId};
+use super::supervisor::Supervisor;
 use super::watchdog::{ANSWER_TIMEOUT, Watchdog};
-use crate::backend::broken;
 use crate::backend::delivery::AttemptState;
-use crate::backend::driver::{NoConnection, PooledConnection, Query, Source, Transaction};
+use crate::backend::driver::{NoConnection, PooledConnection, Query, Transaction};
 use crate::backend::once_outcome::{Lender, Loan, OnceState};
 use crate::backend::settlement::COMMITTED_EARLY;
+use crate::backend::{POOLER_ADVICE, broken};
 use crate::context::Context;
 use crate::errors::{Error, JobError};
 use crate::handler::{time_out, within, without_panic};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -29,10 +32,10 @@ const LEASE_NOT_FOUND: &str = "once cannot complete the job, although its lease 
     database or tenant than the worker, the handler has settled or erased its own message, or an event of its batch \
     was cancelled or erased";
 
+const NOTHING: &str = "SELECT $1::text";
+
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// A pool may hang in its check of a silent connection, so it is asked again after this time.
-const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
-const POOL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const SILENCE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the worker asks about a commit whose answer is lost, while that is in progress.
 const MAX_STATUS_POLLS: usize = 10;
 
@@ -48,78 +51,43 @@ enum Failure {
     AtFinish(Error),
     /// The connection has gone silent before the finish.
     Silent,
+    /// The handler was not called: the worker stops, has lost the job, or gets no connection.
+    NotBegun,
 }
 
-struct Attempt {
+pub(super) struct Attempt {
     work: Work,
     context: Context,
     state: Arc<OnceState>,
+    supervisor: Arc<Supervisor>,
+    /// Whether the finish was ever refused after this handler. Only then does it pay for the statements that switch roles.
+    changes_role: Arc<AtomicBool>,
+    has_switched_role: bool,
     /// The id of the transaction, once `queen.begin_once` has told it.
     transaction_id: Option<TransactionId>,
 }
 
-pub(super) async fn run(
-    source: Arc<dyn Source>,
-    work: Work,
-    context: Context,
-    state: Arc<OnceState>,
-) -> Result<(), JobError> {
-    let mut attempt = Attempt { work, context, state, transaction_id: None };
-    if let Some(lender) = attempt.state.lender.clone() {
-        return attempt.run_in_test(lender).await;
-    }
+async fn acquire(borrower: &mut Borrower<'_>, context: &Context) -> Result<Box<dyn PooledConnection>, Failure> {
     loop {
-        let Some(mut connection) = acquire(&*source, &attempt.context).await? else {
-            return attempt.end(AttemptState::Interrupted);
+        let answer = tokio::select! {
+            biased;
+            () = context.cancelled() => return Err(Failure::NotBegun),
+            answer = borrower.ask() => answer,
         };
-        let mut transaction = connection.transaction();
-        if attempt.context.sql_broker().is_none() {
-            return attempt.transact_without_broker(&mut *transaction).await;
-        }
-        let result = attempt.transact(&mut *transaction).await;
-        drop(transaction);
-        drop(connection);
-        if matches!(result, Err(Failure::Silent)) {
-            source.close_idle();
-        }
-        match result {
-            Err(Failure::AtFinish(error)) if error.sqlstate().as_deref() == Some(MARKED_MEANWHILE) => {
-                attempt.context.delivery().undo_completion();
+        match answer {
+            Some(Ok(connection)) => return Ok(connection),
+            Some(Err(NoConnection::Busy(error))) => borrower.note_busy(&error),
+            // A test whose jobs are in memory has no other worker to hope for.
+            Some(Err(NoConnection::Refused(error))) if context.sql_broker().is_some() => borrower.note_refused(&error),
+            Some(Err(NoConnection::Refused(error) | NoConnection::Failed(error))) => {
+                return Err(Failure::BeforeFinish(failed("cannot get a connection", &error)));
             }
-            result => return attempt.conclude(result).await,
+            None => {
+                context.delivery().lacks_connection.store(true, Relaxed);
+                return Err(Failure::NotBegun);
+            }
         }
     }
-}
-
-/// Waits for a connection. Returns `None` if the worker stops before, or loses the job.
-async fn acquire(source: &dyn Source, context: &Context) -> Result<Option<Box<dyn PooledConnection>>, JobError> {
-    let acquiring = async {
-        let mut next_warning = Instant::now();
-        loop {
-            let acquired = timeout(ACQUIRE_TIMEOUT, source.acquire()).await.unwrap_or_else(|_| {
-                source.close_idle();
-                Err(NoConnection::Busy(no_answer()))
-            });
-            match acquired {
-                Ok(connection) => return Ok(Some(connection)),
-                Err(NoConnection::Failed(error)) => return Err(failed("cannot get a connection", &error)),
-                Err(NoConnection::Busy(error)) if Instant::now() >= next_warning => {
-                    warn!("the job still waits for a connection of its pool: {}", error.for_log());
-                    next_warning = Instant::now() + POOL_WARNING_INTERVAL;
-                }
-                Err(NoConnection::Busy(_)) => {}
-            }
-            sleep(POLL_PAUSE).await;
-        }
-    };
-    context.delivery().stop_clock();
-    let result = tokio::select! {
-        biased;
-        () = context.cancelled() => Ok(None),
-        result = acquiring => result,
-    };
-    context.delivery().restart_clock();
-    result
 }
 
 /// Asks with a renewal for a second, which changes no lease that lasts longer. The job shares its lease with no other.
@@ -129,23 +97,15 @@ async fn is_leased(context: &Context) -> bool {
     broker.renew(&leases, Duration::from_secs(1)).await.is_ok_and(|leased| !leased.is_empty())
 }
 
-fn no_answer() -> Error {
-    Error::Database("no answer in time".into())
-}
-
 fn failed(step: &str, error: &Error) -> JobError {
     JobError::retryable(format!("once {step}: {}", error.without_detail()))
-}
-
-/// Returns whether the server is out of reach, has no free connection, or starts or stops.
-fn is_outage(error: &Error) -> bool {
-    error.sqlstate().is_none_or(|state| ["08", "53", "57"].iter().any(|class| state.starts_with(class)))
 }
 
 fn cannot_begin(error: Error) -> JobError {
     let step = match error.lacks_function() {
         true => {
-            "needs a pool for the queue's own database (no router), with queen 0.5 or later and the role queen_consumer"
+            "needs a pool for the queue's own database (no router), with queen 0.5 or later and the role queen_service \
+             or queen_consumer"
         }
         false => "cannot begin its transaction",
     };
@@ -153,14 +113,91 @@ fn cannot_begin(error: Error) -> JobError {
 }
 
 impl Attempt {
-    async fn transact(&mut self, transaction: &mut dyn Transaction) -> Result<(), Failure> {
+    pub fn new(
+        work: Work,
+        context: Context,
+        supervisor: Arc<Supervisor>,
+        changes_role: Arc<AtomicBool>,
+    ) -> Option<Self> {
+        let state = context.once()?.clone();
+        Some(Self { work, context, state, supervisor, changes_role, has_switched_role: false, transaction_id: None })
+    }
+
+    pub async fn run(mut self, pool: Arc<Pool>) -> Result<(), JobError> {
+        if let Some(lender) = self.state.lender.clone() {
+            return self.run_in_test(lender).await;
+        }
+        self.supervisor.watch(&pool);
+        loop {
+            match self.borrow_and_transact(&pool).await {
+                Ok(()) if self.context.sql_broker().is_none() => return Ok(()),
+                Err(Failure::AtFinish(error)) if error.sqlstate().as_deref() == Some(MARKED_MEANWHILE) => {
+                    self.context.delivery().undo_completion();
+                }
+                result => return self.conclude(result).await,
+            }
+        }
+    }
+
+    /// Tries connections until one begins a transaction. The time limit starts only then.
+    async fn borrow_and_transact(&mut self, pool: &Pool) -> Result<(), Failure> {
+        let delivery = self.context.message().progress.clone();
+        let mut borrower = Borrower::new(pool, delivery.clone(), self.supervisor.spare_connections);
+        // For a test whose jobs are in memory, the pool's database need not have queen.
+        let has_broker = self.context.sql_broker().is_some();
+        let first = if has_broker { statements::begin(&self.context) } else { Query::plain(NOTHING) };
+        self.transaction_id = None;
+        delivery.stop_clock();
+        loop {
+            let mut connection = acquire(&mut borrower, &self.context).await?;
+            let mut transaction = connection.transaction();
+            let begun = timeout(ANSWER_TIMEOUT, transaction.open_with(&first)).await.unwrap_or_else(|_| {
+                self.warn_of_silent_begin(pool);
+                Err(no_answer())
+            });
+            let begun = match begun {
+                Ok(begun) => begun,
+                Err(error) if error.is_outage() => {
+                    borrower.note_stale(&error);
+                    continue;
+                }
+                Err(error) => return Err(Failure::BeforeFinish(cannot_begin(error))),
+            };
+            borrower.hold(self.state.time_limit);
+            delivery.restart_clock();
+            let result = match has_broker {
+                true => self.transact(&mut *transaction, &begun).await,
+                false => self.transact_without_broker(&mut *transaction).await.map_err(Failure::BeforeFinish),
+            };
+            match &result {
+                Err(Failure::Silent) => pool.source.close_idle(),
+                Err(Failure::BeforeFinish(error)) => borrower.note_handler_error(error),
+                _ => {}
+            }
+            return result;
+        }
+    }
+
+    fn warn_of_silent_begin(&self, pool: &Pool) {
+        if pool.silence_warning.allows(SILENCE_WARNING_INTERVAL) {
+            let has_pooler = self.context.sql_broker().and_then(|broker| broker.link().has_pooler) == Some(true);
+            let doubt = if has_pooler { "" } else { "Check the network, and whether the pool uses a pooler. " };
+            warn!(
+                "a connection of the pool has gone silent at BEGIN, so the job tries another. {doubt}{POOLER_ADVICE}"
+            );
+        }
+    }
+
+    /// Goes on after the first statement, whose result is `begun`.
+    async fn transact(&mut self, transaction: &mut dyn Transaction, begun: &str) -> Result<(), Failure> {
         let limit = self.state.time_limit;
         let delivery = self.context.message().progress.clone();
         let started = Instant::now();
-        self.transaction_id = None;
-        let begun = timeout(ANSWER_TIMEOUT, within(limit, &delivery, self.begin(transaction))).await;
-        let id = begun.map_err(|_| Failure::Silent)?.map_err(Failure::BeforeFinish)?;
-        let watchdog = Watchdog::new(self.context.sql_broker().cloned(), id.clone());
+        let Begun { id, is_new, role } =
+            serde_json::from_str(begun).map_err(|error| Failure::BeforeFinish(broken(error).into()))?;
+        self.transaction_id = Some(id.clone());
+        self.state.set_new(is_new);
+        let watchdog = Watchdog::new(&self.context, id.clone(), self.supervisor.transactions.clone());
         let finish = tokio::select! {
             biased;
             finish = within(limit, &delivery, self.work_on_new(transaction, &id)) => finish.map_err(Failure::BeforeFinish)?,
@@ -176,9 +213,10 @@ impl Attempt {
         }
         // A renewal that misses the job from here on must not take it for cancelled.
         delivery.enter(AttemptState::Completed);
+        watchdog.note_commit();
         let committed = tokio::select! {
             biased;
-            result = transaction.commit_with(&finish) => result,
+            result = self.commit(transaction, &finish, role) => result,
             () = sleep(limit.unwrap_or(Duration::MAX)) => Err(Error::Database("no answer within the job's time limit".into())),
             () = watchdog.silence_in_commit() => Err(no_answer()),
         };
@@ -187,12 +225,20 @@ impl Attempt {
         Ok(())
     }
 
-    async fn begin(&mut self, transaction: &mut dyn Transaction) -> Result<TransactionId, JobError> {
-        let begun = transaction.open_with(&statements::begin(&self.context)).await.map_err(cannot_begin)?;
-        let begun: Begun = serde_json::from_str(&begun).map_err(broken)?;
-        self.transaction_id = Some(begun.id.clone());
-        self.state.set_new(begun.is_new);
-        Ok(begun.id)
+    /// After `SET LOCAL ROLE`, the finish needs the role of the BEGIN, and deferred triggers need that of the handler.
+    async fn commit(&mut self, transaction: &mut dyn Transaction, finish: &Query, role: String) -> Result<(), Error> {
+        let is_test = self.state.lender.is_some();
+        self.has_switched_role = is_test || self.changes_role.load(Relaxed);
+        if !self.has_switched_role {
+            return transaction.commit_with(finish).await.map(drop);
+        }
+        let role_of_handler = transaction.run_query(&statements::switch_role(role)).await?;
+        transaction.run_query(finish).await?;
+        // The transaction of a test goes on, with its own role.
+        if !is_test {
+            transaction.commit_with(&statements::switch_role(role_of_handler)).await?;
+        }
+        Ok(())
     }
 
     /// Returns the statement that finishes the transaction.
@@ -211,16 +257,16 @@ impl Attempt {
         without_panic(running).await
     }
 
-    async fn conclude(mut self, result: Result<(), Failure>) -> Result<(), JobError> {
+    async fn conclude(self, result: Result<(), Failure>) -> Result<(), JobError> {
         let error = match result {
             Ok(()) => return self.end(AttemptState::Committed),
             Err(Failure::BeforeFinish(error)) => return self.fail_unless_committed(error).await,
             Err(Failure::AtFinish(error)) => error,
             Err(Failure::Silent) => {
                 warn!("the job is interrupted: its connection to the database has gone silent");
-                let is_committed = self.status().await.as_deref() == Some("committed");
-                return self.end(if is_committed { AttemptState::CommittedEarly } else { AttemptState::Interrupted });
+                return self.give_back_unless_committed().await;
             }
+            Err(Failure::NotBegun) => return self.end(AttemptState::Interrupted),
         };
         match (error.sqlstate().as_deref(), &error) {
             (Some(OTHER_TRANSACTION), _) => self.end(AttemptState::CommittedEarly),
@@ -230,8 +276,18 @@ impl Attempt {
                 self.end(AttemptState::Interrupted)
             }
             (Some(ABORTED_TRANSACTION), _) => self.fail_unless_committed(JobError::retryable(CAUGHT_ERROR)).await,
+            _ if error.is_permission_denied() && !self.has_switched_role => {
+                info!("the handler seems to change its role, so the job runs again without using an attempt");
+                self.changes_role.store(true, Relaxed);
+                self.give_back_unless_committed().await
+            }
             _ => self.conclude_unconfirmed(failed("cannot commit", &error)).await,
         }
+    }
+
+    async fn give_back_unless_committed(mut self) -> Result<(), JobError> {
+        let is_committed = self.status().await.as_deref() == Some("committed");
+        self.end(if is_committed { AttemptState::CommittedEarly } else { AttemptState::Interrupted })
     }
 
     async fn fail_unless_committed(mut self, error: JobError) -> Result<(), JobError> {
@@ -264,7 +320,7 @@ impl Attempt {
         // Only this can show an early commit, so it waits for the end of an outage while the lease lasts.
         let delivery = self.context.delivery();
         let may_wait = self.state.lender.is_none() && !delivery.is_completed();
-        while may_wait && status.as_ref().is_err_and(is_outage) && !delivery.is_lost() {
+        while may_wait && status.as_ref().is_err_and(Error::is_outage) && !delivery.is_lost() {
             sleep(POLL_PAUSE).await;
             status = id.status(&**broker).await;
         }
@@ -285,13 +341,13 @@ impl Attempt {
     }
 
     /// For a test whose jobs are in memory. The last statement fails if the handler has ignored an error.
-    async fn transact_without_broker(mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
-        let nothing = Query::plain("SELECT $1::text");
-        transaction.open_with(&nothing).await.map_err(cannot_begin)?;
+    async fn transact_without_broker(&mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
         within(self.state.time_limit, self.context.clone().delivery(), self.call_handler(transaction)).await?;
-        transaction.commit_with(&nothing).await.map(drop).map_err(|error| match error.sqlstate().as_deref() {
-            Some(ABORTED_TRANSACTION) => JobError::retryable(CAUGHT_ERROR),
-            _ => failed("cannot commit", &error),
+        transaction.commit_with(&Query::plain(NOTHING)).await.map(drop).map_err(|error| {
+            match error.sqlstate().as_deref() {
+                Some(ABORTED_TRANSACTION) => JobError::retryable(CAUGHT_ERROR),
+                _ => failed("cannot commit", &error),
+            }
         })
     }
 
@@ -308,7 +364,12 @@ impl Attempt {
 
     async fn run_in_savepoint(mut self, transaction: &mut dyn Transaction) -> Result<(), JobError> {
         transaction.run_query(&Query::plain("SAVEPOINT queen_once")).await?;
-        let result = self.transact(transaction).await;
+        let first = statements::begin(&self.context);
+        let begun = transaction.open_with(&first).await;
+        let result = match begun {
+            Ok(begun) => self.transact(transaction, &begun).await,
+            Err(error) => Err(Failure::BeforeFinish(cannot_begin(error))),
+        };
         // The savepoint is gone if the handler has ended the transaction.
         if result.is_err() && transaction.run_query(&Query::plain("ROLLBACK TO queen_once")).await.is_err() {
             return self.end(AttemptState::CommittedEarly);

@@ -70,6 +70,10 @@ impl TransactionId {
         })
     }
 
+    pub(super) async fn end_session(&self, broker: &dyn Backend) -> Result<(), Error> {
+        self.ask(broker, &format!("SELECT pg_terminate_backend(pid)::text {}", session())).await.map(drop)
+    }
+
     pub(super) async fn end_silent_session(&self, broker: &dyn Backend) -> Result<(), Error> {
         let sql = format!("SELECT pg_terminate_backend(pid)::text {} AND {IS_SILENT}", session());
         self.ask(broker, &sql).await.map(drop)
@@ -77,7 +81,7 @@ impl TransactionId {
 }
 
 const BEGIN: &str = concat!(
-    "SELECT (queen.begin_once(a.consumer, a.ids, a.group)::jsonb || jsonb_build_object('server', ",
+    "SELECT (queen.begin_once(a.consumer, a.ids, a.group)::jsonb || jsonb_build_object('role', current_setting('role'), 'server', ",
     server!(),
     "))::text FROM json_to_record($1::json) a (consumer text, ids uuid[], \"group\" text)"
 );
@@ -94,11 +98,17 @@ pub(super) struct Begun {
     #[serde(flatten)]
     pub id: TransactionId,
     pub is_new: Vec<bool>,
+    pub role: String,
 }
 
 pub(super) fn begin(context: &Context) -> Query {
     let argument = json!({"consumer": context.consumer(), "ids": context.first_ids(), "group": context.group()});
     Query { sql: BEGIN, argument: argument.to_string(), has_data: false }
+}
+
+/// Sets the role for the rest of the transaction. The result is the previous role.
+pub(super) fn switch_role(role: String) -> Query {
+    Query { sql: "SELECT current_setting('role'), set_config('role', $1, true)", argument: role, has_data: false }
 }
 
 /// A worker with `once` gives each job a lease of its own, so only a result needs to name its message.

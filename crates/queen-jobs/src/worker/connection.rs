@@ -5,9 +5,10 @@
 
 use crate::backend::driver::Pool;
 use crate::backend::statement::Statement;
-use crate::backend::{DEFAULT_LEASE, Database, Waited, broken, call_timeout, host_name};
+use crate::backend::{DEFAULT_LEASE, Database, Link, POOLER_ADVICE, Waited, broken, call_timeout, host_name};
 use crate::common::lock;
 use crate::errors::Error;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ const MAX_DOUBLINGS: u32 = 4;
 /// A connection that fails after this long without an answer was silent. It is less than any deadline.
 const MIN_SILENCE: Duration = Duration::from_secs(4);
 
+const INVALID_AUTHORIZATION_CLASS: &str = "28";
 const QUERY_CANCELED: &str = "57014";
 /// The errors with which a standby refuses a write, and `READ WRITE` or `SERIALIZABLE`.
 const STANDBY_ERRORS: [&str; 2] = ["25006", "0A000"];
@@ -51,7 +53,7 @@ pub(crate) fn database<P: Pool>(pool: P) -> Database {
         taking: state(),
         settling: state(),
         timeout_ms,
-        last_silence: None.into(),
+        link: Link::default().into(),
         can_ack_leases: true.into(),
     }))
 }
@@ -69,7 +71,7 @@ struct Connections<P: Pool> {
     taking: Mutex<LineState<P>>,
     settling: Mutex<LineState<P>>,
     timeout_ms: AtomicU64,
-    last_silence: std::sync::Mutex<Option<Instant>>,
+    link: std::sync::Mutex<Link>,
     can_ack_leases: AtomicBool,
 }
 
@@ -120,9 +122,23 @@ impl<P: Pool> Connections<P> {
     }
 
     async fn open(&self) -> Result<Session<P>, Error> {
-        let mut connection = self.within(CONNECT_TIMEOUT, self.pool.detach()).await?;
+        let login = self.within(CONNECT_TIMEOUT, self.pool.detach()).await;
+        self.note_login(login.as_ref().err());
+        let mut connection = login?;
+        if Executor::link(self).has_pooler.is_none() {
+            let has_pooler = self.within(self.timeout(), P::has_pooler(&mut connection).map(Ok)).await?;
+            lock(&self.link).has_pooler = Some(has_pooler);
+        }
         let rows = self.within(self.timeout(), P::query(&mut connection, None, INTRODUCE, &application_name())).await?;
         Ok(Session { connection, defaults: serde_json::from_str(&rows.concat()).map_err(broken)?, is_new: true })
+    }
+
+    fn note_login(&self, error: Option<&Error>) {
+        let refusal =
+            error.filter(|error| error.refusal().is_some_and(|state| state.starts_with(INVALID_AUTHORIZATION_CLASS)));
+        let mut link = lock(&self.link);
+        let earlier = link.refused_login.take();
+        link.refused_login = refusal.map(|error| earlier.unwrap_or_else(|| (Instant::now(), error.for_log())));
     }
 
     /// Gives a call a deadline. If its server is silent or a standby, the pool's idle connections lead there too, and each
@@ -130,8 +146,12 @@ impl<P: Pool> Connections<P> {
     async fn within<T>(&self, limit: Duration, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let Ok(result) = tokio::time::timeout(limit, call).await else {
             self.pool.close_idle();
-            return Err(Error::Database(format!("no answer within {:.0} seconds", limit.as_secs_f64()).into()));
+            let mut link = lock(&self.link);
+            link.is_down = true;
+            let advice = if link.has_pooler == Some(true) { format!(". {POOLER_ADVICE}") } else { String::new() };
+            return Err(Error::Database(format!("no answer within {:.0} seconds{advice}", limit.as_secs_f64()).into()));
         };
+        lock(&self.link).is_down = result.as_ref().is_err_and(Error::is_outage);
         if result.as_ref().is_err_and(|error| error.sqlstate().is_some_and(|state| STANDBY_ERRORS.contains(&&*state))) {
             self.pool.close_idle();
         }
@@ -167,7 +187,7 @@ impl<P: Pool> Executor for Connections<P> {
                 _ => self.within(timeout, P::query(connection, settings, sql, argument)).await,
             };
             if rows.as_ref().is_err_and(|error| error.sqlstate().is_none()) && sent.elapsed() >= MIN_SILENCE {
-                *lock(&self.last_silence) = Some(Instant::now());
+                lock(&self.link).last_silence = Some(Instant::now());
             }
             if rows.as_ref().err().is_none_or(keeps_session) {
                 *state = LineState { session: Some(Session { is_new: false, ..session }), doublings: 0 };
@@ -200,8 +220,8 @@ impl<P: Pool> Executor for Connections<P> {
         })
     }
 
-    fn last_silence(&self) -> Option<Instant> {
-        *lock(&self.last_silence)
+    fn link(&self) -> Link {
+        lock(&self.link).clone()
     }
 
     fn can_ack_leases(&self) -> bool {
@@ -227,9 +247,8 @@ pub(crate) trait Executor: Send + Sync {
     fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<Waited, Error>>;
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
-    /// See [`crate::backend::Backend::last_silence`].
-    fn last_silence(&self) -> Option<Instant> {
-        None
+    fn link(&self) -> Link {
+        Link::default()
     }
     /// Returns whether to call `queen.ack_leases`. It needs queen 0.5, and a router refuses it.
     fn can_ack_leases(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use super::Worker;
 use super::leases::{CountLost, Leases};
+use super::stalls::Stalls;
 use crate::backend::{Backend, Heartbeat, Queue, process_name};
 use crate::events::blocked_keys::BlockedKeys;
 use std::sync::Arc;
@@ -34,12 +35,20 @@ pub(super) struct HeartbeatSender {
 }
 
 impl HeartbeatSender {
-    pub fn start(worker: &Worker, queues: &[Queue], name: String, broker: Arc<dyn Backend>, leases: Leases) -> Self {
+    pub fn start(
+        worker: &Worker,
+        queues: &[Queue],
+        name: String,
+        broker: Arc<dyn Backend>,
+        leases: Leases,
+        stalls: Arc<Stalls>,
+    ) -> Self {
         let mut heartbeat = Heartbeat {
             worker: name,
             job_types: worker.job_types(),
             subscriber: worker.events.clone(),
             stuck: 0,
+            stall_reason: None,
             group: worker.group.clone(),
             queues: worker.all_queues(),
             concurrency: worker.concurrency,
@@ -54,6 +63,7 @@ impl HeartbeatSender {
             loop {
                 heartbeat.leases = Vec::from_iter(leases.live());
                 heartbeat.stuck = leases.stuck(time_limit, CountLost::All);
+heartbeat.stall_reason = stalls.check_for_report();
                 let answer = broker.report(&heartbeat).await.inspect(|()| leases.note_answered_report());
                 if let Err(error) = &answer
                     && !std::mem::replace(&mut has_warned, true)

@@ -3,8 +3,9 @@
 use super::attempt_end::ack_without_task;
 use crate::backend::delivery::{Leased, MessageKey};
 use crate::backend::settlement::{Ended, Outcome, Settlement, settle};
-use crate::backend::{Backend, DATABASE_RETRY_PAUSE};
+use crate::backend::{Backend, DATABASE_RETRY_PAUSE, POOLER_ADVICE};
 use crate::common::lock;
+use crate::common::log::Throttle;
 use crate::common::panic::Panic;
 use crate::errors::{Error, JobError};
 use crate::retry::Retry;
@@ -18,6 +19,8 @@ use uuid::Uuid;
 
 /// How long a handler that must end may take to reach its next `await`, before its worker slot counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_millis(500);
+/// The log names a job that has been stuck for this time.
+const STUCK_WARNING_DELAY: Duration = Duration::from_secs(10);
 
 /// How often a worker asks whether its jobs are cancelled, once they have run so long.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -50,6 +53,8 @@ pub(super) struct Held {
     lost_at: Option<Instant>,
     /// Whether the database has answered a report that counted the handler as stuck after the loss of its lease.
     is_reported_lost: bool,
+    stuck_since: Option<Instant>,
+    is_logged_stuck: bool,
     /// The end of the lease by our own clock, or `None` if it has passed. It counts from before the call that has begun
     /// or renewed the lease, so it is never later than the broker's.
     ends: Option<Instant>,
@@ -67,6 +72,8 @@ impl Held {
             cancelled: None,
             lost_at: None,
             is_reported_lost: false,
+            stuck_since: None,
+            is_logged_stuck: false,
             ends: Some(ends),
             has_abandoned_sibling: false,
         }
@@ -113,6 +120,22 @@ impl Leases {
         let mut lost = lock(&self.lost);
         lost.retain(|one| !one.task.is_finished());
         held.values().chain(&*lost).filter(|one| one.is_stuck(timeout, count_lost)).count()
+    }
+
+    pub fn warn_of_stuck(&self, timeout: Option<Duration>) {
+        let mut held = lock(&self.held);
+        let mut lost = lock(&self.lost);
+        for one in held.values_mut().chain(&mut *lost).filter(|one| one.is_stuck(timeout, CountLost::All)) {
+            if !one.is_logged_stuck && one.stuck_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_WARNING_DELAY
+            {
+                one.is_logged_stuck = true;
+                warn!(
+                    message_id = %one.key.message_id,
+                    "a worker slot is stuck: the handler blocks its thread, although its attempt has ended. Give its \
+                     calls timeouts of their own, or let it check Context::is_cancelled"
+                );
+            }
+        }
     }
 
     pub fn note_answered_report(&self) {
@@ -299,7 +322,8 @@ impl Leases {
     }
 
     /// Drops the handlers whose lease is over by our own clock. It needs no answer of the broker.
-    pub async fn watch_the_clock(self, lease: Duration) {
+    pub async fn watch_the_clock(self, broker: Arc<dyn Backend>, lease: Duration) {
+        let pooler_warning = Throttle::default();
         loop {
             let now = Instant::now();
             // A message that is taken meanwhile ends later than this, unless its pop was very slow.
@@ -307,6 +331,9 @@ impl Leases {
             for held in lock(&self.held).values_mut().filter(|held| !held.key.progress.is_completed()) {
                 if held.ends.take_if(|ends| *ends <= now).is_some() {
                     held.drop_handler();
+                    if broker.link().has_pooler == Some(true) && pooler_warning.allows(lease) {
+                        warn!("a lease has ended before the worker could renew it. {POOLER_ADVICE}");
+                    }
                 }
                 next = held.ends.map_or(next, |ends| ends.min(next));
             }

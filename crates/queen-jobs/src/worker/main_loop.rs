@@ -20,6 +20,7 @@ use crate::backend::defaults::ORIGINAL_GRACE;
 use crate::backend::delivery::Delivered;
 use crate::backend::settlement::{Ended, MAX_PAUSE, Mode, Settlement};
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, MAX_WAIT, Queue, Take, Waited, call_timeout};
+use crate::common::log::Throttle;
 use crate::common::panic::Panic;
 use crate::events::blocked_keys::BlockedKeys;
 use crate::events::pops::{EventPops, Next, Pace};
@@ -51,6 +52,14 @@ const MAX_UNSETTLED: usize = 16;
 const SUSPECT_LOSSES: u32 = 2;
 const SUSPECT_TIME: Duration = Duration::from_secs(5);
 
+/// A worker whose pool gives no connection takes no jobs for this time, so that other workers get those that it has given
+/// back. It then works for `MIN_TIME_BETWEEN_RESTS`, because its other jobs may not need that pool.
+const REST_TIME: Duration = Duration::from_secs(5);
+const MIN_TIME_BETWEEN_RESTS: Duration = Duration::from_secs(25);
+
+const ROLE_ADVICE: &str =
+    ". The login needs the role queen_service and a grant for this queue, or the role queen_consumer";
+
 /// An idle worker pops after this time although no queue has messages, because only a pop creates a missing queue or
 /// group.
 const IDLE_POP_INTERVAL: Duration = Duration::from_secs(300);
@@ -79,7 +88,7 @@ pub(super) async fn run(
     background.spawn(leases.clone().keep_renewing(broker.clone(), worker.lease));
     if broker.ends_leases() {
         background.spawn(leases.clone().watch_cancels(broker.clone()));
-        background.spawn(leases.clone().watch_the_clock(worker.lease));
+        background.spawn(leases.clone().watch_the_clock(broker.clone(), worker.lease));
     }
     let (stop_sender, is_stopping) = watch::channel(false);
     let begin_to_stop = |jobs: usize| {
@@ -108,6 +117,8 @@ pub(super) async fn run(
         postponed: Vec::new(),
         retry_at: None,
         suspect: None,
+        rests_until: None,
+        rests: Throttle::default(),
         is_drained: false,
     };
     // When the running jobs must end. `None` until the worker stops.
@@ -117,6 +128,7 @@ pub(super) async fn run(
             run.begin_to_settle();
         }
         run.suspect = run.suspect.filter(|(id, until)| run.leases.contains(id) && *until > Instant::now());
+        run.rests_until = run.rests_until.filter(|until| *until > Instant::now());
         // A job that is taken only to be given back would count towards the rate limit.
         if deadline.is_none() && stop.as_mut().now_or_never().is_some() {
             deadline = Some(begin_to_stop(run.jobs.len()));
@@ -156,6 +168,7 @@ pub(super) async fn run(
             Some(_) = run.waiting.join_next() => {}
             () = sleep_until(paused_until.unwrap_or_else(Instant::now)), if paused_until.is_some() => {}
             () = sleep_until(run.suspect.map_or_else(Instant::now, |(_, until)| until)), if run.suspect.is_some() => {}
+            () = sleep_until(run.rests_until.unwrap_or_else(Instant::now)), if run.rests_until.is_some() => {}
             _ = &mut stop, if deadline.is_none() => deadline = Some(begin_to_stop(run.jobs.len())),
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                 run.end_after_grace().await;
@@ -184,6 +197,8 @@ struct Run {
     retry_at: Option<Instant>,
     /// A job that may kill this process, and the time until which it runs alone.
     suspect: Option<(Uuid, Instant)>,
+    rests_until: Option<Instant>,
+    rests: Throttle,
     /// Whether the worker runs until its queues are empty, and they are.
     is_drained: bool,
 }
@@ -213,6 +228,7 @@ impl Run {
             && self.waiting.is_empty()
             && self.pace.paused_until().is_none()
             && self.suspect.is_none()
+            && self.rests_until.is_none()
             && self.leases.len() < max_unsettled.saturating_mul(concurrency)
     }
 
@@ -249,14 +265,16 @@ impl Run {
                     messages.into_iter().for_each(|message| self.start(message, mode, ends));
                 }
                 Err(error) => {
-                    warn!(target: LOG_TARGET, "cannot read the queue `{name}`: {}", error.for_log());
-                    if error.missing_grant().is_some() {
+                    let lacks_role = error.is_permission_denied() && error.missing_grant().is_none();
+                    let advice = if lacks_role { ROLE_ADVICE } else { "" };
+                    warn!(target: LOG_TARGET, "cannot read the queue `{name}`: {}{advice}", error.for_log());
+                    if error.is_permission_denied() {
                         probe.note_missing_grant(name);
                     }
                     self.queue_order.pause(index);
                     // The next pop may also last until its deadline, so let the loop settle jobs first. A worker that
                     // is not ready has none, and must reach its other queues even if they are empty.
-                    if probe.is_ready() && error.missing_grant().is_none() {
+                    if probe.is_ready() && !error.is_permission_denied() {
                         break;
                     }
                 }
@@ -315,6 +333,9 @@ impl Run {
     fn add_ended(&mut self, ended: Ended) {
         let is_kept = self.pops.may_keep(&ended);
         let (key, settlement) = &ended;
+        if key.progress.lacks_connection.load(Relaxed) && self.rests.allows(REST_TIME + MIN_TIME_BETWEEN_RESTS) {
+            self.rests_until = Some(Instant::now() + REST_TIME);
+        }
         if key.has_more() {
             let frees_key = is_kept || matches!(settlement, Settlement::Committed);
             self.pace.end_pause(if frees_key { Next::Pop } else { Next::Wait });

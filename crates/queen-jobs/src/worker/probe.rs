@@ -2,6 +2,7 @@
 
 use super::Worker;
 use super::leases::{CountLost, Leases};
+use super::stalls::Stalls;
 use crate::common::lock;
 use crate::errors::Error;
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ pub(super) struct Probe {
     slots: usize,
     is_ready: AtomicBool,
     has_warned: AtomicBool,
-    /// The queues for which the login lacks a grant. While there is one, the file is gone.
+    /// The queues for which the login lacks a role or a grant. While there is one, the file is gone.
     forbidden: Mutex<BTreeSet<String>>,
 }
 
@@ -77,8 +78,8 @@ impl Probe {
         }
     }
 
-    /// Touches the file of a worker that is ready, unless all worker slots are stuck.
-    pub async fn watch(&self, timeout: Option<Duration>, count_lost: CountLost) -> Infallible {
+    /// Touches the file of a worker that is ready, unless all worker slots are stuck, or a stall needs a restart.
+    pub async fn watch(&self, timeout: Option<Duration>, count_lost: CountLost, stalls: &Stalls) -> Infallible {
         let mut was_stuck = false;
         loop {
             let is_stuck = self.leases.stuck(timeout, count_lost) >= self.slots;
@@ -90,7 +91,9 @@ impl Probe {
                 );
             }
             was_stuck = is_stuck;
-            if self.is_ready() && !is_stuck {
+            self.leases.warn_of_stuck(timeout);
+            let is_stalled = stalls.check_for_probe();
+            if self.is_ready() && !is_stuck && !is_stalled {
                 self.touch_file();
             }
             sleep(if self.file.is_some() { TOUCH_INTERVAL } else { CHECK_INTERVAL }).await;

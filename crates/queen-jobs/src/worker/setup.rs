@@ -170,7 +170,8 @@ pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
     tracing::warn!(
         "without the role queen_admin, the worker cannot set up its queues ({}). Ordered \
          partitions keep their order. Its rate limits and options, such as copies of dead \
-         letters, apply only if `declare` has set up the queues",
+         letters, apply only if `declare` has set up the queues. With the role queen_service, the permission \
+         `declare` for these queues is enough",
         queues.join(", ")
     );
 }

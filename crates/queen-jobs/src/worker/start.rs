@@ -5,9 +5,12 @@ use super::leases::{CountLost, Leases};
 use super::probe::Probe;
 use super::schedules_and_rates::SchedulesAndRates;
 use super::setup::{Setup, declare_at_start};
+use super::stalls::Stalls;
 use super::{Worker, main_loop};
 use crate::backend::Database;
 use crate::errors::Error;
+use crate::once::supervisor::Supervisor;
+use crate::once::watchdog::Sweeper;
 use futures_util::FutureExt;
 use std::pin::{Pin, pin};
 use tracing::info;
@@ -40,8 +43,13 @@ async fn serve(
     if setup.defaults.link_delayed_jobs {
         crate::opentelemetry::defaults_link_delayed_jobs();
     }
+    let once = Supervisor::new(&setup.defaults);
+    worker.states.insert(once.clone());
+    let sweeper = worker.uses_once().then(|| Sweeper::start(broker.clone(), once.transactions.clone()));
+    let stalls = Stalls::new(broker.clone(), once, worker.stats(), &setup.defaults);
     let name = new_name();
-    let heartbeats = HeartbeatSender::start(&worker, &setup.queues, name.clone(), broker.clone(), leases.clone());
+    let heartbeats =
+        HeartbeatSender::start(&worker, &setup.queues, name.clone(), broker.clone(), leases.clone(), stalls.clone());
     let mut declarations = SchedulesAndRates::new(broker, name.clone());
     let declared = declare(&mut worker, &setup, &mut declarations, stop.as_mut()).await;
     if let Ok(Some(())) = declared {
@@ -49,11 +57,14 @@ async fn serve(
         // The probe has no task of its own, so that it fails if the worker's task is held up.
         tokio::select! {
             biased;
-            never = probe.watch(worker.timeout, count_lost) => match never {},
+            never = probe.watch(worker.timeout, count_lost, &stalls) => match never {},
             () = main_loop::run(worker, name, database, setup, leases, &probe, stop) => {}
         }
     }
     drop(probe);
+    if let Some(sweeper) = sweeper {
+        sweeper.stop().await;
+    }
     // The last report also hands this worker's declarations over to the others.
     declarations.stop().await;
     heartbeats.stop().await;

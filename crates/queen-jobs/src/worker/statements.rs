@@ -12,7 +12,8 @@ use crate::backend::delivery::{Delivered, Leased, MessageKey};
 use crate::backend::settlement::{Acknowledgment, MAX_PAUSE, Mode, Settlement, acknowledgment, of_others, text};
 use crate::backend::statement::{Claimant, Statement};
 use crate::backend::{
-    BRIEF_LOCK_TIMEOUT, Backend, Heartbeat, Kept, QueueSetup, Rate, Refusal, Settling, Take, Taken, Waited, broken,
+    BRIEF_LOCK_TIMEOUT, Backend, Heartbeat, Kept, Link, QueueSetup, Rate, Refusal, Settling, Take, Taken, Waited,
+    broken,
 };
 use crate::errors::Error;
 use futures_util::future::BoxFuture;
@@ -20,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 use std::time::Duration;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 const LOG_TARGET: &str = "queen_jobs::sql";
@@ -241,8 +241,8 @@ impl<D: Executor> Backend for D {
         Box::pin(async move { Ok(self.query(Line::Settling, sql, &argument).await?.concat()) })
     }
 
-    fn last_silence(&self) -> Option<Instant> {
-        Executor::last_silence(self)
+    fn link(&self) -> Link {
+        Executor::link(self)
     }
 
     fn ends_leases(&self) -> bool {
@@ -291,11 +291,13 @@ impl<D: Executor> Backend for D {
 
     fn report<'a>(&'a self, heartbeat: &'a Heartbeat) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let Heartbeat { worker, job_types, subscriber, stuck, group, queues, concurrency, leases, is_stopped } =
-                heartbeat;
+            let Heartbeat {
+                worker, job_types, subscriber, stuck, group, queues, concurrency, leases, is_stopped, ..
+            } = heartbeat;
             let details = json!({
                 "library": concat!("rust ", env!("CARGO_PKG_VERSION")), "concurrency": concurrency, "leases": leases,
                 "stopped": is_stopped, "jobTypes": job_types, "stuck": stuck, "subscriber": subscriber,
+                "stallReason": heartbeat.stall_reason,
             });
             let argument = json!({"worker": worker, "group": group, "queues": queues, "details": details});
             self.query(Line::Settling, REPORT, &argument.to_string()).await.map(drop)

@@ -58,6 +58,11 @@ impl driver::Pool for PgPool {
         false
     }
 
+    async fn has_pooler(connection: &mut PgConnection) -> bool {
+        let sql = format!("SELECT 1 WHERE {}", server_keepalives::IS_DIRECT);
+        sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await.is_ok_and(|rows| rows.is_empty())
+    }
+
     async fn query(
         connection: &mut PgConnection,
         settings: Option<&str>,

@@ -5,11 +5,12 @@ use super::with_literal;
 use crate::backend::driver::{self, NoConnection, PooledConnection, Query, Source, Transaction};
 use crate::errors::{Error, JobError};
 use crate::once::handler::{Borrowing, LendsTo, OncePool};
-use crate::once::watchdog::ANSWER_TIMEOUT;
+use crate::once::watchdog::{ANSWER_TIMEOUT, ROLLBACK_TIMEOUT};
 use futures_util::future::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool, PgTransaction, Postgres, Row};
 use std::sync::Arc;
+use std::time::Duration;
 
 impl OncePool for &PgPool {
     type Connection = PgConnection;
@@ -37,15 +38,32 @@ impl Source for PgPool {
     fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn PooledConnection>, NoConnection>> {
         Box::pin(async {
             match PgPool::acquire(self).await {
-                Ok(connection) => Ok(Box::new(Pooled(connection)) as Box<dyn PooledConnection>),
+                Ok(connection) => {
+                    Ok(Box::new(Pooled { connection, return_timeout: ROLLBACK_TIMEOUT }) as Box<dyn PooledConnection>)
+                }
                 Err(error @ sqlx::Error::PoolTimedOut) => Err(NoConnection::Busy(error.into())),
-                Err(error) => Err(NoConnection::Failed(error.into())),
+                Err(error @ (sqlx::Error::PoolClosed | sqlx::Error::Configuration(_))) => {
+                    Err(NoConnection::Failed(error.into()))
+                }
+                Err(error) => Err(NoConnection::Refused(error.into())),
             }
         })
     }
 
     fn close_idle(&self) {
         driver::Pool::close_idle(self);
+    }
+
+    fn identity(&self) -> Option<usize> {
+        Some(std::ptr::from_ref(self.options()).addr())
+    }
+
+    fn max_size(&self) -> Option<usize> {
+        self.options().get_max_connections().try_into().ok()
+    }
+
+    fn wait_timeout(&self) -> Option<Duration> {
+        Some(self.options().get_acquire_timeout())
     }
 }
 
@@ -58,27 +76,36 @@ async fn run(connection: &mut PgConnection, query: &Query) -> Result<String, Err
     Ok(rows.first().map(|row| row.try_get(0)).transpose()?.unwrap_or_default())
 }
 
-struct Pooled(PoolConnection<Postgres>);
+struct Pooled {
+    connection: PoolConnection<Postgres>,
+    return_timeout: Duration,
+}
 
 impl PooledConnection for Pooled {
     fn transaction(&mut self) -> Box<dyn Transaction + '_> {
-        Box::new(OwnTransaction { unopened: Some(&mut *self.0), open: None })
+        Box::new(OwnTransaction {
+            unopened: Some(&mut *self.connection),
+            open: None,
+            return_timeout: &mut self.return_timeout,
+        })
     }
 }
 
 impl Drop for Pooled {
-    /// sqlx tests a returned connection without a deadline, so a silent one would count towards the pool's size for ever.
+    /// sqlx tests a returned connection without a deadline, so a silent or busy one would count towards the pool's size for
+    /// ever. Dropping that test closes the connection.
     fn drop(&mut self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(tokio::time::timeout(ANSWER_TIMEOUT, self.0.return_to_pool()));
+            runtime.spawn(tokio::time::timeout(self.return_timeout, self.connection.return_to_pool()));
         }
     }
 }
 
-/// Both are `None` after the commit.
+/// Both options are `None` after the commit.
 struct OwnTransaction<'c> {
     unopened: Option<&'c mut PgConnection>,
     open: Option<PgTransaction<'c>>,
+    return_timeout: &'c mut Duration,
 }
 
 fn ended() -> Error {
@@ -100,6 +127,7 @@ impl Transaction for OwnTransaction<'_> {
 
     fn commit_with<'a>(&'a mut self, last: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async {
+            *self.return_timeout = ANSWER_TIMEOUT;
             let mut transaction = self.open.take().ok_or_else(ended)?;
             let result = run(&mut transaction, last).await?;
             transaction.commit().await?;

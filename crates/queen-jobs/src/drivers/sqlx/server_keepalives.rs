@@ -3,10 +3,10 @@
 
 use sqlx::{AssertSqlSafe, PgConnection};
 
-/// A pooler's sessions also serve other clients, so nothing is set there. sqlx hides the process id that would give a
-/// pooler away. But it sends `DateStyle` with its login, which a pooler passes on only with `SET`.
-const IS_DIRECT_TCP: &str = "\
-inet_server_port() IS NOT NULL AND EXISTS (SELECT FROM pg_settings s WHERE s.name = 'DateStyle' AND s.source = 'client')";
+/// sqlx hides the process id that would give a pooler away. But it sends `DateStyle` with its login, which a pooler passes
+/// on only with `SET`.
+pub(super) const IS_DIRECT: &str =
+    "EXISTS (SELECT FROM pg_settings s WHERE s.name = 'DateStyle' AND s.source = 'client')";
 
 const SET_KEEPALIVES: &str = "\
 SELECT set_config(name, wanted::text, false)
@@ -21,8 +21,9 @@ SELECT set_config(name, least(2147483647, 1000 * (current_setting('tcp_keepalive
   FROM pg_settings
  WHERE name = 'tcp_user_timeout' AND source = 'default' AND current_setting('tcp_keepalives_idle')::int BETWEEN 1 AND 600";
 
-/// A refusal must not fail the login.
+/// A refusal must not fail the login. A pooler's sessions also serve other clients, so nothing is set there.
 pub(super) async fn set(connection: &mut PgConnection) {
-    let sql = format!("{SET_KEEPALIVES} AND {IS_DIRECT_TCP}; {SET_USER_TIMEOUT} AND {IS_DIRECT_TCP}");
+    let is_direct_tcp = format!("inet_server_port() IS NOT NULL AND {IS_DIRECT}");
+    let sql = format!("{SET_KEEPALIVES} AND {is_direct_tcp}; {SET_USER_TIMEOUT} AND {is_direct_tcp}");
     _ = sqlx::raw_sql(AssertSqlSafe(sql)).execute(connection).await;
 }

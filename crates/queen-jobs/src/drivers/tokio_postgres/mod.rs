@@ -120,6 +120,11 @@ impl driver::Pool for Pool {
         client.is_closed()
     }
 
+    /// A pooler invents a process id, which is almost never in the range of Linux.
+    async fn has_pooler(client: &mut ClientWrapper) -> bool {
+        queen_connect::announced_process_id(client).await.is_some_and(|id| !(1..=1 << 22).contains(&id))
+    }
+
     async fn query(
         client: &mut ClientWrapper,
         settings: Option<&str>,

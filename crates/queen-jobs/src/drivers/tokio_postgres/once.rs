@@ -4,12 +4,13 @@
 use crate::backend::driver::{self, NoConnection, PooledConnection, Query, Source, Transaction};
 use crate::errors::{BoxError, Error, JobError};
 use crate::once::handler::{Borrowing, LendsTo, OncePool};
-use crate::once::watchdog::ANSWER_TIMEOUT;
+use crate::once::watchdog::{ANSWER_TIMEOUT, ROLLBACK_TIMEOUT};
 use deadpool_postgres::{Object, Pool, PoolError, TimeoutType};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
@@ -41,17 +42,32 @@ impl Source for Pool {
             match self.get().await {
                 Ok(object) => {
                     let client = Arc::new(DeadpoolClient(object));
-                    let pooled = Pooled { client: client.clone(), removable: Some(client), is_open: false };
+                    let pooled = Pooled { client: client.clone(), removable: Some(client), rollback_timeout: None };
                     Ok(Box::new(pooled) as Box<dyn PooledConnection>)
                 }
                 Err(error @ PoolError::Timeout(TimeoutType::Wait)) => Err(NoConnection::Busy(error.into())),
-                Err(error) => Err(NoConnection::Failed(error.into())),
+                Err(error @ (PoolError::Closed | PoolError::NoRuntimeSpecified)) => {
+                    Err(NoConnection::Failed(error.into()))
+                }
+                Err(error) => Err(NoConnection::Refused(error.into())),
             }
         })
     }
 
     fn close_idle(&self) {
         driver::Pool::close_idle(self);
+    }
+
+    fn identity(&self) -> Option<usize> {
+        Some(std::ptr::from_ref(self.manager()).addr())
+    }
+
+    fn max_size(&self) -> Option<usize> {
+        Some(self.status().max_size)
+    }
+
+    fn waiters(&self) -> Option<usize> {
+        Some(self.status().waiting)
     }
 }
 
@@ -106,12 +122,13 @@ struct Pooled {
     client: Arc<dyn Deref<Target = Client> + Send + Sync>,
     /// The same client, if it can be taken out of its pool.
     removable: Option<Arc<DeadpoolClient>>,
-    is_open: bool,
+    /// `None` without an open transaction.
+    rollback_timeout: Option<Duration>,
 }
 
 impl Pooled {
     fn boxed(client: impl Deref<Target = Client> + Send + Sync + 'static) -> Box<dyn PooledConnection> {
-        Box::new(Self { client: Arc::new(client), removable: None, is_open: false })
+        Box::new(Self { client: Arc::new(client), removable: None, rollback_timeout: None })
     }
 }
 
@@ -129,7 +146,7 @@ impl Transaction for &mut Pooled {
 
     fn open_with<'a>(&'a mut self, first: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async {
-            self.is_open = true;
+            self.rollback_timeout = Some(ROLLBACK_TIMEOUT);
             let (begun, result) = join(self.client.batch_execute("BEGIN"), run(&self.client, first)).await;
             begun?;
             result
@@ -139,8 +156,11 @@ impl Transaction for &mut Pooled {
     /// After an error, COMMIT rolls back.
     fn commit_with<'a>(&'a mut self, last: &'a Query) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async {
+            self.rollback_timeout = Some(ANSWER_TIMEOUT);
             let (result, committed) = join(run(&self.client, last), self.client.batch_execute("COMMIT")).await;
-            self.is_open = committed.is_err();
+            if committed.is_ok() {
+                self.rollback_timeout = None;
+            }
             let result = result?;
             committed?;
             Ok(result)
@@ -154,11 +174,10 @@ impl Transaction for &mut Pooled {
 
 impl Drop for Pooled {
     /// Sends ROLLBACK at once. The pool gets the connection back after the answer, because a statement of a dropped
-    /// handler may still run. Without an answer, the pool replaces it.
+    /// handler may still run. Without a prompt answer, the connection is closed and replaced. That of an unknown pool
+    /// cannot be closed, and waits until the watchdog ends its session.
     fn drop(&mut self) {
-        if !self.is_open {
-            return;
-        }
+        let Some(limit) = self.rollback_timeout else { return };
         let client = self.client.clone();
         let mut rollback = Box::pin(async move { _ = client.batch_execute("ROLLBACK").await });
         if rollback.as_mut().now_or_never().is_none()
@@ -167,7 +186,7 @@ impl Drop for Pooled {
             let removable = self.removable.take();
             runtime.spawn(async move {
                 let Some(client) = removable else { return rollback.await };
-                let is_silent = tokio::time::timeout(ANSWER_TIMEOUT, rollback).await.is_err();
+                let is_silent = tokio::time::timeout(limit, rollback).await.is_err();
                 if is_silent && let Some(DeadpoolClient(object)) = Arc::into_inner(client) {
                     drop(Object::take(object));
                 }

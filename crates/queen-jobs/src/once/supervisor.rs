@@ -1,0 +1,32 @@
+//! What one worker knows about its attempts under `once`. Handlers find it among the worker's states.
+
+use super::pool::{Pool, PoolFacts};
+use super::watchdog::OpenTransactions;
+use crate::backend::defaults::Defaults;
+use crate::common::lock;
+use std::sync::{Arc, Mutex};
+
+#[derive(Default)]
+pub(crate) struct Supervisor {
+    pub transactions: OpenTransactions,
+    pub(super) spare_connections: usize,
+    /// The pools that its jobs have asked.
+    pools: Mutex<Vec<Arc<Pool>>>,
+}
+
+impl Supervisor {
+    pub fn new(defaults: &Defaults) -> Arc<Self> {
+        Arc::new(Self { spare_connections: defaults.once_leaves_connection.into(), ..Self::default() })
+    }
+
+    pub(super) fn watch(&self, pool: &Arc<Pool>) {
+        let mut pools = lock(&self.pools);
+        if !pools.iter().any(|known| Arc::ptr_eq(known, pool)) {
+            pools.push(pool.clone());
+        }
+    }
+
+    pub fn pool_facts(&self) -> Vec<PoolFacts> {
+        lock(&self.pools).iter().map(|pool| pool.facts(self.spare_connections)).collect()
+    }
+}
