@@ -154,6 +154,7 @@ python-lock: ## lock the newest Python packages that the tests allow
 	touch target/python/bin/pytest
 
 # Installs the packages that check and test the package for jobs in TypeScript, and compiles it and its tests.
+typescript-packages: clients/typescript/test/prisma/node_modules/.prisma/client/index.js
 typescript-packages: clients/typescript/node_modules/.package-lock.json clients/typescript/test/commonjs/node_modules/.package-lock.json
 	@scripts/node.sh
 	cd clients/typescript && rm -rf dist build && PATH="$(CURDIR)/target/node/bin:$$PATH" npm run --silent build:tests
@@ -162,6 +163,10 @@ clients/typescript/test/commonjs/node_modules/.package-lock.json: clients/typesc
 clients/typescript/node_modules/.package-lock.json clients/typescript/test/commonjs/node_modules/.package-lock.json:
 	@scripts/prerequisites.sh node
 	cd $(dir $(@D)) && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
+clients/typescript/test/prisma/node_modules/.prisma/client/index.js: $(addprefix clients/typescript/test/prisma/,package-lock.json schema.prisma)
+	@scripts/prerequisites.sh node
+	@scripts/node.sh
+	cd clients/typescript/test/prisma && PATH="$(CURDIR)/target/node/bin:$$PATH" npm run --silent setup
 
 # Fetches pgmq and pg-boss, from which the layer docs imports jobs.
 .PHONY: import-packages

@@ -200,6 +200,42 @@ describe("once", { concurrency: 4 }, () => {
       assert.deepEqual([outcomes, await booked(task.queue)], [["given_back"], []]);
     });
 
+    test(`${driver}: a hanging inner handler frees its key, locks and connection, and writes nothing later`, async (t) => {
+      const { source } = await open(t);
+      let isAwake = false;
+      let isHanging = false;
+      const inner = once(source, async (_: object, tx, { queue }) => {
+        isHanging = true;
+        await until("the next job", () => isAwake);
+        await book(tx, queue, 0).catch(() => {});
+        isHanging = false;
+      });
+      const outer = once(source, async (n: number, tx, context) => {
+        await send(tx, `SELECT pg_advisory_xact_lock(hashtext('${context.queue}'))`);
+        await book(tx, context.queue, n);
+        if (n === 1) return inner({}, context);
+        isAwake = true;
+        await until("the late write", () => !isHanging);
+      });
+      const task = job(options(1), outer);
+      const hanging = job({ ...options(1), queue: task.queue, name: "hanging", timeout: "1s" }, outer);
+      await hanging.enqueue(pool, 1, { key: "a" });
+      await task.enqueue(pool, 2, { key: "a" });
+      await withWorker({ jobs: [task, hanging], ordered: true }, () => settled(task.queue));
+      assert.deepEqual(await booked(task.queue), [2]);
+    });
+
+    if (driver !== "a function") {
+      test(`${driver}: a connection that is lost at the BEGIN costs no attempt, and is replaced`, async (t) => {
+        const { source, wire } = await open(t);
+        const task = job(options(1), once(source, (n: number, tx, { queue }) => book(tx, queue, n)));
+        wire.losesBegin = true;
+        await task.enqueue(pool, 1);
+        const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
+        assert.deepEqual([await booked(task.queue), wire.losesBegin], [[1], false], log);
+      });
+    }
+
     test(`${driver}: a job takes ${roundTrips} round trips, and is done if the answer to its commit is lost`, async (t) => {
       const { source, wire } = await open(t);
       const counts: number[] = [];

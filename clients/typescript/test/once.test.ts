@@ -164,6 +164,24 @@ describe("once", { concurrency: 3 }, () => {
     });
   }
 
+  test("frees the locks of an unknown driver, also in a statement within a savepoint", async () => {
+    const source = (run: Transactional<{ client: pg.PoolClient }>) =>
+      inTransaction("COMMIT", (client) => run({ client }, (text, values) => client.query(text, values)));
+    let isFreed = false;
+    const handler = once(source, async (_: object, { client }, { id, queue }): Promise<void> => {
+      const lock = `SELECT pg_advisory_xact_lock(hashtext('${queue}'))`;
+      await client.query(`${lock}; SAVEPOINT inside`);
+      await Promise.allSettled([client.query("SELECT pg_sleep(150)"), task.cancel(pool, id)]);
+      await pool.query(lock);
+      await client.query(BOOK, [queue, 1]).catch(() => {});
+      isFreed = true;
+    });
+    const task = job(options(), handler);
+    await task.enqueue(pool, {});
+    await withWorker({ jobs: [task] }, () => until("the lock", () => isFreed));
+    assert.deepEqual(await booked(task.queue), []);
+  });
+
   test("refuses a source without a transaction of its own", async () => {
     const client = new pg.Client(url);
     for (const source of [client, drizzle(client), url, undefined, {}]) {
@@ -212,6 +230,7 @@ test("the parameters of a failed statement reach neither the log nor the dead le
   await task.enqueue(pool, "sesame\n    at sesame");
   const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
   assert.match(log, /params: \[REDACTED]\n {4}at .*"missing" does not exist/s);
+  assert.match(String(await column("SELECT error FROM queen.dlq($1)", task.queue)), /"missing" does not exist/);
   assert.doesNotMatch(log + (await column("SELECT error FROM queen.dlq($1)", task.queue)), /sesame/);
 });
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as Sentry from "@sentry/node";
-import { job } from "queen-jobs";
+import { job, once } from "queen-jobs";
 import { enableSentry } from "queen-jobs/sentry";
-import { newQueue, pool, settled, until, withWorker } from "./support.js";
+import { inTransaction, newQueue, pool, settled, until, withWorker } from "./support.js";
 
 const events: Sentry.Event[] = [];
 Sentry.init({
@@ -74,6 +74,23 @@ test("each final failure is one event, which has nothing of another job", async 
   assert.equal(new Set(events.map(({ contexts }) => contexts?.trace?.trace_id)).size, 3);
   assert.ok(!JSON.stringify(events).includes(card));
   assert.equal(Sentry.getIsolationScope().getUser()?.id, undefined);
+});
+
+test("an error after the commit is an event, but one after a rollback is a retry", async () => {
+  events.length = 0;
+  const queue = newQueue();
+  const named = (name: string) => ({ queue, name, retry: { firstPause: "1ms" } }) as const;
+  const fail = () => Promise.reject(new Error("no email"));
+  const jobs = [
+    job(named("complete"), (_, { complete }) => inTransaction("COMMIT", complete).then(fail)),
+    job(named("source"), once((run) => inTransaction("COMMIT", run).then(fail), () => {})),
+    job(named("wrapper"), (_, context) => once(pool, () => {})(undefined, context).then(fail)),
+    job(named("undone"), (_, { complete, attempt }) => attempt > 1 || inTransaction("ROLLBACK", complete).then(fail)),
+  ];
+  for (const task of jobs) await task.enqueue(pool);
+  await withWorker({ jobs }, () => settled(queue));
+  await Sentry.flush();
+  assert.deepEqual(events.map(({ tags }) => tags?.["queen.job"]).sort(), ["complete", "source", "wrapper"]);
 });
 
 test("what is not the SDK is a TypeError", () => {

@@ -18,6 +18,8 @@ export interface Wire {
   losesAnswers: boolean;
   /** The same, but it passes on the answers before that of COMMIT. */
   losesCommit?: boolean;
+  /** Whether to close the next connection that answers a BEGIN. */
+  losesBegin?: boolean;
   /** The next connection with this text in an answer passes no more answers. */
   silenceAt?: string;
   /** Returns whether to close a connection instead of passing on the statement that was just counted. */
@@ -56,6 +58,9 @@ export async function wired(t: TestContext, options: pg.PoolConfig = {}, Pool = 
       if (wire.silenceAt && data.includes(wire.silenceAt)) {
         wire.silenceAt = undefined;
         server.pause();
+      } else if (wire.losesBegin && data.includes("BEGIN\0")) {
+        wire.losesBegin = false;
+        client.destroy();
       } else if (wire.losesCommit && data.includes("COMMIT\0")) client.destroy();
       else if (!wire.losesAnswers) client.write(data);
       else if (data.includes(READY_FOR_QUERY)) client.destroy();

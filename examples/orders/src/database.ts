@@ -7,7 +7,8 @@ export const url = process.env.DATABASE_URL ?? "";
 
 export const pool = new pg.Pool({
   connectionString: url,
-  max: 4,
+  // More than a subscriber's concurrency, which is 16.
+  max: 20,
   connectionTimeoutMillis: 10_000,
   keepAlive: true,
   keepAliveInitialDelayMillis: 10_000,

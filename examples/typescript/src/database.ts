@@ -12,6 +12,8 @@ if (!url) throw new Error("set DATABASE_URL");
 // Without these listeners, a restart of PostgreSQL would end the process. The second is for clients that are checked out.
 const pool = new pg.Pool({
   connectionString: url,
+  // More than the worker's concurrency, which is 16.
+  max: 20,
   connectionTimeoutMillis: 10_000,
   keepAlive: true,
   keepAliveInitialDelayMillis: 10_000,
