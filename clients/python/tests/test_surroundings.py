@@ -102,7 +102,12 @@ import os, signal, time
 from asgiref.sync import sync_to_async
 from django.db import connection
 from django_tasks import task
-from queen_jobs.django import limits
+from queen_jobs.django import limits, once
+
+@task(queue_name=os.environ["QUEUE"])
+@once
+def fail_after_commit():
+    connection.on_commit(lambda: 1 / 0)
 
 @task(queue_name=os.environ["QUEUE"], takes_context=True)
 def query(context):
@@ -178,3 +183,30 @@ queen_jobs.sentry.instrument()
 
 def test_three_attempts_of_a_django_task_are_one_event_of_sentry(tmp_path, queue):
     assert manage(tmp_path, queue, "fail", first=SENTRY, attempts=3).stdout.count("an event") == 1
+
+
+def test_an_error_after_the_commit_is_one_event_of_sentry(tmp_path, queue):
+    assert manage(tmp_path, queue, "fail_after_commit", first=SENTRY).stdout.count("an event") == 1
+
+
+QUIET = """
+import logging.config, os, psycopg
+logging.config.dictConfig(dict(version=1, handlers={"c": {"class": "logging.StreamHandler"}}, root={"handlers": ["c"]}))
+from queen_jobs import job
+
+@job(os.environ["QUEUE"])
+def crash():
+    print("printed")
+    logging.getLogger("queen_jobs").warning("logged")
+    os._exit(0)
+
+with psycopg.connect(os.environ["DATABASE_URL"]) as connection:
+    crash.enqueue(connection)
+"""
+
+
+def test_the_command_logs_after_a_dict_config_and_loses_no_printed_line(tmp_path, queue):
+    (tmp_path / "quiet.py").write_text(QUIET)
+    command, environment = [sys.executable, "-m", "queen_jobs", "quiet"], {"QUEUE": queue, "PYTHONUNBUFFERED": ""}
+    done = subprocess.run(command, cwd=tmp_path, env=os.environ | environment, capture_output=True, timeout=180)
+    assert (done.stdout, b"logged" in done.stderr) == (b"printed\n", True)

@@ -1,0 +1,226 @@
+"""What `once` does with its pool, its sessions and its forks. `tests/workers/neighbours` has the whole stories."""
+
+import asyncio
+import os
+import socket
+import stat
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+from uuid import uuid4
+
+import django.db
+import psycopg
+import pytest
+import sqlalchemy
+from psycopg.conninfo import make_conninfo
+from sqlalchemy.orm import sessionmaker
+
+from conftest import URL, drain, running, value, wait_for, wait_until_settled
+from once_sources import KINDS, Source, execute, main_or_long, open_source
+from queen_jobs import Worker, cancel, current_job, job, once
+from queen_jobs._drivers.base import resolved
+from queen_jobs._worker.defaults import delayed_jobs_are_linked
+from test_once import BLOCKED_SESSIONS, NO_RETRY, TWICE, book, booked, dead_letters, ledger  # noqa: F401
+
+LEDGER_LOCKS = """
+SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
+ WHERE datname = current_database() AND relation = 'ledger'::regclass"""
+
+
+@pytest.fixture(autouse=True)
+def quick_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("queen_jobs._once.watchdog.CHECK_INTERVAL", 0.1)
+
+
+@pytest.fixture(params=["0.5", "0.6"])
+def defaults(request: pytest.FixtureRequest, database: psycopg.Connection) -> Iterator[str]:
+    database.execute("SELECT queen.use_defaults(%s)", [request.param])
+    yield request.param
+    database.execute("SELECT queen.use_defaults(NULL)")
+    delayed_jobs_are_linked.clear()
+
+
+@pytest.mark.parametrize("kind", main_or_long(KINDS))
+async def test_a_stale_connection_costs_no_attempt(kind, database, queue):
+    async def body(entry: str, tx: Any) -> None:
+        await book(entry, tx)
+        await execute(tx, "INSERT INTO ledger VALUES ('pid', pg_backend_pid())")
+
+    async with open_source(kind) as source:
+        task = job(queue, retry=NO_RETRY)(source.once(body))
+        async with running(Worker(task, concurrency=1)):
+            for entry in "ab":
+                database.execute("SELECT pg_terminate_backend(n, 60000) FROM ledger")
+                task.enqueue(database, entry)
+                await wait_until_settled(database, queue)
+    assert booked(database) == ["a", "b", "pid", "pid"]
+
+
+async def test_a_refused_connection_gives_the_job_back_and_is_reported(database, queue, attempts, monkeypatch):
+    monkeypatch.setattr("queen_jobs._once.watchdog.LONG_WAIT_TIME", 0.2)
+    monkeypatch.setattr("queen_jobs._worker.heartbeat.PERIOD", 0.1)
+    source = Source(lambda: psycopg.connect(URL, user="mistyped"), is_async=False)
+    task = job(queue, retry=NO_RETRY)(source.once(book))
+    task.enqueue(database, "a")
+    async with running(Worker(task)):
+        await wait_for(lambda: value(database, "SELECT count(*) FROM queen.problems() WHERE description ~ 'mistyped'"))
+    assert {one.outcome for one in attempts} == {"given_back"}
+
+
+async def test_a_closed_pool_is_a_failure_of_the_program(database, queue):
+    async with open_source("psycopg pool") as source:
+        task = job(queue, retry=NO_RETRY)(source.once(book))
+    task.enqueue(database, "a")
+    await drain(database, Worker(task))
+    assert "closed" in dead_letters(database, queue)[0]
+
+
+@pytest.mark.parametrize("kind", main_or_long(KINDS))
+async def test_a_handler_that_hangs_loses_its_connection_and_gets_no_other(kind, database, queue):
+    has_begun, gate, has_ended = threading.Event(), threading.Event(), threading.Event()
+
+    async def body(entry: str, tx: Any) -> None:
+        await book(entry, tx)
+        if entry == "late":
+            has_begun.set()
+            while not gate.is_set():
+                with suppress(asyncio.CancelledError):
+                    await resolved((asyncio.sleep if source.is_async else time.sleep)(0.01))
+            for step in [lambda: tx.rollback(), lambda: book(entry, tx), lambda: tx.commit()] * 3:
+                with suppress(Exception):
+                    await resolved(step())
+            has_ended.set()
+
+    async with open_source(kind) as source:
+        task = job(queue, retry=NO_RETRY)(source.once(body))
+        late = task.enqueue(database, "late")
+        async with running(Worker(task)):
+            try:
+                await wait_for(has_begun.is_set)
+                cancel(database, queue, late)
+                await wait_for(lambda: not value(database, LEDGER_LOCKS))
+                task.enqueue(database, "next")
+                await wait_until_settled(database, queue)
+            finally:
+                gate.set()
+            await wait_for(has_ended.is_set)
+    assert booked(database) == ["next"]
+
+
+@pytest.mark.parametrize("cause", ["cancel", "shutdown"])
+async def test_a_session_that_does_not_notice_the_cut_is_ended(cause, database, queue):
+    lock = f"SELECT pg_advisory_lock({database.info.backend_pid})"
+    database.execute(lock)
+
+    async def body(_: None, tx: Any) -> None:
+        await execute(tx, lock)
+
+    url = make_conninfo(URL, options="-c client_connection_check_interval=1h")
+    async with open_source("psycopg pool", url) as source:
+        task = job(queue)(source.once(body))
+        job_id = task.enqueue(database, None)
+        async with running(Worker(task, grace=0)):
+            await wait_for(lambda: value(database, BLOCKED_SESSIONS))
+            if cause == "cancel":
+                cancel(database, queue, job_id)
+                await wait_for(lambda: not value(database, BLOCKED_SESSIONS))
+        await wait_for(lambda: not value(database, BLOCKED_SESSIONS))
+
+
+@pytest.mark.parametrize("shares_pool", [True, False])
+async def test_two_functions_for_one_pool_share_the_transaction(shares_pool, database, queue):
+    async with open_source("psycopg pool", size=2) as source, open_source("psycopg pool") as other:
+        helper = Source(lambda: (source if shares_pool else other).given, is_async=False).once(book)
+
+        @job(queue, retry=TWICE)
+        @once(lambda: source.given)
+        def task(tx: Any) -> None:
+            helper("a")
+            assert current_job().attempt == 2
+
+        task.enqueue(database)
+        await drain(database, Worker(task))
+    assert booked(database) == (["a"] if shares_pool else ["a", "a"])
+
+
+@pytest.mark.parametrize("kind", ["sqlalchemy psycopg engine", "async sqlalchemy asyncpg sessionmaker"])
+async def test_a_commit_after_a_rollback_is_an_early_commit(kind, database, queue):
+    async def body(entry: str, tx: Any) -> None:
+        await resolved(tx.rollback())
+        await book(entry, tx)
+        if entry == "committed":
+            await resolved(tx.commit())
+        raise ValueError
+
+    async with open_source(kind) as source:
+        task = job(queue, retry=TWICE)(source.once(body))
+        task.enqueue_many(database, [{"event": "committed"}, {"event": "undone"}])
+        await drain(database, Worker(task))
+    assert booked(database) == ["committed"]
+    assert sorted("committed early" in error for error in dead_letters(database, queue)) == [False, True]
+
+
+async def test_sessions_need_neither_a_default_engine_nor_autobegin(database, queue):
+    table = sqlalchemy.Table("ledger", sqlalchemy.MetaData())
+    async with open_source("sqlalchemy psycopg engine") as source:
+        makers = {"a": sessionmaker(source.given, autobegin=False), "b": sessionmaker(binds={table: source.given})}
+        tasks = [job(queue, name=n, retry=NO_RETRY)(Source(makers[n], is_async=False).once(book)) for n in makers]
+        for task in tasks:
+            task.enqueue(database, task.name)
+        await drain(database, Worker(*tasks))
+    assert booked(database) == ["a", "b"]
+
+
+async def test_a_deferred_trigger_runs_as_the_role_that_the_handler_has_taken(database, queue):
+    role = f"customer_{uuid4().hex}"
+    database.execute(f"""
+        CREATE ROLE {role}; CREATE TABLE {role} (); GRANT INSERT ON ledger, {role} TO {role};
+        CREATE FUNCTION {role}() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO ledger VALUES (current_user); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER t AFTER INSERT ON {role} INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION {role}()""")
+    async with open_source("psycopg pool") as source:
+        task = job(queue, retry=NO_RETRY)(source.once(lambda statements, tx: execute(tx, statements.pop())))
+        task.enqueue(database, [f"SET LOCAL ROLE {role}; INSERT INTO {role} DEFAULT VALUES"])
+        await drain(database, Worker(task))
+    database.execute(f"DROP OWNED BY {role}; DROP ROLE {role}")
+    assert booked(database) == [role]
+
+
+async def test_a_write_to_another_database_of_django_is_named(warnings, monkeypatch):
+    def use(handler: Any) -> None:
+        try:
+            handler("SELECT 1")
+            assert not warnings.text
+            handler("DELETE FROM ledger")
+        finally:
+            django.db.connections.close_all()
+
+    async with open_source("django") as source:
+        monkeypatch.setitem(django.db.connections.settings, "default", django.db.connections.settings[URL])
+        await asyncio.to_thread(use, source.once(lambda sql, _: execute(django.db.connection, sql)))
+    assert "writes to the database `default`" in warnings.text
+
+
+async def test_a_fork_drops_the_connections_or_warns(defaults, database, queue, warnings):
+    async def body(entry: str, tx: Any) -> None:
+        subprocess.run(["true"], check=True)  # noqa: ASYNC221
+        subprocess.run(["true"], check=True, preexec_fn=os.getpid)  # noqa: ASYNC221
+        assert "has forked" not in warnings.text
+        numbers = [tx.fileno(), unrelated.fileno()]
+        for _ in range(2):
+            if (child := os.fork()) == 0:
+                os._exit(sum(stat.S_ISSOCK(os.fstat(number).st_mode) for number in numbers))
+            await book(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), tx)  # noqa: ASYNC222
+
+    unrelated, peer = socket.socketpair()
+    with unrelated, peer:
+        async with open_source("psycopg pool") as source:
+            task = job(queue, retry=NO_RETRY)(source.once(body))
+            task.enqueue(database, "a")
+            await drain(database, Worker(task))
+    sockets, warned = ("1", 0) if defaults == "0.6" else ("2", 1)
+    assert (booked(database), warnings.text.count("has forked")) == ([sockets] * 2, warned)
