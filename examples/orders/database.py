@@ -12,7 +12,7 @@ keepalives = {"connect_timeout": 3, "keepalives_idle": 10, "keepalives_interval"
 pool = ConnectionPool(
     os.environ["DATABASE_URL"],
     min_size=0,
-    max_size=4,
+    max_size=17,  # one more than a subscriber's concurrency
     check=ConnectionPool.check_connection,
     kwargs=keepalives,
     open=True,

@@ -8,7 +8,10 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 url = make_url(os.environ["DATABASE_URL"])
 # asyncpg has no keepalives, so only these timeouts end the wait for a server that has vanished.
 timeouts = {"timeout": 10, "command_timeout": 60}
-engine = create_async_engine(url.set(drivername="postgresql+asyncpg"), pool_pre_ping=True, connect_args=timeouts)
+# The pool is larger than the worker's concurrency of 16.
+engine = create_async_engine(
+    url.set(drivername="postgresql+asyncpg"), max_overflow=15, pool_pre_ping=True, connect_args=timeouts
+)
 Session = async_sessionmaker(engine, expire_on_commit=False)
 
 
