@@ -65,7 +65,11 @@ impl<'a> Shop<'a> {
     /// Returns the size of the pool plus the connections of the worker. The program in Rust has two workers.
     pub fn allowed_sessions(&self) -> i64 {
         let size: i64 = std::fs::read_to_string(self.scene.folder.join("pool_size")).unwrap().parse().unwrap();
-        size + if self.scene.language.name == "rust" { 4 } else { 2 }
+        size + match self.scene.language.name {
+            "rust" => 4,
+            "typescript" => 3,
+            _ => 2,
+        }
     }
 
     /// Pushes jobs without a time limit.
