@@ -51,7 +51,9 @@ async function open(): Promise<Database & TransactionSource> {
     case "prisma": {
       const load = createRequire(new URL("../test/prisma/", import.meta.url));
       const [{ PrismaClient }, { PrismaPg }] = [load("@prisma/client"), load("@prisma/adapter-pg")];
-      return new PrismaClient({ adapter: new PrismaPg(options) });
+      // The README's listener. Prisma adds its own too late for a session that ends right after its login.
+      const onConnect = (client: pg.Client) => client.on("error", () => {});
+      return new PrismaClient({ adapter: new PrismaPg({ ...options, onConnect }) });
     }
     default:
       return pool;
