@@ -105,7 +105,7 @@ for (const [version, expected] of Object.entries({ "0.5": [1, 2, 1], "0.6": [1, 
     const woken = new Promise<void>((resolve) => {
       wake = resolve;
     });
-    const logger = { info() {}, warn() {}, error: (line: string) => void (/slots are stuck/.test(line) && wake()) };
+    const logger = { info() {}, warn() {}, error: (line: string) => void (/places are stuck/.test(line) && wake()) };
     const subscriber = new Subscriber({ queue, group: "g", concurrency: 1, logger });
     subscriber.on({ type: "priced", timeout: "0.05s", retry: { firstPause: "0s" } }, async (event, { attempt }) => {
       const { price } = event as { price: number };
