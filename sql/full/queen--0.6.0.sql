@@ -2438,7 +2438,7 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 --         while a run is due, but not stored yet.
 -- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the
 --         schedule has run or changed since the snapshot.
--- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
+-- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report", "payload": {}}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
 --        and other changes of the tenant's schedules wait. So transactions can declare several in any order. A change does
@@ -2462,7 +2462,7 @@ CREATE FUNCTION queen.schedule(
 
 COMMENT ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) IS
 'Pushes a message at the times of a cron expression. Creates the schedule, or changes the one with this name.
-Example: SELECT * FROM queen.schedule(''reports'', ''nightly'', ''30 2 * * * Europe/Berlin'', ''{"job_type": "report"}'');';
+Example: SELECT * FROM queen.schedule(''reports'', ''nightly'', ''30 2 * * * Europe/Berlin'', ''{"job_type": "report", "payload": {}}'');';
 REVOKE ALL ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) FROM PUBLIC;
 
 -- functions/produce/timer.sql
@@ -3486,7 +3486,7 @@ REVOKE ALL ON FUNCTION queen.job_result(text, uuid, text, boolean) FROM PUBLIC;
 --   consumer_group  A member has ended when this group has settled it. NULL means all groups that read its partition, and
 --                   the worst outcome counts.
 -- Errors: Those of push for the message; 22023 (there is no such parent); QN031 (the parent has finished).
--- Example: SELECT queen.seal_flow(queen.open_flow('reports', '{"job_type": "summary"}', name => 'December'));
+-- Example: SELECT queen.seal_flow(queen.open_flow('reports', '{"job_type": "summary", "payload": {}}', name => 'December'));
 -- Tables: queen.flow, queen.watched_job (written); queen.queue (read).
 -- Locks: The parent does not finish before the transaction ends.
 -- Read-only: no
@@ -3507,7 +3507,7 @@ CREATE FUNCTION queen.open_flow(
 
 COMMENT ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) IS
 'Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them have ended. Returns its id.
-Example: SELECT queen.seal_flow(queen.open_flow(''reports'', ''{"job_type": "summary"}'', name => ''December''));';
+Example: SELECT queen.seal_flow(queen.open_flow(''reports'', ''{"job_type": "summary", "payload": {}}'', name => ''December''));';
 REVOKE ALL ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) FROM PUBLIC;
 
 -- functions/outcomes/push_to_flow.sql
@@ -8777,7 +8777,7 @@ REVOKE ALL ON FUNCTION queen.keep_rate(text, boolean, text, integer, integer) FR
 --   headers    A JSON object.
 -- Result: One row. status is created, changed, unchanged, or superseded while a newer version holds.
 -- Errors: Those of schedule, if it creates or changes one. The renewal of an unchanged schedule waits for no other change.
--- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report"}');
+-- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report", "payload": {}}');
 -- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
 -- Locks: Those of schedule.
 -- Read-only: no
@@ -8799,7 +8799,7 @@ CREATE FUNCTION queen.keep_schedule(
 
 COMMENT ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) IS
 'Declares a schedule for as long as a worker runs. The job libraries call it; other programs use queen.schedule.
-Example: SELECT * FROM queen.keep_schedule(''web-1 4711'', true, ''reports'', ''weekly'', ''@weekly'', ''{"job_type": "report"}'');';
+Example: SELECT * FROM queen.keep_schedule(''web-1 4711'', true, ''reports'', ''weekly'', ''@weekly'', ''{"job_type": "report", "payload": {}}'');';
 REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, jsonb, text, jsonb) FROM PUBLIC;
 
 -- functions/libraries/pop_events.sql

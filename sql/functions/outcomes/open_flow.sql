@@ -14,7 +14,7 @@
 --   consumer_group  A member has ended when this group has settled it. NULL means all groups that read its partition, and
 --                   the worst outcome counts.
 -- Errors: Those of push for the message; 22023 (there is no such parent); QN031 (the parent has finished).
--- Example: SELECT queen.seal_flow(queen.open_flow('reports', '{"job_type": "summary"}', name => 'December'));
+-- Example: SELECT queen.seal_flow(queen.open_flow('reports', '{"job_type": "summary", "payload": {}}', name => 'December'));
 -- Tables: queen.flow, queen.watched_job (written); queen.queue (read).
 -- Locks: The parent does not finish before the transaction ends.
 -- Read-only: no
