@@ -55,7 +55,9 @@ class Figures(NamedTuple):
 def serve(url: str, group: str, handler: Handler) -> None:
     """Run one service."""
     subscriber = Subscriber("shop", group, concurrency=SLOTS)
-    pool = ConnectionPool(url, min_size=POOL_SIZE, open=handler is not Handler.CONNECT)
+    # `once` leaves one connection free.
+    size = POOL_SIZE + (handler in (Handler.ONCE, Handler.BATCHES))
+    pool = ConnectionPool(url, min_size=POOL_SIZE, max_size=size, open=handler is not Handler.CONNECT)
 
     def book(event: Event, tx: psycopg.Connection) -> None:
         tx.execute("INSERT INTO booking VALUES (%s, %s)", [group, event["number"]])
