@@ -47,7 +47,7 @@ test_typescript() (
     enter_copy && cd clients/typescript || exit
     mapfile -t lowest < <(sed -nE 's/ *"(.*)": "\^(.*)",?/\1@\2/p' package.json)
     # The SDKs of the tests are compiled with their own version of OpenTelemetry's API.
-    npm ci --silent --ignore-scripts && npm run --silent build:tests &&
+    npm ci --silent --ignore-scripts && (cd test/prisma && npm run --silent setup) && npm run --silent build:tests &&
         npm install --silent --ignore-scripts --no-save --legacy-peer-deps "${lowest[@]}" || exit
     # These install the package into other projects.
     rm build/{builds,examples,orders}.test.js
