@@ -34,6 +34,9 @@ LEASE_LOST_TEXT = "the lease of the job has ended, so another worker may run it;
 progress_listeners: list[Callable[[], None]] = []
 """Wake the running workers of the process. A `Context` knows no worker, so that programs can copy and pickle it."""
 
+completion_listeners: list[Callable[[], None]] = []
+"""Hear of each change of `is_completed`, before the transaction commits."""
+
 
 class _MustBeAwaited(Coroutine[Any, Any, bool]):
     """The answer of `first_time`. A bare coroutine is true, so a forgotten `await` would let a job run twice."""
@@ -176,7 +179,8 @@ class Context:
         def check(is_completed: bool) -> None:
             if not is_completed:
                 raise LeaseLostError(LEASE_LOST_TEXT)
-            self.is_completed, self.kept_result = True, kept
+            self.kept_result = kept
+            note_completion(self, is_completed=True)
 
         def note_result() -> None:
             self.kept_result = None if result is None else kept
@@ -256,6 +260,13 @@ class Context:
             return driver.answer(lambda: None)
         argument = {**_address(self.message), "note": text, "consumer_group": self.group}
         return driver.fetch(NOTE, encode(argument), lambda _: None)
+
+
+def note_completion(context: Context, *, is_completed: bool) -> None:
+    """Note whether a transaction of the function has the job's completion. This is for the library itself."""
+    context.is_completed = is_completed
+    for listener in completion_listeners:
+        listener()
 
 
 def _are_all_new(events: int, new: int) -> bool:

@@ -1,5 +1,6 @@
 """Carries the trace of a request to its jobs, by OpenTelemetry's conventions for messaging."""
 
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -10,6 +11,7 @@ from opentelemetry.context import Context as TraceContext
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from . import hooks
+from ._worker.call import TimeLimitError
 from ._worker.defaults import delayed_jobs_are_linked
 from ._worker.heartbeat import LIBRARY
 from .context import Context
@@ -95,8 +97,7 @@ def _links(job: Context) -> Iterator[trace.Link]:
             yield trace.Link(created, attributes)
 
 
-@contextmanager
-def _process(job: Context) -> Iterator[None]:
+def _start_attempt(job: Context, start_time: int | None = None) -> trace.Span:
     attributes = _attributes("process", job.queue, job.job_type or "")
     attributes |= {
         "messaging.consumer.group.name": job.group,
@@ -110,19 +111,29 @@ def _process(job: Context) -> Iterator[None]:
     wish = job.headers.get(NEW_TRACE_HEADER)
     is_new = wish is True or (wish == BY_DEFAULTS and delayed_jobs_are_linked.is_set())
     continues = job.attempt == 1 and job.deferrals == 0 and not is_new and not job.batch
-    span = _attempts[id(job)] = _tracer.start_span(
+    return _tracer.start_span(
         f"process {job.queue}",
         context=_producer(job.headers) if continues else TraceContext(),
         kind=trace.SpanKind.CONSUMER,
         attributes=attributes,
         links=list(_links(job)),
+        start_time=start_time,
     )
+
+
+@contextmanager
+def _process(job: Context) -> Iterator[None]:
+    span = _attempts[id(job)] = _start_attempt(job)
     with trace.use_span(span, record_exception=False, set_status_on_exception=False):
         yield
 
 
 def _end_attempt(attempt: hooks.Attempt) -> None:
-    if span := _attempts.pop(id(attempt.job), None):
+    span = _attempts.pop(id(attempt.job), None)
+    if span is None and isinstance(attempt.error, ChildProcessError | TimeLimitError):
+        # The open span has died with its process.
+        span = _start_attempt(attempt.job, time.time_ns() - int(attempt.duration * 1e9))
+    if span:
         if attempt.outcome in ("retry", "dead"):
             _fail(span, attempt.error)
         span.end()

@@ -87,6 +87,7 @@ class Worker:
     """
 
     reads_events = False
+    _make_attempts: Callable[..., Any] | None = None
 
     def __init__(
         self,

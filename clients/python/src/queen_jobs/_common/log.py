@@ -2,6 +2,7 @@
 
 import logging
 import math
+import os
 import re
 import time
 
@@ -11,6 +12,19 @@ MAX_WARNINGS = 1000
 """After so many different warnings, `warn_once` is silent, because messages could make any number."""
 
 _warned: set[tuple[str, ...]] = set()
+
+CHILD_VARIABLE = "QUEEN_JOBS_CHILD"
+"""Until a child of `--processes` has started, its environment has the numbers of its two sockets here."""
+
+
+def is_starting_child() -> bool:
+    """Return whether this process repeats the command of a worker with `--processes`, in order to run its jobs."""
+    return CHILD_VARIABLE in os.environ
+
+
+if is_starting_child():
+    # The parent has logged the same about the same modules.
+    logger.addFilter(lambda _: not is_starting_child())
 
 
 def printable(text: str) -> str:

@@ -1,17 +1,19 @@
 """Decides how an attempt under `once` has ended. Where the handler cannot know, PostgreSQL is asked."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import Protocol
 
 import psycopg
 
 from .._common.log import logger
 from .._drivers.sqlalchemy import hide_parameters
 from .._worker.connection import WorkerConnection, is_lasting
+from .._worker.leases import Held
 from .._worker.settlement import COMMITTED, LEASE_LOST, SKIPPED, Settlement
 from .._worker.statements import BRIEF_LOCK_TIMEOUT, RENEW, Message
-from ..context import Context
+from ..context import Context, note_completion
 from ..policy import CommittedEarlyError, JobError
 from .run import ROLE_CHANGED, OnceRun
 from .statements import TRANSACTION_STATUS
@@ -30,13 +32,27 @@ late_error_listeners: set[Callable[[Context, Exception], None]] = set()
 """Hear of an error that follows a commit. For hooks, that job is simply done."""
 
 
+class Begun(Protocol):
+    """A transaction of `once`, in this process or in a child."""
+
+    held: Held
+
+    @property
+    def names(self) -> Mapping[str, str]:
+        """See `Watched.names`."""
+
+    @property
+    def is_commit_sent(self) -> bool:
+        """Whether a commit of the transaction includes the completion."""
+
+
 async def outcome_of(run: OnceRun, error: BaseException | None, connection: WorkerConnection) -> Settlement | None:
     """Return the result, or `None` if the usual rules apply. An exception replaces that of the handler."""
     if run.transaction_id is None:
         return None
     if run.has_lost_lease:
         if run.context.message and await _is_leased(run.context.message, connection, is_batch=run.context.is_batch):
-            run.context.is_completed = False
+            note_completion(run.context, is_completed=False)
             raise JobError(LEASE_NOT_FOUND) from None
         return LEASE_LOST
     if isinstance(error, CommittedEarlyError):
@@ -46,17 +62,22 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
             raise CommittedEarlyError from error
         run.held.enter("committed")
         if isinstance(error, Exception):
-            hide_parameters(error)
-            logger.warning("job %s is done, although an error followed its commit", run.context.job_id, exc_info=error)
-            for listener in late_error_listeners.copy():
-                listener(run.context, error)
+            note_late_error(run.context, error)
         return COMMITTED if any(run.is_new) else SKIPPED
-    run.context.is_completed = False
+    note_completion(run.context, is_completed=False)
     if run.has_changed_role:
         return Settlement("release", ROLE_CHANGED, after=0)
     if error is None:
         raise JobError("the transaction of `once` did not commit: its source or a decorator has hidden the cause")
     return None
+
+
+def note_late_error(context: Context, error: Exception) -> None:
+    """Report an error that has followed the commit."""
+    hide_parameters(error)
+    logger.warning("job %s is done, although an error followed its commit", context.job_id, exc_info=error)
+    for listener in late_error_listeners.copy():
+        listener(context, error)
 
 
 async def _is_leased(message: Message, connection: WorkerConnection, *, is_batch: bool) -> bool:
@@ -73,7 +94,7 @@ async def _is_leased(message: Message, connection: WorkerConnection, *, is_batch
     return False
 
 
-async def has_committed(run: OnceRun, connection: WorkerConnection) -> bool:
+async def has_committed(run: Begun, connection: WorkerConnection) -> bool:
     """Return false if that stays unknown. The broker refuses the failure of a job that is completed."""
     for pause in STATUS_PAUSES:
         await asyncio.sleep(pause)
@@ -84,12 +105,12 @@ async def has_committed(run: OnceRun, connection: WorkerConnection) -> bool:
     return False
 
 
-async def _status(run: OnceRun, connection: WorkerConnection) -> object:
+async def _status(run: Begun, connection: WorkerConnection) -> object:
     """Only this can show an early commit, so it waits for the end of an outage, as the settlement would have to."""
     while True:
         try:
             # A cancelled statement would hold up the settlements.
-            [(status,)] = await asyncio.shield(connection.fetch(TRANSACTION_STATUS, run.watched.names))
+            [(status,)] = await asyncio.shield(connection.fetch(TRANSACTION_STATUS, run.names))
             return status
         except psycopg.Error as error:
             if is_lasting(error) or run.is_commit_sent or run.held.is_task_cancelled:

@@ -16,7 +16,7 @@ from .._worker.call import TimeLimitError
 from .._worker.leases import Held
 from .._worker.settlement import DONE
 from .._worker.time_limit import TimeLimit
-from ..context import LEASE_LOST_TEXT, LeaseLostError
+from ..context import LEASE_LOST_TEXT, LeaseLostError, note_completion
 from ..policy import CommittedEarlyError, Deferred, JobError
 from .statements import (
     ABORTED_TRANSACTION,
@@ -34,7 +34,7 @@ from .watchdog import Step, Watchdog, Watched
 
 ROLE_CHANGED = "its handler seems to change its role, so from now on `once` completes its jobs with the earlier role"
 
-_role_changers: WeakSet[object] = WeakSet()
+role_changers: WeakSet[object] = WeakSet()
 """The handlers whose completion was refused. Only they pay the round trips for switching the role."""
 
 
@@ -71,6 +71,11 @@ class OnceRun:
         self.is_new: list[bool] = []
         self.has_lost_lease = self.has_changed_role = False
         self._first_role = "none"
+
+    @property
+    def names(self) -> dict[str, str]:
+        """See `Watched.names`."""
+        return self.watched.names
 
     @property
     def is_commit_sent(self) -> bool:
@@ -134,8 +139,8 @@ class OnceRun:
         self.watched.enter(Step.ENDING)
         self.check_may_go_on()
         # From here on, a renewal would wait for this transaction, and then take the lease for lost.
-        context.is_completed = True
-        switches_role = self.handler in _role_changers
+        note_completion(context, is_completed=True)
+        switches_role = self.handler in role_changers
         try:
             if switches_role:
                 own_role, _ = await transaction.fetch((SWITCH_ROLE, self._first_role))
@@ -144,14 +149,14 @@ class OnceRun:
                 statement = SWITCH_ROLE, own_role
             await transaction.commit(statement)
         except BaseException as error:
-            context.is_completed = transaction.is_commit_sent
+            note_completion(context, is_completed=transaction.is_commit_sent)
             code = sqlstate_of(error)
             if code == OTHER_TRANSACTION:
                 raise CommittedEarlyError from None
             if code == DONE_MEANWHILE:
                 raise DoneMeanwhileError from None
             if code == PERMISSION_DENIED and not (switches_role or transaction.is_commit_sent):
-                _role_changers.add(self.handler)
+                role_changers.add(self.handler)
                 # The job is delivered again, because the handler may have changed its arguments.
                 self.has_changed_role = True
                 raise Deferred(ROLE_CHANGED, after=0) from None

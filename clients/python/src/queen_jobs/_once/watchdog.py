@@ -77,7 +77,7 @@ class Server(Protocol):
 class _Abandoned:
     """A transaction whose rollback may not have reached the server."""
 
-    names: dict[str, str]
+    names: Mapping[str, str]
     since: float
     is_commit_sent: bool
 
@@ -178,8 +178,11 @@ class Watchdog:
     def abandon(self, watched: Watched) -> None:
         """Have the transaction's session ended, unless it ends the transaction by itself. Any thread may call this."""
         if watched.names and watched.transaction:
-            abandoned = _Abandoned(watched.names, time.monotonic(), watched.transaction.is_commit_sent)
-            self._abandoned.setdefault(watched.names["id"], abandoned)
+            self.abandon_transaction(watched.names, is_commit_sent=watched.transaction.is_commit_sent)
+
+    def abandon_transaction(self, names: Mapping[str, str], *, is_commit_sent: bool) -> None:
+        """Do the same for a transaction of any process."""
+        self._abandoned.setdefault(names["id"], _Abandoned(names, time.monotonic(), is_commit_sent))
 
     def cut_uncommitted(self) -> None:
         """End the transactions of jobs that a stopping worker has given back. Their next attempts need the locks."""

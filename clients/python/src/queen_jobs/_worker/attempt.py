@@ -16,6 +16,7 @@ from .. import hooks
 from .._common.log import logger, printable, warn_once
 from .._events.outages import Outages
 from .._once.outcome import has_committed, outcome_of
+from .._once.pool import PoolFacts
 from .._once.run import OnceRun, current_run
 from .._once.watchdog import Watchdog
 from .._values.decode import converting
@@ -60,7 +61,7 @@ class Host(Protocol):
 
 
 class Attempts:
-    """Runs the attempts of one worker."""
+    """Runs the attempts of one worker in its own process. `_processes` has subclasses for `--processes`."""
 
     def __init__(self, worker: WorkerSettings, unknown: UnknownJobs, host: Host) -> None:
         self._worker, self._unknown, self._host = worker, unknown, host
@@ -87,6 +88,25 @@ class Attempts:
         is_ordered = held.context.queue in self._host.ordered
         return end_of(held.state, own, held.context, self._worker.defaults, is_ordered=is_ordered, goes_on=goes_on)
 
+    def usable_slots(self) -> int:
+        """Return how many jobs can run at present, including those that do."""
+        return self._worker.concurrency
+
+    def start_error(self) -> str | None:
+        """Return why no further child process starts."""
+        return None
+
+    def pool_facts(self) -> list[PoolFacts]:
+        """Describe the pools that `once` has lately used."""
+        return self.watchdog.pool_facts()
+
+    def kill_functions(self) -> bool:
+        """End the functions of a stopping worker by force, and return whether that is possible."""
+        return False
+
+    async def close(self) -> None:
+        """Wait for the end of the child processes."""
+
     async def _run(self, held: Held) -> End:
         context, began = held.context, time.monotonic()
         job: Job[..., Any] | None = None
@@ -97,14 +117,16 @@ class Attempts:
                 own = await self._unknown.without_function(context)
             else:
                 job = job.for_payload(context.payload)
-                own = await self._call(held, job)
+                if isinstance(result := await self._call(held, job), End):
+                    return result
+                own = result
         except BaseException as raised:
             if held.abandonment:
                 return await held.abandonment
             error = unwrap(raised)
             own = self._result_of_error(held, job, raised)
         try:
-            end = self._conclude(held, job, own, began, goes_on=held.has_thread)
+            end = await self._conclude(held, job, own, began, goes_on=held.has_thread)
             end = await self._announce(held, job, end, error, began)
         finally:
             # The traceback has this frame.
@@ -124,20 +146,28 @@ class Attempts:
             return job.settle_failure(held.context, error)
         return settle(error, held.context.attempt, replace(worker.defaults.retry, attempts=worker.attempts))
 
-    def _conclude(self, held: Held, job: Job[..., Any] | None, own: Settlement, began: float, *, goes_on: bool) -> End:
+    async def _judge(self, context: Context, job: Job[..., Any], own: Settlement) -> Settlement:
+        return self._outages.judge(job.function, own, context.attempt, is_batch=context.is_batch)
+
+    async def _conclude(
+        self, held: Held, job: Job[..., Any] | None, own: Settlement, began: float, *, goes_on: bool
+    ) -> End:
         context = held.context
         if job:
-            own = self._outages.judge(job.function, own, context.attempt, is_batch=context.is_batch)
+            own = await self._judge(context, job, own)
         end = self.decide(held, own, goes_on=goes_on)
         if end.ack is COMPLETED_BY_FUNCTION:
             held.if_undone = self._if_undone(context, job, began)
         return end
 
-    async def _call(self, held: Held, job: Job[..., Any]) -> Settlement:
-        """Call the function of a job, and return the result unless it raises an exception."""
-        context, worker = held.context, self._worker
-        context.retry = worker.defaults.retry_for(job.retry)
+    def _describe(self, context: Context, job: Job[..., Any]) -> None:
+        context.retry = self._worker.defaults.retry_for(job.retry)
         context.max_attempts, context.keeps_result = context.retry.attempts, job.keep_result
+
+    async def _call(self, held: Held, job: Job[..., Any]) -> Settlement | End:
+        """Return the function's result unless it raises an exception, or the end that a child has announced."""
+        context, worker = held.context, self._worker
+        self._describe(context, job)
         try:
             arguments = self._arguments(context, job, context.payload)
         except ValueError as error:
@@ -225,7 +255,7 @@ class Attempts:
                 held.enter("committed_early")
                 cause = CommittedEarlyError()
             began = held.overdue_at - limit
-            end = self._conclude(held, job, job.settle_failure(context, cause), began, goes_on=True)
+            end = await self._conclude(held, job, job.settle_failure(context, cause), began, goes_on=True)
             if await self._announce(held, job, end, error, began) is end and not end.holds_key:
                 self._host.settle(held, end)
             return end
@@ -271,7 +301,8 @@ class Attempts:
                 context.queue,
             )
         calls: list[tuple[Callable[[], object], dict[str, Any]]] = []
-        if job and job.on_failure_outside and (context.has_timed_out or (settlement.dead and error is None)):
+        is_cut_short = context.has_timed_out or (held.has_lost_process and error is not None)
+        if job and job.on_failure_outside and (is_cut_short or (settlement.dead and error is None)):
             outside = partial(job.on_failure_outside, context, error or Fatal(settlement.error or ""))
             calls.append((outside, {"is_async": False, "around": worker.around}))
         if settlement.dead and (hook := worker.on_dead_letter):

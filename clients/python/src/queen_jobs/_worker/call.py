@@ -32,6 +32,7 @@ class TimeLimitError(JobError):
 class Caller:
     """Calls the functions of one attempt, one after the other."""
 
+    threads = job_threads
     _threads = 0
     _thread_id: int | None = None
     _timeout: asyncio.Timeout | None = None
@@ -123,7 +124,7 @@ class Caller:
                 outcome.append(error)
                 if around is None and _is_connection_error(error):
                     # Django keeps a connection in each thread, and would use the broken ones for all later jobs.
-                    job_threads.replace()
+                    self.threads.replace()
             self._thread_id = None
             return report
 
@@ -142,7 +143,7 @@ class Caller:
             else:
                 awaited.set_result(None)
 
-        job_threads.submit(work)
+        self.threads.submit(work)
         self._threads += 1
         return awaited
 

@@ -8,13 +8,14 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import psycopg
 
-from .._common.log import logger
+from .._common.log import is_starting_child, logger
 from ..job import Job
 from ..places import StuckError
 from ..worker import Worker
@@ -32,12 +33,26 @@ GRACE_HELP = "wait so long for running jobs at a stop (default: 25 with queen.us
 
 DECLARE_HELP = "set up the queues and rate limits, check the schedules, and exit; needs the role queen_admin"
 
+_first_folder: str | None = None
+"""Where children start. The modules with the jobs may change the current folder."""
+with suppress(OSError):
+    _first_folder = os.getcwd()
 
-def serve(worker: Worker | Sequence[Worker], database: str, *, reload: bool = False, declare: bool = False) -> None:
+
+def serve(
+    worker: Worker | Sequence[Worker],
+    database: str,
+    *,
+    reload: bool = False,
+    declare: bool = False,
+    processes: int | None = None,
+    max_memory: int | None = None,
+) -> None:
     """Run workers until the process is told to stop, and log to standard error unless logging is set up.
 
     With `reload`, the command runs in a child process, which starts again when a Python file below the current folder
-    changes. With `declare`, it only sets up the queues and checks the schedules.
+    changes. With `declare`, it only sets up the queues and checks the schedules. With `processes`, each worker runs
+    its jobs in up to so many children, which repeat this process's command line as far as this call.
     """
     # By default, a `dictConfig` in the program's modules disables each logger that exists by then.
     logger.disabled = False
@@ -48,6 +63,8 @@ def serve(worker: Worker | Sequence[Worker], database: str, *, reload: bool = Fa
         logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
         logging.getLogger().handlers[-1].addFilter(_is_not_printed_yet)
     workers = worker if isinstance(worker, Sequence) else [worker]
+    if processes and not declare:
+        _use_processes(workers, processes, max_memory)
     if declare:
         for one in workers:
             asyncio.run(_declare(one, database))
@@ -58,6 +75,34 @@ def serve(worker: Worker | Sequence[Worker], database: str, *, reload: bool = Fa
         workers[0].run(database)
     else:
         run_together(workers, database)
+
+
+def _use_processes(workers: Sequence[Worker], processes: int, max_memory: int | None) -> None:
+    """In a child, this does not return."""
+    if is_starting_child():
+        from .._processes.child import serve_parent
+
+        serve_parent(workers, measures_memory=max_memory is not None)
+    from .._processes.children import Options
+    from .._processes.parent import ParentAttempts
+
+    for position, worker in enumerate(workers):
+        worker.concurrency = processes
+        worker._make_attempts = partial(ParentAttempts, Options(processes, max_memory, _first_folder), position)
+
+
+def check_process_options(options: Mapping[str, Any]) -> None:
+    """Raise `ValueError` if `--processes` or `--max-memory` cannot apply."""
+    for name in ("processes", "max_memory"):
+        if options.get(name) is not None and options[name] < 1:
+            raise ValueError(f"--{name.replace('_', '-')} must be at least 1, but got {options[name]}")
+    if options.get("processes") is None:
+        if options.get("max_memory") is not None:
+            raise ValueError("--max-memory replaces child processes, so it needs --processes")
+    elif options.get("concurrency") is not None:
+        raise ValueError("each of the --processes runs one job at a time, so leave out --concurrency")
+    elif not hasattr(os, "killpg"):
+        raise ValueError("--processes needs process groups, which Windows lacks; use WSL, or start several workers")
 
 
 def _is_not_printed_yet(record: logging.LogRecord) -> bool:
@@ -87,6 +132,11 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = vars(parser.parse_args(arguments))
     modules, reload, level = options.pop("modules"), options.pop("reload"), options.pop("log_level", None)
     database, declare = options.pop("database", None), options.pop("declare")
+    try:
+        check_process_options(options)
+    except ValueError as error:
+        parser.error(str(error))
+    processes, max_memory = options.pop("processes", None), options.pop("max_memory", None)
     obey_sigterm_as_init()
     members = [member for name in modules for member in _members(parser, name)]
     jobs, queues = _find_jobs(parser, members)
@@ -103,7 +153,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             worker.queues += sorted(queues.difference(worker.queues))
         elif "queues" in options:
             parser.error("--queue applies to jobs, but the command runs only subscribers")
-        serve(workers, database, reload=reload, declare=declare)
+        serve(workers, database, reload=reload, declare=declare, processes=processes, max_memory=max_memory)
     except (psycopg.Error, ValueError) as error:
         sys.exit("\n".join([f"error: {error}".strip(), *getattr(error, "__notes__", ())]))
     except StuckError as error:
@@ -151,8 +201,10 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def add_shared_options(parser: argparse.ArgumentParser) -> None:
-    """Add the options that both commands describe alike. They are `log_level`, and those in `SHARED_OPTIONS`."""
+    """Add the options that both commands describe alike. Those in `SHARED_OPTIONS` are arguments of `Worker`."""
     add = parser.add_argument
+    add("--processes", type=int, metavar="N", help="run so many jobs at once, each in a process that a timeout can end")
+    add("--max-memory", type=int, metavar="MB", help="replace a process that has more megabytes than this after a job")
     add("--group", metavar="NAME", help="work for this consumer group")
     add("--ordered", action="store_true", help="run the jobs of a key one after the other")
     wait = "let jobs that are unknown, or whose arguments do not fit, wait so long for other code"

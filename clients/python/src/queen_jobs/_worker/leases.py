@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Any
 from uuid import UUID
 
 import psycopg
@@ -67,6 +68,11 @@ class Held(Caller):
     if_undone: IfUndone | None = None
     may_be_settled: bool = False
     """Whether a pop that was to complete it has got no answer."""
+    row: tuple[Any, ...] = ()
+    """What the pop has returned. A child process reads it again, because `pickle` fails on deeply nested values."""
+    on_stop: Callable[[], None] | None = None
+    has_lost_process: bool = False
+    """Whether its child process has died before the end of the attempt."""
 
     @property
     def state(self) -> State:
@@ -85,6 +91,17 @@ class Held(Caller):
     def is_stuck(self) -> bool:
         """Whether the function goes on after its cancellation or its time limit."""
         return self.is_cancelled or time.monotonic() > self.overdue_at
+
+    def note_change(self) -> None:
+        """Note that `once` has moved the time limit. Only a child process has somebody to tell."""
+
+    def ask_to_stop(self) -> None:
+        """Tell the function that the worker stops. One that has not begun is interrupted."""
+        self.context.should_stop = True
+        if self.on_stop:
+            self.on_stop()
+        if self.waits_for_connection:
+            self.interrupt()
 
     def interrupt(self) -> None:
         """Interrupt an async function, and tell any other to stop."""

@@ -152,7 +152,7 @@ class Taker:
                 self.readiness = Readiness.READY
                 self.on_ready()
         self.queue_order.record(queue, asked=free, got=len(rows))
-        taken = [Held(*self.read(row), self.connection.sent_at + self.worker.lease) for row in rows]
+        taken = [Held(*self.read(row), self.connection.sent_at + self.worker.lease, row=row) for row in rows]
         if self.worker.reads_events:
             self.pace.note_taken(taken)
         await self.start(queue, taken)
@@ -296,14 +296,14 @@ class Loop:
         grace_ends_at = time.monotonic() + grace
         self.slots.is_stopping = True
         for held in self.slots.running:
-            held.context.should_stop = True
-            if held.waits_for_connection:
-                held.interrupt()
+            held.ask_to_stop()
         await self.taker.stop(self.taker_task)
         await self.until(self.slots.has_no_tasks, grace_ends_at - time.monotonic())
         for held in self.slots.running:
             held.interrupt()
         await self.until(self.slots.has_no_tasks, CLEANUP_TIME)
+        if self.slots.attempts.kill_functions():
+            await self.until(self.slots.has_no_tasks, CLEANUP_TIME)
         for held in self.slots.running:
             self.slots.give_back(held)
         self.slots.attempts.watchdog.cut_uncommitted()
@@ -325,6 +325,7 @@ class Loop:
         await self.settling.close()
         for task in (self.taker_task, *self.background_tasks):
             task.cancel()
+        await self.slots.attempts.close()
 
     async def until(self, condition: Callable[[], object], limit: float) -> None:
         """Wait until the condition is true, at most for so many seconds."""

@@ -31,6 +31,8 @@ class WorkerSettings(Protocol):
     convert: bool
     around: Around | None
     on_dead_letter: Callable[[Context, str], object] | None
+    _make_attempts: Callable[..., Any] | None
+    """With `--processes`, this replaces the class `Attempts`."""
 
     @property
     def attempts(self) -> int:

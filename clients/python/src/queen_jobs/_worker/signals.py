@@ -42,6 +42,12 @@ def obey_sigterm_as_init() -> None:
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
 
 
+def ignore_stop_signals() -> None:
+    """Let this process survive them, but not its forks and programs, which would inherit `SIG_IGN`."""
+    for number in STOP_SIGNALS:
+        _earlier_handlers[number] = signal.signal(number, lambda *_: None)
+
+
 class _Signals:
     """Stops the worker at the first signal, and ends the process at the second one."""
 
@@ -94,7 +100,7 @@ def run_until_signal(
                 loop.run_until_complete(asyncio.sleep(0.01))
     finally:
         try:
-            loop.run_until_complete(_end_other_tasks())
+            loop.run_until_complete(end_other_tasks())
         finally:
             asyncio.set_event_loop(None)
             loop.close()
@@ -102,7 +108,8 @@ def run_until_signal(
                 abandon_daemon_executors()
 
 
-async def _end_other_tasks() -> None:
+async def end_other_tasks() -> None:
+    """Cancel the tasks that jobs have left behind, and wait briefly for them."""
     others = asyncio.all_tasks() - {asyncio.current_task()}
     for task in others:
         task.cancel()

@@ -58,7 +58,6 @@ class Slots:
         is_ending: Callable[[], bool],
     ) -> None:
         self.worker, self.leases, self.settler, self.changed = worker, leases, settler, leases.changed
-        self.attempts = Attempts(worker, unknown, self)
         self._is_ending = is_ending
         self.own_stop: asyncio.Future[StuckError | None] = asyncio.get_running_loop().create_future()
         """Is done when the worker stops by itself."""
@@ -73,6 +72,7 @@ class Slots:
         self.has_own_leases = has_own_leases
         """Whether each message gets a lease of its own in all queues. This is needed once a function has
         completed its job, because the transaction of such a function makes the other messages of its lease wait."""
+        self.attempts: Attempts = (worker._make_attempts or Attempts)(worker, unknown, self)
 
     def is_ending(self) -> bool:
         """Return whether the program cancels all tasks."""
@@ -84,7 +84,7 @@ class Slots:
         limit = MAX_UNSETTLED * self.worker.concurrency * (2 if self.settler.postponed else 1)
         if self.suspect in held or len(held) >= limit:
             return 0
-        return self.worker.concurrency - len(self.running)
+        return self.attempts.usable_slots() - len(self.running)
 
     def start(self, held: Held) -> None:
         """Run a job in a task of its own."""

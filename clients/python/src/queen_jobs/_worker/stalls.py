@@ -39,6 +39,7 @@ NO_CONNECTION = (
     "holds its connections"
 )
 LOGIN_REFUSED = "the database refuses the worker's login: %s. Restart the worker with valid credentials"
+NO_PROCESS = "the worker cannot start a process for its jobs: %s. Look for the cause in its standard error"
 
 
 @dataclass(frozen=True)
@@ -50,6 +51,8 @@ class Facts:
     runs_jobs: bool = False
     login_error: str | None = None
     login_refused_for: float = 0.0
+    start_error: str | None = None
+    has_usable_slots: bool = True
 
 
 @dataclass(frozen=True)
@@ -72,6 +75,8 @@ def stalls_of(facts: Facts, defaults: Defaults) -> Iterator[Stall]:
     if facts.login_error:
         is_final = facts.login_refused_for >= REFUSED_LOGIN_TIME and not facts.runs_jobs
         yield Stall(LOGIN_REFUSED, facts.login_error, fails_probe=is_final and defaults.stalls_fail_probe)
+    if facts.start_error:
+        yield Stall(NO_PROCESS, facts.start_error, fails_probe=not facts.has_usable_slots)
     for pool in facts.pools:
         if pool.since_starvation < STARVATION_MEMORY:
             if pool.ended_holders and not pool.error and facts.reaches_database:
@@ -129,11 +134,13 @@ class Stalls:
     def _facts(self) -> Facts:
         refused = min(self._connections, key=lambda connection: connection.login_refused_at)
         return Facts(
-            pools=self._slots.attempts.watchdog.pool_facts(),
+            pools=self._slots.attempts.pool_facts(),
             reaches_database=self._slots.leases.connection.is_open,
             runs_jobs=not self._slots.has_no_tasks(),
             login_error=refused.login_error,
             login_refused_for=time.monotonic() - refused.login_refused_at,
+            start_error=self._slots.attempts.start_error(),
+            has_usable_slots=self._slots.attempts.usable_slots() > 0,
         )
 
     def _log_stuck_slots(self) -> None:

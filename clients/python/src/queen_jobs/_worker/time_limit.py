@@ -27,12 +27,14 @@ class TimeLimit:
         """Note that the job waits for a connection. Any thread may call this."""
         self._held.waits_for_connection = True
         self._held.overdue_at = math.inf
+        self._held.note_change()
         self._tell_loop()
 
     def restart(self) -> None:
         """Give the job its whole time, because the wait is over. Any thread may call this."""
         self._held.waits_for_connection = False
         self._set_deadline()
+        self._held.note_change()
         self._tell_loop()
 
     def close(self) -> None:

@@ -15,7 +15,7 @@ class UnknownJobs:
     """`wait` is the option `unknown_jobs_wait` of the worker with this name."""
 
     def __init__(self, connection: WorkerConnection, name: str, wait: float | None) -> None:
-        self._connection, self._name, self._wait = connection, name, wait and min(wait, MAX_PAUSE)
+        self._connection, self.worker_name, self._wait = connection, name, wait and min(wait, MAX_PAUSE)
 
     async def without_function(self, context: Context) -> Settlement:
         """Return the result for a message that has no function here."""
@@ -35,7 +35,11 @@ class UnknownJobs:
     async def _refuse(self, context: Context, job_type: str | None, reason: str) -> Settlement | None:
         """Return how the job is given back, or `None` if it becomes a dead letter."""
         assert context.message
-        arguments = context.message._asdict() | {"worker": self._name, "job_type": job_type, "wait": self._wait}
+        arguments: dict[str, object] = {
+            "lease_id": context.message.lease_id,
+            "transaction_id": context.message.transaction_id,
+        }
+        arguments |= {"worker": self.worker_name, "job_type": job_type, "wait": self._wait}
         try:
             # A cancelled statement would hold up the settlements.
             [(pause,)] = await asyncio.shield(self._connection.fetch(REFUSE, arguments))

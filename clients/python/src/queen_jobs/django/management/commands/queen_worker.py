@@ -2,15 +2,25 @@
 
 import logging
 import sys
-from argparse import ArgumentParser
+from argparse import SUPPRESS, ArgumentParser
 from importlib import import_module
 from typing import Any
 
 import psycopg
+from django.core.checks import run_checks
 from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
-from ...._worker.command import DECLARE_HELP, GRACE_HELP, SHARED_OPTIONS, add_shared_options, exit_soon, serve
+from ...._common.log import is_starting_child
+from ...._worker.command import (
+    DECLARE_HELP,
+    GRACE_HELP,
+    SHARED_OPTIONS,
+    add_shared_options,
+    check_process_options,
+    exit_soon,
+    serve,
+)
 from ...._worker.run_together import subscribers_among, workers_of
 from ...._worker.schedules_and_rates import combine
 from ...._worker.signals import obey_sigterm_as_init
@@ -41,6 +51,15 @@ class Command(BaseCommand):
         add_shared_options(parser)
         add("--reload", action="store_true", help="start again when a source file changes")
         add("--declare", action="store_true", help=DECLARE_HELP)
+        # `--processes` would make this abbreviation ambiguous.
+        add("--p", dest="pythonpath", help=SUPPRESS)
+
+    def check(self, *args: Any, **kwargs: Any) -> None:
+        """Run Django's checks. A child needs the modules that they import, but does not repeat their warnings."""
+        if is_starting_child():
+            run_checks()
+        else:
+            super().check(*args, **kwargs)
 
     def handle(self, *_: Any, **options: Any) -> None:
         """Run the worker."""
@@ -63,14 +82,22 @@ class Command(BaseCommand):
         if not queues and not subscribers:
             raise CommandError("QUEUES of the backend is empty, so name the queues with --queue")
         try:
+            check_process_options(options)
             given = options | {"until_empty": options["until_empty"] or None}
             workers = workers_of(subscribers, given, has_jobs=bool(queues))
             for worker in workers:
                 worker.around = worker.around or around_job
             if queues:
                 workers.append(_task_worker(backend, found, queues, options | {"queue": ranked}))
-            prepare_for_tasks(sum(worker.concurrency for worker in workers))
-            serve(workers, connection_string(backend.database), reload=options["reload"], declare=options["declare"])
+            prepare_for_tasks(1 if options.get("processes") else sum(worker.concurrency for worker in workers))
+            serve(
+                workers,
+                connection_string(backend.database),
+                reload=options["reload"],
+                declare=options["declare"],
+                processes=options.get("processes"),
+                max_memory=options.get("max_memory"),
+            )
         except (psycopg.Error, StuckError, ValueError) as error:
             raise CommandError("\n".join([str(error).strip(), *getattr(error, "__notes__", ())])) from None
 

@@ -1,0 +1,1 @@
+"""Runs attempts in child processes, for `--processes`. See docs/internals/processes.md, and begin with `parent`."""
