@@ -332,6 +332,7 @@ def job(
     - `retry` says how often a failing job is tried. By default, `queen.use_defaults` decides, or else `Retry()`.
     - `timeout` is the longest time of an attempt, as `timedelta` or in seconds. An async function is
       interrupted. Any other sees `should_stop`, and keeps its slot until it returns, also beside the next attempt.
+      A command with `--processes` ends both kinds.
       `None` turns off the limit of `queen.use_defaults`, and `math.inf` also that of the worker.
     - `convert` says whether the worker converts and checks the arguments by their annotations. By default, the worker
       decides: the commands do, and `Worker` does not.

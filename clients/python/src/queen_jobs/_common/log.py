@@ -5,6 +5,7 @@ import math
 import os
 import re
 import time
+from collections.abc import Callable
 
 logger = logging.getLogger("queen_jobs")
 
@@ -12,6 +13,9 @@ MAX_WARNINGS = 1000
 """After so many different warnings, `warn_once` is silent, because messages could make any number."""
 
 _warned: set[tuple[str, ...]] = set()
+
+warning_relays: dict[int, Callable[..., None]] = {}
+"""A child of `--processes` leaves `warn_once` to its parent. The key is its process id, so that its forks do not."""
 
 CHILD_VARIABLE = "QUEEN_JOBS_CHILD"
 """Until a child of `--processes` has started, its environment has the numbers of its two sockets here."""
@@ -37,7 +41,7 @@ def warn_once(template: str, *names: str) -> None:
     key = (template, *(printable(name[:255]) for name in names))
     if key not in _warned and len(_warned) < MAX_WARNINGS:
         _warned.add(key)
-        logger.warning(*key)
+        warning_relays.get(os.getpid(), logger.warning)(*key)
 
 
 class Throttle:

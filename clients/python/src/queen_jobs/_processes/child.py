@@ -11,10 +11,11 @@ import sys
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from types import FrameType
 from typing import Any, NoReturn, cast
 
-from .._common.log import CHILD_VARIABLE, logger
+from .._common.log import CHILD_VARIABLE, logger, warning_relays
 from .._worker.attempt_end import End
 from .._worker.connection import WorkerConnection
 from .._worker.defaults import delayed_jobs_are_linked
@@ -89,6 +90,7 @@ class _Child:
         signal.signal(STOP_SIGNAL, self._handle_stop_signal)
         progress_listeners.append(self._note_progress)
         completion_listeners.append(self._send_status)
+        warning_relays[os.getpid()] = partial(self._channel.send, "warning")
         os.register_at_fork(after_in_child=self._forget_job)
         self._main_thread.run()
         self._loop.run_until_complete(end_other_tasks())

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from .._common.log import warn_once
 from .._once.outcome import has_committed, note_late_error
 from .._once.pool import PoolFacts
 from .._once.run import ROLE_CHANGED
@@ -26,9 +27,10 @@ from .children import EXIT_TIME, Children, Options
 from .process import STACK_SIGNAL, STOP_SIGNAL, Process
 
 REACTION_TIME = 0.5
-CLEANUP_TIME = 3.0
-"""A function first sees `should_stop` or a cancellation. So many seconds later, it gets an exception, and its process is
-killed."""
+STACK_TIME = 2.0
+KILL_TIME = 3.0
+"""A function first sees `should_stop` or a cancellation. So many seconds later, it gets an exception, is asked for its
+stack, and is killed. Of two signals at once, the kernel could give one to another thread."""
 
 PREPARATION_TIME = 60.0
 """The seconds that a child gets on top of a time limit to import the function, and to convert its arguments."""
@@ -85,9 +87,12 @@ class _Remote:
 
     def _signal(self) -> None:
         self.is_stopped = True
-        self.child.send_signal(STACK_SIGNAL)
         self.child.send_signal(STOP_SIGNAL)
-        self.child.set_timer(CLEANUP_TIME - REACTION_TIME, self.kill)
+        self.child.set_timer(STACK_TIME - REACTION_TIME, self._ask_for_stack)
+
+    def _ask_for_stack(self) -> None:
+        self.child.send_signal(STACK_SIGNAL)
+        self.child.set_timer(KILL_TIME - STACK_TIME, self.kill)
 
 
 class ParentAttempts(Attempts):
@@ -190,6 +195,8 @@ class ParentAttempts(Attempts):
         if kind == "ask":
             self._answers.add(task := asyncio.create_task(self._answer(child, *values)))
             task.add_done_callback(self._answers.discard)
+        elif kind == "warning":
+            warn_once(*values)
         elif kind == "abandon":
             self.watchdog.abandon_transaction(values[0], is_commit_sent=values[1])
         elif remote := self._remotes.get(child):
