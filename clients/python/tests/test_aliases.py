@@ -75,6 +75,14 @@ def test_a_patch_of_a_released_path_reaches_the_code_and_is_undone(path, home, n
     assert getattr(home, name) is before
 
 
+def test_the_name_outlasts_a_patch_of_pytest() -> None:
+    before = queen_jobs.attempt.ABANDON_TIME
+    with pytest.MonkeyPatch.context() as patches:
+        patches.setattr("queen_jobs.attempt.ABANDON_TIME", 0)
+        assert queen_jobs._worker.attempt.ABANDON_TIME == 0
+    assert queen_jobs._worker.attempt.ABANDON_TIME is before
+
+
 def test_an_alias_is_made_at_its_first_use() -> None:
     program = """
 import sys, queen_jobs

@@ -86,6 +86,9 @@ RENAMED = {
     "of_thread": "stack_of_thread",
 }
 
+_originals: dict[tuple[ModuleType, str], object] = {}
+"""pytest undoes the patch of a name that `vars` lacks by deleting it, so a deletion restores the value."""
+
 
 def _namespaces(module: ModuleType) -> list[dict[str, Any]]:
     paths = MOVED[module.__name__.rpartition(".")[2]].split()
@@ -112,11 +115,16 @@ class _Alias(ModuleType):
 
     def __setattr__(self, name: str, value: object) -> None:
         for names in _owners(self, name := RENAMED.get(name, name)):
+            if name in names and name not in vars(self):
+                _originals.setdefault((self, name), names[name])
             names[name] = value
 
     def __delattr__(self, name: str) -> None:
         for names in _owners(self, name := RENAMED.get(name, name)):
-            names.pop(name, None)
+            if (self, name) in _originals:
+                names[name] = _originals[self, name]
+            else:
+                names.pop(name, None)
 
 
 class _Importer:

@@ -26,8 +26,13 @@ class _Database:
 
     @contextmanager
     def _watching_default(self) -> Iterator[object]:
-        with connections[DEFAULT_DB_ALIAS].execute_wrapper(self._warn_of_write):
+        # `execute_wrapper` would remove the last one, which the program may have added meanwhile.
+        wrappers = connections[DEFAULT_DB_ALIAS].execute_wrappers
+        wrappers.append(self._warn_of_write)
+        try:
             yield connections[self.alias]
+        finally:
+            wrappers[:] = [one for one in wrappers if one != self._warn_of_write]
 
     def _warn_of_write(self, execute: Callable[..., object], sql: object, *others: object) -> object:
         if isinstance(sql, str) and _WRITE.match(sql) and connections[self.alias].in_atomic_block:
