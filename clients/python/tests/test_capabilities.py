@@ -30,8 +30,9 @@ from queen_jobs.django.management.commands.queen_worker import Command
 def flags(command):
     return {(one.option_strings or [one.metavar])[-1] for one in command.create_parser("", "")._actions}
 
+# `--p` abbreviates Django's own `--pythonpath`.
 print(json.dumps({
-    "Workers": [*flags(Command()) - flags(BaseCommand()), *backend._OPTIONS],
+    "Workers": [*flags(Command()) - flags(BaseCommand()) - {"--p"}, *backend._OPTIONS],
     "Job types": [*inspect.signature(limits).parameters],
     "Enqueue": [*options.Options.__optional_keys__ - options._DJANGO_NAMES.keys()],
 }))
