@@ -8,7 +8,9 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from typing import Any
 from uuid import uuid4
 
@@ -21,10 +23,12 @@ from sqlalchemy.orm import sessionmaker
 
 from conftest import URL, drain, running, value, wait_for, wait_until_settled
 from once_sources import KINDS, Source, execute, main_or_long, open_source
-from queen_jobs import Worker, cancel, current_job, job, once
+from queen_jobs import Fatal, Subscriber, Worker, cancel, current_job, job, once, publish
 from queen_jobs._drivers.base import resolved
+from queen_jobs._once.pool import Turn, _records
+from queen_jobs._once.sources import transaction_on
 from queen_jobs._worker.defaults import delayed_jobs_are_linked
-from test_once import BLOCKED_SESSIONS, NO_RETRY, TWICE, book, booked, dead_letters, ledger  # noqa: F401
+from test_once import BLOCKED_SESSIONS, NO_RETRY, TWICE, book, booked, dead_letters, ledger, mark  # noqa: F401
 
 LEDGER_LOCKS = """
 SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
@@ -34,6 +38,12 @@ SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
 @pytest.fixture(autouse=True)
 def quick_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("queen_jobs._once.watchdog.CHECK_INTERVAL", 0.1)
+
+
+@pytest.fixture(autouse=True)
+def forget_refusals() -> Iterator[None]:
+    yield
+    _records.clear()
 
 
 @pytest.fixture(params=["0.5", "0.6"])
@@ -224,3 +234,103 @@ async def test_a_fork_drops_the_connections_or_warns(defaults, database, queue, 
             await drain(database, Worker(task))
     sockets, warned = ("1", 0) if defaults == "0.6" else ("2", 1)
     assert (booked(database), warnings.text.count("has forked")) == ([sockets] * 2, warned)
+
+
+async def test_a_refused_tenant_makes_room_and_stays_reported(database, queue, attempts, monkeypatch):
+    def connect() -> Any:
+        return psycopg.connect(URL, user="mistyped" if current_job().payload["event"] == "gone" else None)
+
+    monkeypatch.setattr("queen_jobs._once.shortage.OFFER_TIME", 0)
+    monkeypatch.setattr("queen_jobs._once.shortage.Shortage.lasts", lambda *_: True)
+    monkeypatch.setattr("queen_jobs._once.watchdog.LONG_WAIT_TIME", 3600)
+    task = job(queue, retry=NO_RETRY)(Source(connect, is_async=False).once(book))
+    task.enqueue(database, "gone")
+    async with running(Worker(task, concurrency=1)):
+        await wait_for(lambda: attempts)
+        task.enqueue(database, "a")
+        await wait_for(lambda: booked(database))
+        assert _records[id(None)].starved_at > 0
+
+
+@pytest.mark.parametrize("shares_pool", [True, False])
+async def test_a_job_waits_behind_a_function_only_if_that_may_hide_its_pool(shares_pool):
+    async with open_source("psycopg pool") as source, open_source("psycopg pool") as other:
+        holder, waiter = Turn(leaves_connection=False), Turn(leaves_connection=False)
+        with (source if shares_pool else other).given.connection() as connection:
+            transaction = transaction_on(connection, is_async=False)
+            holder.note_connection(transaction)
+            await waiter.wait(transaction.adapter, source.given, is_async=True, check=lambda: None)
+            assert (time.monotonic() <= waiter.starves_since()) == shares_pool
+        holder.leave()
+        waiter.leave()
+
+
+@pytest.mark.parametrize("kind", main_or_long(kind for kind in KINDS if kind.startswith("async")))
+async def test_tasks_that_outlive_a_failed_handler_write_nothing(kind, database, queue):
+    gate, pids, tasks = asyncio.Event(), [], []
+
+    async def write_later(entry: str, tx: Any) -> None:
+        with suppress(Exception):
+            if entry == "busy":
+                await execute(tx, "SELECT pg_sleep(100)")
+        await gate.wait()
+        await book(entry, tx)
+
+    async def body(entry: str, tx: Any) -> None:
+        pids.append(await transaction_on(tx, is_async=True).fetch(("SELECT pg_backend_pid() || CAST($1 AS text)", "")))
+        if entry == "next":
+            gate.set()
+            assert all(await asyncio.gather(*tasks, return_exceptions=True))
+            return await book(entry, tx)
+        tasks.append(asyncio.create_task(write_later(entry, tx)))
+        await asyncio.sleep(0.05)
+        if entry == "tidy":
+            tasks.pop().cancel()
+        raise Fatal("its own error")
+
+    async with open_source(kind, size=1) as source:
+        task = job(queue, retry=NO_RETRY)(source.once(body))
+        async with running(Worker(task)):
+            for entry in ("idle", "busy", "tidy", "next"):
+                task.enqueue(database, entry)
+                await wait_until_settled(database, queue)
+    assert (booked(database), pids[2]) == (["next"], pids[3])
+    assert ["its own error" in error for error in dead_letters(database, queue)] == [True] * 3
+
+
+@pytest.mark.parametrize("kind", ["psycopg pool", "async psycopg pool"])
+async def test_concurrent_inner_handlers_take_turns(kind, database):
+    async def inner_body(entry: str, tx: Any) -> None:
+        for step in "12":
+            await resolved((asyncio.sleep if source.is_async else time.sleep)(0.02))
+            await book(entry + step, tx)
+        assert entry != "b"
+
+    async def body(entries: str, _: Any) -> None:
+        if source.is_async:
+            await asyncio.gather(*map(inner, entries), return_exceptions=True)
+            return
+        with ThreadPoolExecutor() as threads:
+            for entry in entries:
+                threads.submit(copy_context().run, inner, entry)
+
+    async with open_source(kind) as source:
+        inner = source.once(inner_body)
+        await resolved(source.once(body)("abc"))
+    assert booked(database) == ["a1", "a2", "c1", "c2"]
+
+
+async def test_a_batch_gets_fresh_events_if_one_is_done_meanwhile(database, queue):
+    async def body(events: list[Any], tx: Any) -> None:
+        for event in events:
+            await book(event.pop("n", "lost"), tx)
+        if len(events) == 2:
+            with psycopg.connect(URL) as other:
+                mark(other, "event", ids[0], "ledger")
+
+    ids = [publish(database, queue, {"type": "A", "n": n}, key=7) for n in range(2)]
+    async with open_source("psycopg pool") as source:
+        subscriber = Subscriber(queue, "ledger")
+        subscriber.on("A", batch=10)(source.once(body))
+        await subscriber.run_until(URL, wait_for(lambda: booked(database)))
+    assert booked(database) == ["1"]

@@ -11,6 +11,7 @@ import pytest
 from conftest import running, wait_for
 from queen_jobs import Retry, Worker, cancel, job
 from queen_jobs._once.pool import PoolFacts
+from queen_jobs._once.shortage import Shortage
 from queen_jobs._worker import stalls
 from queen_jobs._worker.defaults import Defaults
 from queen_jobs._worker.stalls import Facts, stalls_of
@@ -87,3 +88,10 @@ async def test_the_gil_is_named_for_a_lease_that_has_run_out_but_not_for_a_cance
     async with running(Worker(parse, lease=lease, grace=0)):
         await wait_for(lambda: ("hold the GIL" if blames_the_gil else "is interrupted") in caplog.text)
     assert ("--processes" in caplog.text) == blames_the_gil
+
+
+def test_jobs_without_a_connection_are_offered_once_a_minute_and_otherwise_make_room() -> None:
+    shortage = Shortage(1)
+    for now, waited, pause in [(0, 1, 1), (1, 1, 1), (10, 1, 20), (10, 30, 62), (60, 1, 1), (69, 200, 300)]:
+        assert shortage.pauses_after(waited, now) == (pause, 5 if pause == 1 else 0)
+    assert (shortage.lasts(400), shortage.lasts(500)) == (True, False)

@@ -159,6 +159,10 @@ class Transaction:
         if (connection := self.driver_connection()) is not None:
             self.adapter.cut(connection)
 
+    def cut_for_good(self) -> None:
+        """Cut, and keep an ORM from taking another connection after the handler's end."""
+        self.cut()
+
     def take_back(self) -> bool:
         """Let the pool replace a connection that was cut, although its handler goes on. Return whether that worked."""
         connection = self.driver_connection()
@@ -257,6 +261,10 @@ class Adapter:
     def size_of(self, pool: Any) -> int | None:
         """Return the most connections of a result of `pool_below`, if it has a known limit."""
         return None
+
+    def may_have_lent(self, pool: Any, driver_connection: Any) -> bool:
+        """Return false if a connection is known not to be from a result of `pool_below`."""
+        return True
 
     def count_waiters(self, pool: Any) -> int | None:
         """Return how many callers wait for a result of `pool_below`, if that is known."""

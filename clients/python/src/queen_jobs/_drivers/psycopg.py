@@ -121,6 +121,9 @@ class Psycopg(Adapter):
     def size_of(self, pool: Any) -> int | None:
         return pool.max_size or None
 
+    def may_have_lent(self, pool: Any, driver_connection: Any) -> bool:
+        return getattr(driver_connection, "_pool", None) is pool
+
     def count_waiters(self, pool: Any) -> int:
         # In some versions, `get_stats` also counts those that have given up.
         return sum(not waiter.error for waiter in tuple(pool._waiting))

@@ -72,6 +72,10 @@ def _connection_of(session: Any, **options: Any) -> Any:
     return session.connection(**options)
 
 
+def _refuse(*_: object, **__: object) -> None:
+    raise RuntimeError("the attempt has ended, so `tx` cannot be used any more")
+
+
 class _SqlAlchemyTransaction(MaybeOldAsyncpg):
     _is_cut = False
 
@@ -79,6 +83,9 @@ class _SqlAlchemyTransaction(MaybeOldAsyncpg):
         owner = _sync_owner(self.connection)
         if not hasattr(owner, "flush"):
             return None
+        # A function may give the same session again.
+        if owner.get_bind is _refuse:
+            del owner.get_bind
         engine, begun = _bind(owner), owner.get_transaction()
         return None if begun and getattr(begun, "_connections", True) else engine
 
@@ -118,6 +125,11 @@ class _SqlAlchemyTransaction(MaybeOldAsyncpg):
         self._is_cut = True
         super().cut()
 
+    def cut_for_good(self) -> None:
+        self.cut()
+        if hasattr(self._owner, "flush"):
+            self._owner.get_bind = _refuse
+
     def take_back(self) -> bool:
         if (below := self.driver_connection()) is not None:
             # A `NullPool` may have it from a pool of the driver.
@@ -135,7 +147,7 @@ class _SqlAlchemyTransaction(MaybeOldAsyncpg):
 
         def refuse_if_cut(*_: object) -> None:
             if self._is_cut:
-                raise RuntimeError("the attempt has ended, so `tx` cannot be used any more")
+                _refuse()
 
         def before_commit(_: object) -> None:
             refuse_if_cut()

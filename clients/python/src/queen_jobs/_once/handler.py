@@ -1,11 +1,10 @@
 """The wrapper around a handler. `sources` borrows its connection, and `run` has its part in an attempt."""
 
+import asyncio
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import AsyncExitStack, suppress
-from contextvars import ContextVar
-from dataclasses import dataclass
+from contextlib import AsyncExitStack, nullcontext, suppress
 from typing import Any, TypeVar
 
 from .._common.log import warn_once
@@ -18,6 +17,7 @@ from ..context import current_job
 from ..job import ONCE_ATTRIBUTE, is_generator
 from ..policy import CommittedEarlyError
 from .begin import begin
+from .nested import Surrounding, current_surrounding
 from .run import DoneMeanwhileError, OnceRun, current_run, explain_aborted
 from .sources import borrow, check_source, is_pool_exhausted, resolve, transaction_on
 
@@ -27,15 +27,16 @@ test_connections: list[object] = []
 """The open blocks of `testing.use_transaction`. Like those of `capture`, they apply to all threads."""
 
 
-@dataclass
-class _Surrounding:
-    """The transaction of a running handler, which the functions that it calls with the same source join."""
+class _Loan(AsyncExitStack):
+    """Ends a transaction, and gives its connection back."""
 
-    source: object
-    transaction: Transaction | None
+    is_cut = False
 
-
-_surrounding: ContextVar[_Surrounding | None] = ContextVar("queen_jobs.surrounding", default=None)
+    async def __aexit__(self, *details: Any) -> Any:
+        # The source's complaint about the cut must not replace the handler's exception.
+        with suppress(Exception) if self.is_cut else nullcontext():
+            return await super().__aexit__(*details)
+        return False
 
 
 def wrap(handler: Callable[..., Any], source: object, *, parameter: str | None) -> Callable[..., Any]:
@@ -81,16 +82,16 @@ class _Handler:
         self.signature = whole.replace(parameters=[one for one in whole.parameters.values() if one.name != parameter])
 
     async def run(self, arguments: dict[str, Any]) -> Any:
-        source, surrounding = self._source, _surrounding.get()
+        source, surrounding = self._source, current_surrounding.get()
         if surrounding and (outer := surrounding.transaction):
             if surrounding.source == source:
-                return await self._run_in_savepoint(outer, arguments)
+                return await self._run_in_savepoint(outer, arguments, surrounding)
             if self._parameter and adapter_of_pool(outer.source):
                 # Two functions may return one pool.
                 given = await resolve(source, is_async=self.is_async)
                 if given is outer.source and surrounding.transaction:
                     check_source(given, is_async=self.is_async)
-                    return await self._run_in_savepoint(outer, arguments)
+                    return await self._run_in_savepoint(outer, arguments, surrounding)
                 # A second call could open a second connection.
                 source = functools.partial(lambda result: result, given)
         run = current_run.get()
@@ -114,7 +115,7 @@ class _Handler:
         return await self._run_directly(source, arguments)
 
     async def _run_in_worker(self, run: OnceRun, arguments: dict[str, Any]) -> Any:
-        async with AsyncExitStack() as stack:
+        async with _Loan() as stack:
             run.check_may_go_on()
             run.limit.suspend()
             try:
@@ -124,25 +125,29 @@ class _Handler:
             run.check_may_go_on()
             returned = None
             if any(run.is_new):
-                returned = await self._call_in_worker(run, transaction, arguments | run.drop_done_events())
+                returned = await self._call_in_worker(run, transaction, arguments | run.drop_done_events(), stack)
                 await _prepare_commit(transaction)
             with explain_aborted():
                 await run.commit(transaction, returned)
             return returned
 
     async def _run_directly(self, source: object, arguments: dict[str, Any]) -> Any:
-        async with AsyncExitStack() as stack:
+        async with _Loan() as stack:
             transaction = await borrow(stack, source, is_async=self.is_async)
             stack.push_async_exit(_rollback_after_error(transaction))
             await transaction.begin(NO_OPERATION)
-            returned = await self._call(transaction, arguments)
+            returned = await self._call(transaction, arguments, stack)
             await _prepare_commit(transaction)
             with explain_aborted():
                 await transaction.commit(NO_OPERATION)
             return returned
 
-    async def _run_in_savepoint(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+    async def _run_in_savepoint(
+        self, transaction: Transaction, arguments: dict[str, Any], outer: Surrounding | None = None
+    ) -> Any:
         async with AsyncExitStack() as stack:
+            if outer:
+                await outer.take_turn(stack)
             await transaction.savepoint(stack)
             return await self._call(transaction, arguments)
 
@@ -166,11 +171,15 @@ class _Handler:
                 raise CommittedEarlyError from error
             raise
 
-    async def _call_in_worker(self, run: OnceRun, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+    async def _call_in_worker(
+        self, run: OnceRun, transaction: Transaction, arguments: dict[str, Any], loan: _Loan
+    ) -> Any:
         try:
             with transaction.around_handler():
-                return await self._call(transaction, arguments)
+                return await self._call(transaction, arguments, loan)
         except Exception as error:
+            if loan.is_cut:
+                run.watched.abandon()
             if transaction.has_committed_another:
                 raise CommittedEarlyError from error
             # asyncpg's error is that of any other timeout.
@@ -178,24 +187,33 @@ class _Handler:
                 run.watched.turn.note_exhaustion()
             raise
 
-    async def _call(self, transaction: Transaction, arguments: dict[str, Any]) -> Any:
+    async def _call(self, transaction: Transaction, arguments: dict[str, Any], loan: _Loan | None = None) -> Any:
         bound = self._whole_signature.bind_partial()
         bound.arguments.update(arguments)
         if self._parameter:
             bound.arguments[self._parameter] = transaction.connection
-        surrounding = _Surrounding(self._source, transaction)
-        token = _surrounding.set(surrounding)
+        surrounding = Surrounding(self._source, transaction)
+        token = current_surrounding.set(surrounding)
         try:
             returned = self._function(*bound.args, **bound.kwargs)
             if self.is_async:
-                return await resolved(returned)
-            if inspect.isawaitable(returned):
+                returned = await resolved(returned)
+            elif inspect.isawaitable(returned):
                 raise TypeError(f"`{self._name}` returns an awaitable, so under `once` it needs `async def`")
+            await surrounding.wait_for_inner_calls()
             return returned
+        except (Exception, asyncio.CancelledError) as error:
+            if loan and self.is_async and await surrounding.has_running_tasks():
+                # `gather` leaves its other tasks running, which would write into the next job's transaction.
+                loan.is_cut = True
+                transaction.cut_for_good()
+            elif isinstance(error, Exception):
+                await surrounding.wait_for_inner_calls()
+            raise
         finally:
             # A task that the handler has started keeps the variable.
             surrounding.transaction = None
-            _surrounding.reset(token)
+            current_surrounding.reset(token)
 
 
 async def _prepare_commit(transaction: Transaction) -> None:

@@ -15,7 +15,7 @@ from .._worker.settlement import COMMITTED, LEASE_LOST, SKIPPED, Settlement
 from .._worker.statements import BRIEF_LOCK_TIMEOUT, RENEW, Message
 from ..context import Context, note_completion
 from ..policy import CommittedEarlyError, JobError
-from .run import ROLE_CHANGED, OnceRun
+from .run import OnceRun
 from .statements import TRANSACTION_STATUS
 
 STATUS_PAUSES = (0, 0.05, 0.25, 1)
@@ -65,8 +65,8 @@ async def outcome_of(run: OnceRun, error: BaseException | None, connection: Work
             note_late_error(run.context, error)
         return COMMITTED if any(run.is_new) else SKIPPED
     note_completion(run.context, is_completed=False)
-    if run.has_changed_role:
-        return Settlement("release", ROLE_CHANGED, after=0)
+    if run.reason_to_repeat:
+        return Settlement("release", run.reason_to_repeat, after=0)
     if error is None:
         raise JobError("the transaction of `once` did not commit: its source or a decorator has hidden the cause")
     return None

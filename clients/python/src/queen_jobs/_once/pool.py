@@ -15,10 +15,13 @@ from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
-from .._drivers.base import Adapter
+from .._drivers.base import Adapter, Transaction
 
 THREAD_WAKE_INTERVAL = 0.25
 """How often a thread that waits for its turn looks whether its attempt has ended, in seconds."""
+
+IMPATIENT_TIME = 0.7
+"""While its worker has a shortage, a job is given back after so many seconds of refusals."""
 
 _lock = threading.RLock()
 _records: WeakValueDictionary[int, "Pool"] = WeakValueDictionary()
@@ -41,7 +44,7 @@ class PoolFacts:
     since_exhaustion: float = math.inf
     """A handler has failed for lack of a second connection."""
     since_starvation: float = math.inf
-    """A job was given back for lack of a connection, and none has got one afterwards."""
+    """A job was given back for lack of a connection, and the pool is not known to work again."""
     error: str | None = None
     """Why that job's last connection was lost or refused."""
 
@@ -71,6 +74,13 @@ class Pool:
     def has_room(self) -> bool:
         """Whether another handler may ask for a connection."""
         return len(self.asking) + len(self.holding) < self.limit
+
+    def may_serve_handlers(self) -> bool:
+        """Return whether live handlers may hold its connections. A function can hide any pool. This needs the lock."""
+        if self._pool is None:
+            return any(record.holding for record in _records.values())
+        hidden = _record_of(Adapter(), None).holding
+        return bool(self.holding) or any(self._adapter.may_have_lent(self._pool, turn.connection) for turn in hidden)
 
     def admit(self) -> None:
         """Wake those whose turn has come. The caller has the lock."""
@@ -111,6 +121,9 @@ class Turn:
         self._leaves_connection = leaves_connection
         self._wanted_at, self._failed_at = time.monotonic(), math.inf
         self._error: str | None = None
+        self.is_refused = False
+        """Whether its connections have kept failing for `IMPATIENT_TIME`."""
+        self.connection: object = None
         with _lock:
             # Keeping the first record saves making it again for each job.
             self.pool = self._hidden = _record_of(Adapter(), None)
@@ -147,14 +160,17 @@ class Turn:
     def note_failure(self, error: str | None) -> None:
         """Note why a connection was lost or refused. `None` means that the pool merely had none free."""
         self._failed_at = min(self._failed_at, time.monotonic()) if error else math.inf
-        self._error = error
+        self._error, self.is_refused = error, time.monotonic() >= self._failed_at + IMPATIENT_TIME
 
-    def note_connection(self) -> None:
+    def note_connection(self, transaction: Transaction) -> None:
         """Note that the transaction has begun."""
         with _lock:
             self.pool.asking.discard(self)
             self.pool.holding.add(self)
-            self.pool.changed_at, self.pool.starved_at = time.monotonic(), -math.inf
+            self.pool.changed_at, self.connection = time.monotonic(), transaction.driver_connection()
+            # Behind functions, this connection may have another source than the refused one.
+            if self.pool is not self._hidden or not self.pool.error:
+                self.pool.starved_at = -math.inf
 
     def note_exhaustion(self) -> None:
         """Note that the handler has failed because a pool had no free connection."""
@@ -170,8 +186,9 @@ class Turn:
     def starves_since(self) -> float:
         """Return since when the job waits in vain. A wait behind live handlers does not count."""
         with _lock:
-            unused_at = math.inf if self.pool.holding else max(self._wanted_at, self.pool.changed_at)
-        return min(self._failed_at, unused_at)
+            if self.pool.may_serve_handlers():
+                self._wanted_at = time.monotonic()
+        return min(self._failed_at, max(self._wanted_at, self.pool.changed_at))
 
     def leave(self, *, keeps_connection: bool = False) -> None:
         """Let the next handler ask. This can be repeated."""

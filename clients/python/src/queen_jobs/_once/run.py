@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from itertools import compress
-from typing import Any
+from typing import Any, NoReturn
 from weakref import WeakSet
 
 from .._drivers.base import SHARED_CONNECTION, Statement, Transaction
@@ -69,7 +69,8 @@ class OnceRun:
         self._transaction: Transaction | None = None
         self.transaction_id: str | None = None
         self.is_new: list[bool] = []
-        self.has_lost_lease = self.has_changed_role = False
+        self.has_lost_lease = False
+        self.reason_to_repeat: str | None = None
         self._first_role = "none"
 
     @property
@@ -154,18 +155,24 @@ class OnceRun:
             if code == OTHER_TRANSACTION:
                 raise CommittedEarlyError from None
             if code == DONE_MEANWHILE:
+                if sum(self.is_new) > 1:
+                    self._deliver_again("some of its events were done meanwhile")
+                # The next transaction calls no handler.
                 raise DoneMeanwhileError from None
             if code == PERMISSION_DENIED and not (switches_role or transaction.is_commit_sent):
                 role_changers.add(self.handler)
-                # The job is delivered again, because the handler may have changed its arguments.
-                self.has_changed_role = True
-                raise Deferred(ROLE_CHANGED, after=0) from None
+                self._deliver_again(ROLE_CHANGED)
             if code == LEASE_ENDED:
                 self.has_lost_lease = True
                 raise LeaseLostError(LEASE_LOST_TEXT) from None
             raise
         if not transaction.is_nested:
             self.held.enter("committed")
+
+    def _deliver_again(self, reason: str) -> NoReturn:
+        """Avoid a second call in this delivery, because the handler may have changed its arguments."""
+        self.reason_to_repeat = reason
+        raise Deferred(reason, after=0) from None
 
     def _finish_statement(self) -> Statement:
         context, message = self.context, self.held.message

@@ -110,9 +110,13 @@ class Watched:
 
     def start_work(self, transaction: Transaction) -> None:
         """Note that the transaction has begun."""
-        self.turn.note_connection()
+        self.turn.note_connection(transaction)
         self._watchdog.forks.note(transaction)
         self.enter(Step.WORKING)
+
+    def abandon(self) -> None:
+        """See `Watchdog.abandon`."""
+        self._watchdog.abandon(self)
 
     def enter(self, step: Step) -> None:
         """Note that the step before has ended."""
@@ -232,7 +236,7 @@ class Watchdog:
             # Its thread may hang in the pool.
             if turn in turn.pool.asking:
                 turn.leave()
-        elif now > turn.starves_since() + LONG_WAIT_TIME:
+        elif now > turn.starves_since() + LONG_WAIT_TIME or (turn.is_refused and watched.held.is_impatient):
             turn.note_starvation()
             self._give_back(watched.held)
         elif watched.heard_at + POOL_TIMEOUT < now < self._connection.silent_at + POOL_SUSPECT_TIME:

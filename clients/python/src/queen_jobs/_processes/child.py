@@ -115,9 +115,9 @@ class _Child:
 
     def _receive(self, *message: Any) -> None:
         match message:
-            case "run", row, original, should_stop, changes_role:
+            case "run", row, original, should_stop, changes_role, is_impatient:
                 held = self._held = self._read(row, original)
-                held.context.should_stop, held.changes_role = should_stop, changes_role
+                held.context.should_stop, held.changes_role, held.is_impatient = should_stop, changes_role, is_impatient
                 self.leases.add(held)
                 held.task = self._loop.create_task(self._run_job(held))
             case "answer", number, value:

@@ -142,7 +142,8 @@ class ParentAttempts(Attempts):
             return self.decide(held, GIVEN_BACK, goes_on=False)
         remote = self._remotes[child] = _Remote(held, job, child)
         self._served.add(held)
-        child.channel.send("run", held.row, context.original, context.should_stop, job.name in self._role_changers)
+        changes_role = job.name in self._role_changers
+        child.channel.send("run", held.row, context.original, context.should_stop, changes_role, held.is_impatient)
         held.on_stop = partial(child.channel.send, "stop")
         if (limit := self._worker.time_limit(job)) is not None:
             remote.stop_at(began + limit + PREPARATION_TIME)
@@ -209,7 +210,8 @@ class ParentAttempts(Attempts):
             case "status", status:
                 remote.note_status(status)
                 if remote.names:
-                    self._starved_pools = []
+                    # This connection may have another source than a refused one.
+                    self._starved_pools = [one for one in self._starved_pools if one.error]
             case ("interrupted",):
                 remote.held.interrupt()
             case "starved", pools:

@@ -61,8 +61,11 @@ class Held(Caller):
     sent_progress: str | None = None
     waits_for_connection: bool = False
     """Whether `once` waits for its pool, so that the handler has not begun."""
-    is_left_to_others: bool = False
-    """Whether it is given back because `once` has got no connection."""
+    started_at: float = 0.0
+    is_impatient: bool = False
+    """Whether the worker has a shortage of connections, so that `once` soon gives up after a refusal."""
+    pause_without_connection: float = 0.0
+    """Is set if it is given back because `once` has got no connection."""
     handled_ids: Sequence[str] = ()
     """The events of a batch that the handler has got under `once`."""
     if_undone: IfUndone | None = None

@@ -12,6 +12,8 @@ from functools import partial
 from uuid import UUID
 
 from .._common.log import logger
+from .._once.shortage import Shortage
+from .._once.watchdog import LONG_WAIT_TIME
 from ..places import StuckError
 from .attempt import Attempts
 from .attempt_end import End
@@ -26,11 +28,6 @@ STUCK_TIME = 10.0
 
 TIME_TO_END = 2.0
 """How long a function may go on after the loss of its lease before it counts as stuck, in seconds."""
-
-LEFT_JOB_PAUSE = 1.0
-LEFT_QUEUE_PAUSE = 5.0
-"""A job that gets no connection is given back for `LEFT_JOB_PAUSE` seconds. This worker stays away from its queue for
-longer, so that a healthy one can take it."""
 
 MAX_UNSETTLED = 16
 """The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
@@ -65,6 +62,7 @@ class Slots:
         """The jobs that take a slot. A function in a thread does until it returns, even without a lease."""
         self.is_stopping = False
         self.pause_queue: Callable[[str, float], None] = lambda queue, seconds: None
+        self._shortage = Shortage(worker.concurrency)
         self._reported_at = -math.inf
         self.suspect: UUID | None = None
         self.ordered = ordered
@@ -97,6 +95,8 @@ class Slots:
             self.suspect = message.message_id
             asyncio.get_running_loop().call_later(SUSPECT_TIME, self.end_suspicion, message.message_id)
         self.running.add(held)
+        held.started_at = time.monotonic()
+        held.is_impatient = self._shortage.lasts(held.started_at)
         held.task = asyncio.create_task(self.run_job(held))
         held.task.add_done_callback(partial(self.end_task, held))
 
@@ -120,12 +120,16 @@ class Slots:
         elif end.ack is not GIVEN_BACK:
             self.settler.add(held, end.ack)
         elif self.leases.has(held):
-            self.settler.add(held, replace(GIVEN_BACK, after=LEFT_JOB_PAUSE) if held.is_left_to_others else GIVEN_BACK)
+            pause = held.pause_without_connection
+            self.settler.add(held, replace(GIVEN_BACK, after=pause) if pause else GIVEN_BACK)
 
     def leave_to_others(self, held: Held) -> None:
         """Interrupt a job that this worker cannot run at present."""
-        self.pause_queue(held.message.queue, LEFT_QUEUE_PAUSE)
-        held.is_left_to_others = True
+        now = time.monotonic()
+        waited = min(now - held.started_at, LONG_WAIT_TIME)
+        held.pause_without_connection, queue_pause = self._shortage.pauses_after(waited, now)
+        if queue_pause:
+            self.pause_queue(held.message.queue, queue_pause)
         held.interrupt()
 
     def end_task(self, held: Held, task: asyncio.Task[None]) -> None:

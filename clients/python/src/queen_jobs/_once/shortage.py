@@ -1,0 +1,34 @@
+"""Keeps jobs that get no connection from crowding out a worker's other jobs. All times are seconds."""
+
+import math
+
+OFFER_PAUSES = (1.0, 5.0)
+"""A job that is offered to other workers comes again soon. This worker stays away from its queue for longer."""
+
+OFFER_TIME = 5.0
+OFFER_INTERVAL = 60.0
+"""Jobs are offered for `OFFER_TIME` in each `OFFER_INTERVAL`."""
+
+MIN_PAUSE = 20.0
+MAX_PAUSE = 300.0
+MEMORY = 120.0
+
+
+class Shortage:
+    """What a worker remembers of the jobs that it has given back."""
+
+    def __init__(self, concurrency: int) -> None:
+        self._concurrency = concurrency
+        self._offered_at = self._due_at = -math.inf
+
+    def lasts(self, now: float) -> bool:
+        """Return whether such jobs are expected back. No success ends that: one source may serve many tenants."""
+        return now < self._due_at + MEMORY
+
+    def pauses_after(self, waited: float, now: float) -> tuple[float, float]:
+        """Return the pauses of a job and of its queue. Such jobs get about half of the worker slots' time at most."""
+        pause = min(max(0, self._due_at - now) + 2 * waited / self._concurrency, MAX_PAUSE)
+        self._due_at = now + pause
+        if now >= self._offered_at + OFFER_INTERVAL:
+            self._offered_at = now
+        return OFFER_PAUSES if now < self._offered_at + OFFER_TIME else (max(pause, MIN_PAUSE), 0)
