@@ -106,8 +106,8 @@ describe("once", { concurrency: 4 }, () => {
         return n;
       });
       const outer = once(source, async (_: object, tx, context) => {
-        assert.equal(await inner(10, context), 10);
-        await assert.rejects(inner(20, context));
+        const [, value] = await Promise.all([assert.rejects(inner(20, context)), inner(10, context)]);
+        assert.equal(value, 10);
         await book(tx, context.queue, 1);
         if (context.attempt === 1) throw new Error("undo all");
       });
@@ -118,18 +118,18 @@ describe("once", { concurrency: 4 }, () => {
       assert.deepEqual(await booked(task.queue), [1, 10, 11], log);
     });
 
-    test(`${driver}: an inner handler must be awaited, run alone, and have the same source`, mainOrLong(driver), async (t) => {
+    test(`${driver}: an inner handler must be awaited, and have its caller's context and source`, mainOrLong(driver), async (t) => {
       const { source } = await open(t);
       const inner = once(source, (n: number, tx, { queue }) => book(tx, queue, n));
       const outer = once(source, async (slip: string, _, context) => {
         if (slip === "no await") void inner(1, context);
-        if (slip === "concurrent") await Promise.all([inner(2, context), inner(3, context)]);
+        if (slip === "outer context") await once(source, () => inner(2, context))(undefined, context);
         if (slip === "other source") await once(pool, () => {})(undefined, context);
       });
       const task = job(options(1), outer);
-      await task.enqueueMany(pool, ["no await", "concurrent", "other source"]);
+      await task.enqueueMany(pool, ["no await", "outer context", "other source"]);
       const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
-      for (const error of [/Put `await`/, /cannot run concurrently/, /only one handler/]) assert.match(log, error);
+      for (const error of [/Put `await`/, /its direct caller/, /only one handler/]) assert.match(log, error);
       assert.deepEqual([await booked(task.queue), (await deadCodes(task.queue)).length], [[], 3]);
     });
 

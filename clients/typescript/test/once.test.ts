@@ -52,6 +52,33 @@ describe("once", { concurrency: 3 }, () => {
     assert.deepEqual([outcomes, await booked(task.queue)], [["done"], []]);
   });
 
+  test("gives a handler that changes its role a fresh payload, also if it is wrapped anew for each job", async () => {
+    const task = job(options(1), (payload: number[], context) =>
+      once(pool, async (items: number[], tx) => {
+        for (const n of items.splice(0)) await tx.query(BOOK, [context.queue, n]);
+        await tx.query("SET LOCAL ROLE pg_monitor");
+      })(payload, context),
+    );
+    await task.enqueue(pool, [1, 2]);
+    await withWorker({ jobs: [task] }, () => settled(task.queue));
+    assert.deepEqual(await booked(task.queue), [1, 2]);
+  });
+
+  test("gives a batch fresh events if another transaction marks one meanwhile", async () => {
+    const queue = newQueue();
+    const ids: string[] = [];
+    for (const n of [0, 1]) ids.push(await publish(pool, queue, { type: "Paid", n }, { key: 7 }));
+    const subscriber = new Subscriber({ queue, group: "ledger" }).onBatch(
+      { type: "Paid", size: 9, schema: z.object({ n: z.number() }) },
+      once(pool, async (events, tx) => {
+        for (const event of events) await tx.query(BOOK, [queue, event.n++]);
+        await pool.query(MARK, ["event", ids[0], "ledger"]);
+      }),
+    );
+    await subscribeUntil(subscriber, async () => (await booked(queue)).length);
+    assert.deepEqual(await booked(queue), [1]);
+  });
+
   test("types the events of a handler without a schema", () => {
     new Subscriber({ queue: newQueue(), group: "ledger" })
       .on("A", once(pool, (event, tx, { key }) => tx.query(BOOK, [key, event.n])))

@@ -79,10 +79,6 @@ export class Stopwatch {
     return this.#before + (this.#startedAt === undefined ? 0 : now() - this.#startedAt);
   }
 
-  add(seconds: number): void {
-    this.#before += seconds;
-  }
-
   start(): void {
     this.#startedAt ??= now();
   }

@@ -12,7 +12,7 @@ interface Surrounding {
   readonly source: unknown;
   readonly tx: unknown;
   readonly query: Query | undefined;
-  /** The call that has joined it, while that runs. */
+  /** The last call that has joined it, while that waits or runs. */
   inner?: Promise<void> | undefined;
 }
 
@@ -37,25 +37,32 @@ export async function surround(key: object | undefined, own: Surrounding, handle
   }
 }
 
-/** Runs a handler in a savepoint. */
+/** The transactions that the running code has joined. It costs nothing until a program nests handlers. */
+const joined = shared("once-joined", () => {
+  const hooks = globalThis.process?.getBuiltinModule?.("node:async_hooks");
+  return { storage: hooks && new hooks.AsyncLocalStorage<Surrounding[]>() };
+}).storage;
+
+/** Runs a handler in a savepoint. Concurrent calls take turns, because one's rollback would undo the other's work. */
 export async function joinTransaction(outer: Surrounding, handle: (session: Session) => unknown): Promise<unknown> {
-  // The rollback to one savepoint would undo the work of the other call.
-  if (outer.inner) {
-    throw new TypeError(
-      "handlers of `once` that share a transaction cannot run concurrently; await each call, and pass it the context " +
-        "of its direct caller",
-    );
+  const callers = joined?.getStore() ?? [];
+  // It would wait for its own caller.
+  if (outer.inner && (!joined || callers.includes(outer))) {
+    throw new TypeError("await each call of an inner handler of `once`, and pass it the context of its direct caller");
   }
   let value: unknown;
-  try {
-    outer.inner = savepointsOf(outer.tx, outer.query).run(async (session) => {
-      value = await handle(session);
+  const run = async () =>
+    savepointsOf(outer.tx, outer.query).run(async (session) => {
+      value = await (joined ? joined.run([...callers, outer], handle, session) : handle(session));
     });
-    await outer.inner;
+  const own = outer.inner ? outer.inner.then(run, run) : run();
+  outer.inner = own;
+  try {
+    await own;
     return value;
   } catch (error) {
     throw explainAborted(error);
   } finally {
-    outer.inner = undefined;
+    if (outer.inner === own) outer.inner = undefined;
   }
 }

@@ -9,6 +9,9 @@ import type { PoolView } from "../drivers/driver.js";
 /** The seconds after which a job without a connection is given back, unless it waits behind live handlers. */
 export const CONNECTION_TIMEOUT = 30;
 
+/** The same for a job whose connections are refused, while its worker has a shortage. */
+const IMPATIENT_TIMEOUT = 0.7;
+
 /** The seconds for which a failure counts as the pool's state. A job that is given back fails again within them. */
 const FAILURE_MEMORY = 60;
 
@@ -82,7 +85,8 @@ export class Pool {
     if (loan.state === "returned" || loan.state === state) return;
     if (state === "live" || loan.state === "live" || loan.state === "ended") {
       this.#changedAt = now();
-      this.#failure = undefined;
+      // Behind functions, this connection may have another source than the refused one.
+      if (this.view || !this.#failure?.error) this.#failure = undefined;
     }
     pools.live += Number(state === "live") - Number(loan.state === "live");
     loan.state = state;
@@ -122,11 +126,14 @@ export class Pool {
     const time = now();
     const asking = [...this.#loans].filter(({ state }) => state === "asking");
     const waiting = this.view?.waiting?.();
-    this.#othersWaitSince = (waiting ?? 0) > asking.length ? (this.#othersWaitSince ?? time) : undefined;
+    const [live, ended] = [this.count("live"), this.count("ended")];
+    // Handlers that take turns with the spare connection make progress, although all but one of them may wait.
+    const neededWaiters = live + ended < (this.size ?? 0) ? Math.max(1, live) : 1;
+    this.#othersWaitSince = (waiting ?? 0) >= asking.length + neededWaiters ? (this.#othersWaitSince ?? time) : undefined;
     return {
       size: this.size,
-      live: this.count("live"),
-      ended: this.count("ended"),
+      live,
+      ended,
       unchangedFor: time - this.#changedAt,
       jobsWaitFor: asking.reduce((longest, { since }) => Math.max(longest, time - since), 0),
       othersWaitFor: waiting === undefined ? undefined : time - (this.#othersWaitSince ?? time),
@@ -184,10 +191,11 @@ export class Wait {
   }
 
   /** Returns the seconds before the next request, or nothing if the job must be given back. */
-  pauseAfter(kind: "full" | "stale" | "refused", error: string): number | undefined {
+  pauseAfter(kind: "full" | "stale" | "refused", error: string, { isImpatient = false }): number | undefined {
     if (kind !== "full") this.error = error;
     this.#failingSince = kind === "full" ? Infinity : Math.min(this.#failingSince, now());
-    if (this.isInVain || now() > this.#failingSince + CONNECTION_TIMEOUT) return undefined;
+    const timeout = isImpatient ? IMPATIENT_TIMEOUT : CONNECTION_TIMEOUT;
+    if (this.isInVain || now() > this.#failingSince + timeout) return undefined;
     if (kind === "full") return FIRST_PAUSE;
     if (kind === "stale" && this.#staleConnections++ < (this.pool.size ?? USUAL_SIZE)) return 0;
     return Math.min(FIRST_PAUSE * 2 ** this.#pauses++, MAX_PAUSE);

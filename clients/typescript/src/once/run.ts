@@ -18,7 +18,8 @@ import { explainAborted, isExpected, type Settlement, summary } from "../worker/
 import { noConnection } from "../worker/stalls.js";
 import type { OnceCall } from "./handler.js";
 import { OnceOutcome } from "./outcome.js";
-import { type Pool, poolOf, Wait } from "./pool.js";
+import { CONNECTION_TIMEOUT, type Pool, poolOf, Wait } from "./pool.js";
+import type { Shortage } from "./shortage.js";
 import { BEGIN, type Begun, CURRENT_TRANSACTION, FINISH, ROLE, SET_ROLE } from "./statements.js";
 import { type AbandonedTransactions, type Step, Watchdog } from "./watchdog.js";
 
@@ -27,10 +28,6 @@ const UNSUPPORTED = ["3F000", "42883", "0A000"];
 
 /** The SQLSTATE of a refused statement, as opposed to the code of a lost connection. */
 const REFUSAL = /^(?!08|57P|E)[\dA-Z]{5}$/;
-
-/** The seconds before a job without a connection comes again. This worker stays away longer, so that others get it. */
-const JOB_PAUSE = 2;
-const QUEUE_PAUSE = 10;
 
 /** A full pooler holds up all jobs alike, so one warning in so many seconds is enough. */
 const POOLER_WARNING_INTERVAL = 60;
@@ -44,8 +41,8 @@ const openTransactions = new WeakMap<Connection, Map<string, Promise<unknown>>>(
 /** The sources that have given one connection to two handlers. Their next ROLLBACK could hit another handler. */
 const unsafeSources = new WeakSet<Transactions>();
 
-/** The handlers after which `finish_once` was refused. Only they pay for the statements that switch the role back. */
-const changingRole = new WeakSet<Transactions>();
+/** The job types after which `finish_once` was refused. Only they pay for the statements that switch the role back. */
+const changingRole = new WeakSet<object>();
 
 /** What all attempts of a worker share under `once`. */
 export interface OnceParts {
@@ -53,6 +50,7 @@ export interface OnceParts {
   readonly warnings: Warnings;
   readonly abandoned: AbandonedTransactions;
   readonly pools: Set<Pool>;
+  readonly shortage: Shortage;
   readonly leavesConnection: boolean;
   /** The queues that the worker does not pop, and until when. */
   readonly pausedQueues: Map<string, number>;
@@ -61,7 +59,7 @@ export interface OnceParts {
 class SilentEnd extends Error {}
 
 export class OnceRun {
-  /** Is present if the job has got no connection. */
+  /** Is present if the job has got no connection, or must begin again. */
   givenBack: Settlement | undefined;
   /** What a transaction function has thrown after its commit. */
   errorAfterCommit: unknown;
@@ -77,9 +75,9 @@ export class OnceRun {
   /** The role at the BEGIN, if the handler is known to change it. */
   #role: string | undefined;
   #refusedFinish: unknown;
-  #begunAt = 0;
 
   constructor(
+    private readonly jobType: object,
     private readonly held: Held,
     private readonly context: Attempt,
     private readonly parts: OnceParts,
@@ -124,10 +122,17 @@ export class OnceRun {
       if (this.held.control.hasCommitted && transactions.needsCheck && !isLostAnswer) this.errorAfterCommit = error;
     } catch (failure) {
       if (!this.#refusedFinish || failure !== this.#refusedFinish || this.#role !== undefined) throw failure;
-      changingRole.add(transactions);
-      this.waiting.add(now() - this.#begunAt);
-      this.logger.info(`job ${this.context.id} runs again, because its handler seems to change its role: ${summary(error)}`);
+      changingRole.add(this.jobType);
+      this.#deliverAgain(`its handler seems to change its role: ${summary(error)}`);
     }
+    // For a single message, the next transaction calls no handler.
+    if (!this.held.control.hasCommitted && this.newIds.length > 1) this.#deliverAgain("some of its events were done meanwhile");
+  }
+
+  /** A handler is not called twice in one delivery, because it may have changed its payload. */
+  #deliverAgain(reason: string, delay = 0): never {
+    this.givenBack = { status: "release", error: reason, delay };
+    throw new Error(reason);
   }
 
   /** Runs one transaction. Returns without a commit if the pool has had no working connection for it. */
@@ -159,7 +164,7 @@ export class OnceRun {
       let returned: Returned | undefined;
       try {
         watchdog.enter("beginning");
-        await this.#begin(session, call);
+        await this.#begin(session);
         watchdog.names = [this.outcome.transaction as string, this.outcome.server];
         watchdog.enter("working");
         if (call.transactions.needsCheck) await this.#checkOwnership(session, call.transactions, ended);
@@ -209,7 +214,6 @@ export class OnceRun {
   #endWait(): void {
     this.waiting.stop();
     this.#wait = undefined;
-    this.#begunAt = now();
   }
 
   /** Returns the seconds until the pool is asked again, after an error before the handler. Throws that of the program. */
@@ -219,20 +223,21 @@ export class OnceRun {
     const isOfProgram = isOfPool ? error instanceof TypeError : kind === "refused" && !isConnectionLostOrRefused(error);
     if (isOfProgram || isExpected(error)) throw error;
     this.context.stopping.throwIfAborted();
-    const pause = wait.pauseAfter(kind, summary(error)) ?? this.#giveBack(wait);
-    if (pause > 0 && !wait.hasWarned) {
+    const isImpatient = this.parts.shortage.lasts(now());
+    const pause = wait.pauseAfter(kind, summary(error), { isImpatient }) ?? this.#giveBack(wait);
+    if (pause > 0 && !wait.hasWarned && !isImpatient) {
       wait.hasWarned = true;
       this.logger.warn(`job ${this.context.id} goes on waiting for a connection: ${summary(error)}`);
     }
     return pause;
   }
 
-  #giveBack({ pool, error }: Wait): never {
+  #giveBack({ pool, error, since }: Wait): never {
     pool.noteFailure(error);
     this.parts.pools.add(pool);
-    this.parts.pausedQueues.set(this.context.queue, now() + QUEUE_PAUSE);
-    this.givenBack = { status: "release", error: noConnection(error), delay: JOB_PAUSE };
-    throw new Error(this.givenBack.error);
+    const pauses = this.parts.shortage.pausesAfter(Math.min(now() - since, CONNECTION_TIMEOUT), now());
+    if (pauses.queue) this.parts.pausedQueues.set(this.context.queue, now() + pauses.queue);
+    this.#deliverAgain(noConnection(error), pauses.job);
   }
 
   /** After a silent commit, the attempt asks whether it has succeeded. Before it, the job is given back. */
@@ -256,7 +261,7 @@ export class OnceRun {
     this.held.control.undoCompletion();
   }
 
-  async #begin(session: Session, { transactions }: OnceCall): Promise<void> {
+  async #begin(session: Session): Promise<void> {
     const { query, beginWith = query } = session;
     // A transaction function may try again by itself.
     this.#reset();
@@ -267,7 +272,7 @@ export class OnceRun {
       this.outcome.transaction = begun.transaction;
       this.outcome.server = server;
       this.#isNew = begun.isNew;
-      this.#role = changingRole.has(transactions) ? await fetchText(query, ROLE, []) : undefined;
+      this.#role = changingRole.has(this.jobType) ? await fetchText(query, ROLE, []) : undefined;
     } catch (cause) {
       if (isConnectionLostOrRefused(cause)) session.cut();
       if (!UNSUPPORTED.includes(codeOf(cause) ?? "")) throw cause;

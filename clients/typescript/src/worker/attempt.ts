@@ -80,7 +80,7 @@ export class Run {
       this.progress.set(json);
     };
     control.runOnce = (call) => {
-      this.#once ??= new OnceRun(held, this.#context, parts, settings.logger);
+      this.#once ??= new OnceRun(this.#job as AnyJob, held, this.#context, parts, settings.logger);
       return this.#once.run(call);
     };
     held.retry = this.#job && retryOf(this.#job, settings.defaults);

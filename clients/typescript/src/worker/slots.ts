@@ -5,6 +5,7 @@ import { after, now } from "../common/waiting.js";
 import { Outages } from "../events/outages.js";
 import { FirstTimes } from "../once/first-time.js";
 import { onceHandlers } from "../once/handler.js";
+import { Shortage } from "../once/shortage.js";
 import { AbandonedTransactions } from "../once/watchdog.js";
 import { CLEANUP_TIME, Run, type WorkerParts } from "./attempt.js";
 import type { Held, Leases } from "./leases.js";
@@ -62,6 +63,7 @@ export class Slots {
       abandoned: new AbandonedTransactions(leases.connection, warnings),
       pools: new Set(),
       leavesConnection: settings.defaults.onceLeavesConnection ?? false,
+      shortage: new Shortage(settings.concurrency),
       pausedQueues: new Map(),
       firstTimes: new FirstTimes(settings.group, settings.logger),
     };
