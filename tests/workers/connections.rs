@@ -65,7 +65,7 @@ pub async fn a_worker_that_is_cut_off_ends_its_jobs_by_its_own_clock(language: L
     let margin = scene.event("done", "margin").await;
     assert!(scene.event_in(&first, "interrupted", "async").await < margin, "the job has run in both workers");
     scene.open_gate();
-    scene.event_in(&first, "told", "thread").await;
+    scene.event_in(&first, if language.has_processes { "interrupted" } else { "told" }, "thread").await;
     assert_eq!(first.status(), None);
     scene.assert_no_dead_letter().await;
 }

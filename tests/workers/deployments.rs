@@ -52,7 +52,13 @@ impl Deployment {
             Settings::Database => json!({"grace": null, "lease": null, "concurrency": null}),
         };
         let settings = with(settings, json!({"code": code, "cron": CRON[code - 1], "rate": [RATE[code - 1], 1]}));
-        let worker = self.scene.worker_of(self.programs[code - 1].command(), settings);
+        let mut command = self.programs[code - 1].command();
+        if self.scene.language.has_processes {
+            // The wrapper needs the source.
+            command = std::process::Command::new(crate::PYTHON);
+            command.arg("tests/workers/programs/deploy/main.py");
+        }
+        let worker = self.scene.worker_of(command, settings);
         self.until_declared(code).await;
         worker
     }

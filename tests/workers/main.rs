@@ -16,6 +16,7 @@ mod network;
 mod once;
 mod order;
 mod process;
+mod processes;
 mod queues;
 mod random_faults;
 mod rights;
@@ -65,6 +66,21 @@ pub struct Language {
     /// Whether its worker keeps the defaults of release 0.1.0: copies of dead letters, and no retention.
     has_defaults_of_0_1_0: bool,
     route: Route,
+    /// Whether its jobs run in child processes.
+    has_processes: bool,
+}
+
+impl Language {
+    /// Returns all languages, and on the direct route also Python with processes.
+    fn on(route: Route) -> impl Iterator<Item = Self> {
+        let with_processes = matches!(route, Route::Direct).then_some(processes::PYTHON);
+        LANGUAGES.iter().map(move |&language| Self { route, ..language }).chain(with_processes)
+    }
+
+    /// Returns the beginning of the names of its trials.
+    fn label(self) -> String {
+        format!("{}{}", if self.has_processes { processes::PREFIX } else { self.route.prefix() }, self.name)
+    }
 }
 
 const LANGUAGES: &[Language] = &[
@@ -78,6 +94,7 @@ const LANGUAGES: &[Language] = &[
         traceback: Some("worker.py\", line "),
         has_defaults_of_0_1_0: true,
         route: Route::Direct,
+        has_processes: false,
     },
     Language {
         name: "rust",
@@ -89,6 +106,7 @@ const LANGUAGES: &[Language] = &[
         traceback: None,
         has_defaults_of_0_1_0: true,
         route: Route::Direct,
+        has_processes: false,
     },
     Language {
         name: "typescript",
@@ -100,6 +118,7 @@ const LANGUAGES: &[Language] = &[
         traceback: Some("suite-worker.js:"),
         has_defaults_of_0_1_0: false,
         route: Route::Direct,
+        has_processes: false,
     },
 ];
 
@@ -129,9 +148,8 @@ fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send +
 macro_rules! trials {
     ($route:expr; $($module:ident::{$($case:ident),* $(,)?}),* $(,)?) => {{
         let mut trials = Vec::new();
-        $($(for &language in LANGUAGES {
-            let language = Language { route: $route, ..language };
-            let name = format!("{}{}::{}::{}", $route.prefix(), language.name, stringify!($module), stringify!($case));
+        $($(for language in Language::on($route) {
+            let name = format!("{}::{}::{}", language.label(), stringify!($module), stringify!($case));
             trials.push(trial(name, move || $module::$case(language)));
         })*)*
         trials
@@ -215,6 +233,7 @@ fn main() -> ExitCode {
         router::select(suite(Route::Router)),
     ];
     let mut all: Vec<_> = all.into_iter().flatten().collect();
+    processes::leave_out(&mut all);
     // These run for minutes, so they begin together.
     all.sort_by_key(|trial| !trial.name().contains("random_faults::"));
     let mut arguments = Arguments::from_args();

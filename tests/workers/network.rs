@@ -3,8 +3,9 @@
 use crate::ledger::{Form, Ledger};
 use crate::process::Worker;
 use crate::rights::SERVICE;
+use crate::router::Route;
 use crate::scene::{OTHER_BACKENDS, Scene, with};
-use crate::{LANGUAGES, Language, trial};
+use crate::{Language, trial};
 use libtest_mimic::Trial;
 use queen_tests::Cluster;
 use queen_tests::client_host::{ClientHost, unused_address};
@@ -39,11 +40,11 @@ pub fn trials() -> Vec<Trial> {
     macro_rules! add {
         ($setup:expr, $module:expr; $($case:ident),*) => {$({
             let setup: Setup = $setup;
-            let name = format!("{}::network::{}{}", setup.language.name, $module, stringify!($case));
+            let name = format!("{}::network::{}{}", setup.language.label(), $module, stringify!($case));
             trials.push(trial(name, move || $case(setup)));
         })*};
     }
-    for &language in LANGUAGES {
+    for language in Language::on(Route::Direct) {
         let long = Setup { language, is_short: false, swaps_drivers: false };
         let short = Setup { is_short: true, ..long };
         add!(long, "long::"; the_host_vanishes, the_host_vanishes_behind_pgbouncer, the_primary_hangs, a_proxy_goes_silent);

@@ -2,8 +2,9 @@
 
 use crate::ledger::{Form, Ledger};
 use crate::process::wait_for;
+use crate::router::Route;
 use crate::scene::{QUEUE, with};
-use crate::{LANGUAGES, Language, trial};
+use crate::{Language, trial};
 use libtest_mimic::Trial;
 use queen_tests::relay::Relay;
 use serde_json::json;
@@ -16,10 +17,10 @@ const SKIPPED: &str = "skipped: it was done before";
 macro_rules! in_all_forms {
     ($($case:ident: $($main_form:ident)*),* $(,)?) => {{
         let mut trials = Vec::new();
-        $(for &language in LANGUAGES {
+        $(for language in Language::on(Route::Direct) {
             for form in Form::ALL {
                 let variant = if [$(Form::$main_form),*].contains(&form) { "" } else { "variant::" };
-                let name = format!("{}::once::{variant}{}::{}", language.name, stringify!($case), form.name());
+                let name = format!("{}::once::{variant}{}::{}", language.label(), stringify!($case), form.name());
                 trials.push(trial(name, move || $case(language, form)));
             }
         })*

@@ -271,7 +271,7 @@ pub async fn an_extension_without_ack_leases_gets_the_older_statements(language:
 
 pub async fn a_login_without_ack_leases_sends_the_older_statements(language: Language) {
     let scene = Scene::new(language).await;
-    let login = format!("without_ack_leases_{}", language.name);
+    let login = format!("without_ack_leases_{}", language.label().replace("::", "_"));
     scene.cluster.create_login(&login, &["queen_consumer"]);
     scene.session.run("REVOKE ALL ON FUNCTION queen.ack_leases FROM queen_consumer").await;
     assert_gives_up_ack_leases(&scene, json!({"database": url(&scene, &login, scene.cluster.port())})).await;

@@ -1,8 +1,8 @@
 //! What a case has: a database, jobs in it, workers, and their events.
 
-use crate::Language;
 use crate::process::{Worker, tail, wait_for};
 use crate::router::{self, Route};
+use crate::{Language, processes};
 use queen_tests::relay::Relay;
 use queen_tests::session::{Session, quote};
 use queen_tests::{Cluster, SUPERUSER, shared_cluster};
@@ -149,9 +149,14 @@ impl<'a> Scene<'a> {
 
     /// As [`Self::worker`], with another program.
     pub fn worker_of(&self, command: Command, settings: Value) -> Worker {
+        let (command, concurrency) = if self.language.has_processes {
+            (processes::wrap(&command), processes::CONCURRENCY)
+        } else {
+            (command, 16)
+        };
         let defaults = json!({
             "database": self.url(), "folder": self.folder, "attempts": 5, "lease": ENDLESS, "grace": ENDLESS,
-            "concurrency": 16,
+            "concurrency": concurrency,
         });
         Worker::start(command, &self.folder, &with(defaults, settings))
     }

@@ -54,7 +54,7 @@ pub async fn grace_bounds_a_stop_although_a_job_cannot_be_interrupted(language: 
         scene.assert_no_dead_letter().await;
         // No library sees the threads that an async function has started.
         if name == "thread" {
-            assert!(worker.log().contains(GOES_ON), "{}", worker.log());
+            assert_eq!(worker.log().contains(GOES_ON), !language.has_processes, "{}", worker.log());
         }
     }
 }

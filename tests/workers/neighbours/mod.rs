@@ -4,7 +4,8 @@ mod progress;
 mod shop;
 mod stalls;
 
-use crate::{LANGUAGES, Language, trial};
+use crate::router::Route;
+use crate::{Language, trial};
 use libtest_mimic::Trial;
 
 /// A pool behind a function of the program, so that the library cannot know its size.
@@ -30,11 +31,11 @@ pub fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
     macro_rules! add {
         ($driver:ident, $length:expr; $($module:ident::$case:ident),* $(,)?) => {$(
-            let name = format!("{}::neighbours::{}::{}::{}", $driver.language.name, $length, $driver.name, stringify!($case));
+            let name = format!("{}::neighbours::{}::{}::{}", $driver.language.label(), $length, $driver.name, stringify!($case));
             trials.push(trial(name, move || $module::$case($driver)));
         )*};
     }
-    for &language in LANGUAGES {
+    for language in Language::on(Route::Direct) {
         for (number, driver) in drivers(language).enumerate() {
             add!(driver, if number == 0 { "short" } else { "long" };
                 progress::healthy_jobs_are_booked_once_beside_bad_ones_and_through_restarts,

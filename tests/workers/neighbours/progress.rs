@@ -21,8 +21,8 @@ async fn book_beside_bad_jobs(shop: &Shop<'_>, healthy_action: &str) -> Vec<Stri
     let open = shop.push("linger", 2).await;
     shop.scene.event("start", &open[0]).await;
     shop.scene.open_gate();
-    // Rust has dropped them.
-    if shop.scene.language.name != "rust" {
+    // Rust has dropped them, and a worker with processes has killed them.
+    if shop.scene.language.name != "rust" && !shop.scene.language.has_processes {
         let hung: usize = hanging.iter().map(|id| shop.scene.attempts(id).len()).sum();
         wait_for("the late handlers", async || shop.scene.all("late").len() == hung).await;
     }

@@ -62,14 +62,16 @@ impl<'a> Shop<'a> {
         touched.is_ok_and(|time| time.elapsed().unwrap_or_default() < Duration::from_secs(5))
     }
 
-    /// Returns the size of the pool plus the connections of the worker. The program in Rust has two workers.
+    /// Returns the size of the pools plus the connections of the worker. The program in Rust has two workers.
     pub fn allowed_sessions(&self) -> i64 {
         let size: i64 = std::fs::read_to_string(self.scene.folder.join("pool_size")).unwrap().parse().unwrap();
-        size + match self.scene.language.name {
-            "rust" => 4,
-            "typescript" => 3,
-            _ => 2,
-        }
+        let pools = if self.scene.language.has_processes { crate::processes::CONCURRENCY.into() } else { 1 };
+        pools * size
+            + match self.scene.language.name {
+                "rust" => 4,
+                "typescript" => 3,
+                _ => 2,
+            }
     }
 
     /// Pushes jobs without a time limit.

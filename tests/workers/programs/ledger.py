@@ -26,7 +26,7 @@ pool = ConnectionPool(
 
 
 def report(event: str, id: str) -> None:
-    line = {"event": event, "id": id, "attempt": current_job().attempt, "pid": os.getpid()}
+    line = {"event": event, "id": id, "attempt": current_job().attempt, "pid": SETTINGS.get("pid", os.getpid())}
     os.write(1, f"{json.dumps(line)}\n".encode())
 
 

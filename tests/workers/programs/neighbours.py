@@ -118,7 +118,7 @@ POOLS = {
 
 
 def report(event: str, id: str) -> None:
-    line = {"event": event, "id": id, "attempt": current_job().attempt, "pid": os.getpid()}
+    line = {"event": event, "id": id, "attempt": current_job().attempt, "pid": SETTINGS.get("pid", os.getpid())}
     os.write(1, f"{json.dumps(line)}\n".encode())
 
 
@@ -174,9 +174,10 @@ async def act(pool: Pool, id: str, action: str, tx: Any) -> None:
                 await execute(tx, "SET LOCAL ROLE customer")
 
 
-async def main() -> None:
+async def make_worker() -> Worker:
     pool = await POOLS[DRIVER.removesuffix("_async")]()
-    (FOLDER / "pool_size").write_text(str(pool.size))
+    if SETTINGS.get("pid", os.getpid()) == os.getpid():
+        (FOLDER / "pool_size").write_text(str(pool.size))
 
     async def in_loop(id: str, action: str, tx: Any) -> None:
         await act(pool, id, action, tx)
@@ -189,13 +190,20 @@ async def main() -> None:
     entry = job("analytics", name="entry")(pool.once(handler))
     limited = job("passwords", name="limited", retry=twice, timeout=1)(pool.once(handler))
     options = {name: SETTINGS[name] for name in ("lease", "grace", "concurrency", "health_file")}
-    stop = asyncio.Event()
+    return Worker(entry, limited, around=pool.around, **options)
+
+
+async def main() -> None:
+    worker, stop = await make_worker(), asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-    await Worker(entry, limited, around=pool.around, **options).run_until(SETTINGS["database"], stop.wait())
+    await worker.run_until(SETTINGS["database"], stop.wait())
     # `asyncio.run` would wait for the handlers that hang.
     os._exit(0)
 
 
 logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
 logging.getLogger("queen_jobs").setLevel(logging.INFO)
-asyncio.run(main())
+if "pid" in SETTINGS:
+    asyncio.run(make_worker()).run(SETTINGS["database"])
+else:
+    asyncio.run(main())

@@ -28,7 +28,7 @@ def report(event, events):
         "event": event,
         "id": " ".join(one.id for one in events),
         "attempt": current_job().attempt,
-        "pid": os.getpid(),
+        "pid": SETTINGS.get("pid", os.getpid()),
     }
     os.write(1, f"{json.dumps(line)}\n".encode())
 

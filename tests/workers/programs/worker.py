@@ -23,7 +23,9 @@ class Panic(BaseException):
 
 
 def report(event: str, id: str) -> None:
-    line = json.dumps({"event": event, "id": id, "attempt": current_job().attempt, "pid": os.getpid()})
+    line = json.dumps(
+        {"event": event, "id": id, "attempt": current_job().attempt, "pid": SETTINGS.get("pid", os.getpid())}
+    )
     os.write(1, f"{line}\n".encode())
 
 
@@ -68,7 +70,8 @@ async def act(action: str, id: str) -> None:
         case ["panic"]:
             raise Panic("out of bounds")
         case ["crash"]:
-            os.kill(os.getpid(), signal.SIGKILL)
+            for pid in (SETTINGS.get("pid", os.getpid()), os.getpid()):
+                os.kill(pid, signal.SIGKILL)
         case _:
             raise Fatal(f"unknown action {action}")
 

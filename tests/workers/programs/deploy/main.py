@@ -12,7 +12,9 @@ SETTINGS = json.loads(os.environ["WORKER_SETTINGS"])
 
 async def perform(id: str, ms: int) -> None:
     for event, pause in [("start", ms), ("done", 0)]:
-        line = json.dumps({"event": event, "id": id, "attempt": current_job().attempt, "pid": os.getpid()})
+        line = json.dumps(
+            {"event": event, "id": id, "attempt": current_job().attempt, "pid": SETTINGS.get("pid", os.getpid())}
+        )
         os.write(1, f"{line}\n".encode())
         await asyncio.sleep(pause / 1000)
 
