@@ -146,8 +146,8 @@ pub(crate) struct Progress {
     pub lock_timeouts: AtomicU32,
     /// Whether a pop that was to complete the message has got no answer.
     pub may_be_settled: AtomicBool,
-    /// Whether `once` gives the job back, because its pool has no working connection.
-    pub lacks_connection: AtomicBool,
+    /// Is set if `once` gives the job back, because its pool has no working connection.
+    pub pause_without_connection: OnceLock<Duration>,
     lost: Notify,
     result: OnceLock<Returned>,
     clock: Mutex<Clock>,

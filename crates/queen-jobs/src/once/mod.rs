@@ -3,6 +3,7 @@
 pub(crate) mod handler;
 pub(crate) mod pool;
 mod run;
+pub(crate) mod shortage;
 mod statements;
 pub(crate) mod supervisor;
 pub(crate) mod watchdog;

@@ -17,6 +17,8 @@ const LOG_TARGET: &str = "queen_jobs::once::run";
 
 /// A job is given back after this time without a working connection, unless it waits behind live handlers.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// While its worker has a shortage, a refused job is given back instead of making this pause, so after about a second.
+const IMPATIENT_PAUSE: Duration = Duration::from_millis(800);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
@@ -29,6 +31,8 @@ const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 
 /// What sqlx, deadpool and bb8 say when they are exhausted. Unlike its type, an error's text survives most wrappers.
 const POOL_TIMEOUTS: [&str; 3] = ["pool timed out while waiting", "while waiting for a slot", "Timed out in bb8"];
+
+static POOLS: Mutex<Vec<Weak<Pool>>> = Mutex::new(Vec::new());
 
 pub(super) struct Pool {
     pub source: Arc<dyn Source>,
@@ -47,6 +51,16 @@ pub(super) struct Pool {
 struct Outage {
     last_error: Option<String>,
     gave_up_at: Option<Instant>,
+    /// A function may serve many tenants, so its next connection proves nothing.
+    function_refused_at: Option<Instant>,
+}
+
+impl Outage {
+    fn note_success(&mut self) {
+        if !is_within(self.function_refused_at, FAILURE_MEMORY) {
+            *self = Self::default();
+        }
+    }
 }
 
 #[derive(Default)]
@@ -116,7 +130,6 @@ pub(super) fn no_answer() -> Error {
 
 impl Pool {
     pub fn of(source: Arc<dyn Source>) -> Arc<Self> {
-        static POOLS: Mutex<Vec<Weak<Pool>>> = Mutex::new(Vec::new());
         /// Two functions may hide one pool, so a job of one may wait behind the handlers of the other.
         static OF_FUNCTIONS: LazyLock<Arc<Mutex<Usage>>> = LazyLock::new(Arc::default);
 
@@ -154,8 +167,17 @@ impl Pool {
     }
 
     fn serves_handlers(&self) -> bool {
-        let usage = lock(&self.usage);
-        is_within(usage.moved_at, CHECK_INTERVAL) || usage.holders.iter().any(|holder| !holder.has_ended())
+        let has_moved = is_within(lock(&self.usage).moved_at, CHECK_INTERVAL);
+        let pools: Vec<_> = lock(&POOLS).iter().filter_map(Weak::upgrade).collect();
+        // A function may hide any pool.
+        let may_be_same = |pool: &&Arc<Self>| {
+            self.source.identity().zip(pool.source.identity()).is_none_or(|(own, other)| own == other)
+        };
+        has_moved
+            || pools
+                .iter()
+                .filter(may_be_same)
+                .any(|pool| lock(&pool.usage).holders.iter().any(|holder| !holder.has_ended()))
     }
 
     pub fn facts(&self, spare: usize) -> PoolFacts {
@@ -167,8 +189,11 @@ impl Pool {
             ended_holders += usize::from(has_lasted(&mut holder.ended_since, has_ended));
         }
         let asking = self.turns.load(SeqCst).saturating_sub(usage.holders.len());
+        // Handlers that take turns with the spare connection make progress, although all but one of them may wait.
+        let has_spare = Some(usage.holders.len()) < self.source.max_size();
+        let needed_waiters = if has_spare { usage.holders.len().max(1) } else { 1 };
         let do_others_wait = match (self.source.waiters(), self.source.wait_timeout()) {
-            (Some(waiters), _) => Some(has_lasted(&mut usage.others_wait_since, waiters > asking)),
+            (Some(waiters), _) => Some(has_lasted(&mut usage.others_wait_since, waiters >= asking + needed_waiters)),
             // If that handler waited, it would have failed by now.
             (_, Some(wait)) if usage.holders.iter().any(|holder| holder.since.elapsed() > wait) => Some(false),
             _ => None,
@@ -194,6 +219,7 @@ pub(super) struct Borrower<'p> {
     delivery: Arc<Progress>,
     /// How many connections the handlers leave free.
     spare: usize,
+    pub is_impatient: bool,
     has_turn: bool,
     is_holder: bool,
     has_met_pool_timeout: bool,
@@ -212,6 +238,7 @@ impl<'p> Borrower<'p> {
             pool,
             delivery,
             spare,
+            is_impatient: false,
             has_turn: false,
             is_holder: false,
             has_met_pool_timeout: false,
@@ -229,6 +256,10 @@ impl<'p> Borrower<'p> {
         if !self.has_turn {
             self.wait_for(pool.take_turn(self.spare)).await?;
             self.has_turn = true;
+        }
+        if self.is_impatient && self.pause >= IMPATIENT_PAUSE {
+            self.give_up();
+            return None;
         }
         if !self.pause.is_zero() {
             sleep(self.pause).await;
@@ -249,13 +280,21 @@ impl<'p> Borrower<'p> {
             }
             if self.unserved_since.elapsed() >= CONNECTION_TIMEOUT {
                 self.pool.source.close_idle();
-                lock(&self.pool.outage).gave_up_at = Some(Instant::now());
+                self.give_up();
                 return None;
             }
             if let Ok(result) = timeout(CHECK_INTERVAL, &mut step).await {
                 return Some(result);
             }
         }
+    }
+
+    fn give_up(&self) {
+        lock(&self.pool.outage).gave_up_at = Some(Instant::now());
+    }
+
+    pub fn waited_in_vain(&self) -> Duration {
+        self.unserved_since.elapsed()
     }
 
     /// A job whose connections keep failing does not.
@@ -274,6 +313,7 @@ impl<'p> Borrower<'p> {
         self.failures += 1;
         self.failed_at = Some(Instant::now());
         self.pause = (2 * self.pause).clamp(FIRST_PAUSE, MAX_PAUSE);
+        lock(&self.pool.outage).function_refused_at = self.failed_at.filter(|_| self.pool.source.identity().is_none());
         self.note_error(error);
     }
 
@@ -298,7 +338,7 @@ impl<'p> Borrower<'p> {
     /// Notes that the connection works, and that the handler begins. Call it once.
     pub fn hold(&mut self, time_limit: Option<Duration>) {
         self.is_holder = true;
-        *lock(&self.pool.outage) = Outage::default();
+        lock(&self.pool.outage).note_success();
         let since = Instant::now();
         let mut usage = lock(&self.pool.usage);
         usage.waiting_jobs -= 1;
@@ -355,7 +395,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    /// A pool of this size, which answers at once.
+    /// A pool of this size, which answers at once, and has one waiter. The size 0 stands for a function.
     struct Refusing(usize);
 
     impl Source for Refusing {
@@ -364,11 +404,44 @@ mod tests {
         }
 
         fn identity(&self) -> Option<usize> {
-            Some(std::ptr::from_ref(self).addr())
+            self.max_size().map(|_| std::ptr::from_ref(self).addr())
         }
 
         fn max_size(&self) -> Option<usize> {
-            Some(self.0)
+            (self.0 > 0).then_some(self.0)
+        }
+
+        fn waiters(&self) -> Option<usize> {
+            Some(1)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_function_stays_reported_and_its_handlers_may_hold_any_pool() {
+        let [function, pool] = [0, 2].map(|size| Pool::of(Arc::new(Refusing(size))));
+        let [mut refused, mut healthy] = [(); 2].map(|()| Borrower::new(&function, Arc::default(), 1));
+        refused.is_impatient = true;
+        while let Some(Err(NoConnection::Refused(error))) = refused.ask().await {
+            refused.note_refused(&error);
+        }
+        assert_eq!(refused.failures, 4);
+        assert!(!pool.serves_handlers());
+        healthy.hold(None);
+        assert!(function.facts(1).failure.is_some());
+        assert!(pool.serves_handlers());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn handlers_may_take_turns_with_the_spare_connection() {
+        for spare in [0, 1] {
+            let pool = Pool::of(Arc::new(Refusing(2 + spare)));
+            let mut holders = [(); 2].map(|()| Borrower::new(&pool, Arc::default(), spare));
+            for holder in &mut holders {
+                holder.hold(None);
+            }
+            pool.facts(spare);
+            sleep(MIN_STALL).await;
+            assert_eq!(pool.facts(spare).do_others_wait, Some(spare == 0));
         }
     }
 

@@ -9,6 +9,7 @@ use crate::backend::driver::{NoConnection, PooledConnection, Query, Transaction}
 use crate::backend::once_outcome::{Lender, Loan, OnceState};
 use crate::backend::settlement::COMMITTED_EARLY;
 use crate::backend::{POOLER_ADVICE, broken};
+use crate::common::lock;
 use crate::context::Context;
 use crate::errors::{Error, JobError};
 use crate::handler::{time_out, within, without_panic};
@@ -67,7 +68,11 @@ pub(super) struct Attempt {
     transaction_id: Option<TransactionId>,
 }
 
-async fn acquire(borrower: &mut Borrower<'_>, context: &Context) -> Result<Box<dyn PooledConnection>, Failure> {
+async fn acquire(
+    borrower: &mut Borrower<'_>,
+    context: &Context,
+    supervisor: &Supervisor,
+) -> Result<Box<dyn PooledConnection>, Failure> {
     loop {
         let answer = tokio::select! {
             biased;
@@ -78,12 +83,16 @@ async fn acquire(borrower: &mut Borrower<'_>, context: &Context) -> Result<Box<d
             Some(Ok(connection)) => return Ok(connection),
             Some(Err(NoConnection::Busy(error))) => borrower.note_busy(&error),
             // A test whose jobs are in memory has no other worker to hope for.
-            Some(Err(NoConnection::Refused(error))) if context.sql_broker().is_some() => borrower.note_refused(&error),
+            Some(Err(NoConnection::Refused(error))) if context.sql_broker().is_some() => {
+                borrower.is_impatient = lock(&supervisor.shortage).lasts();
+                borrower.note_refused(&error);
+            }
             Some(Err(NoConnection::Refused(error) | NoConnection::Failed(error))) => {
                 return Err(Failure::BeforeFinish(failed("cannot get a connection", &error)));
             }
             None => {
-                context.delivery().lacks_connection.store(true, Relaxed);
+                let pause = lock(&supervisor.shortage).pause_after(borrower.waited_in_vain(), supervisor.concurrency);
+                _ = context.delivery().pause_without_connection.set(pause);
                 return Err(Failure::NotBegun);
             }
         }
@@ -149,7 +158,7 @@ impl Attempt {
         self.transaction_id = None;
         delivery.stop_clock();
         loop {
-            let mut connection = acquire(&mut borrower, &self.context).await?;
+            let mut connection = acquire(&mut borrower, &self.context, &self.supervisor).await?;
             let mut transaction = connection.transaction();
             let begun = timeout(ANSWER_TIMEOUT, transaction.open_with(&first)).await.unwrap_or_else(|_| {
                 self.warn_of_silent_begin(pool);

@@ -1,6 +1,7 @@
 //! What one worker knows about its attempts under `once`. Handlers find it among the worker's states.
 
 use super::pool::{Pool, PoolFacts};
+use super::shortage::Shortage;
 use super::watchdog::OpenTransactions;
 use crate::backend::defaults::Defaults;
 use crate::common::lock;
@@ -10,13 +11,15 @@ use std::sync::{Arc, Mutex};
 pub(crate) struct Supervisor {
     pub transactions: OpenTransactions,
     pub(super) spare_connections: usize,
+    pub(super) concurrency: usize,
+    pub(super) shortage: Mutex<Shortage>,
     /// The pools that its jobs have asked.
     pools: Mutex<Vec<Arc<Pool>>>,
 }
 
 impl Supervisor {
-    pub fn new(defaults: &Defaults) -> Arc<Self> {
-        Arc::new(Self { spare_connections: defaults.once_leaves_connection.into(), ..Self::default() })
+    pub fn new(defaults: &Defaults, concurrency: usize) -> Arc<Self> {
+        Arc::new(Self { spare_connections: defaults.once_leaves_connection.into(), concurrency, ..Self::default() })
     }
 
     pub(super) fn watch(&self, pool: &Arc<Pool>) {

@@ -33,9 +33,6 @@ use tracing::{Instrument, Span, debug, error, info, info_span, warn};
 /// A broker that halves deferred batches has made single events of the largest one by then.
 const DEFERRALS_BEFORE_WARNING: u32 = 20;
 
-/// The pause of a job for which `once` has got no connection.
-const NO_CONNECTION_PAUSE: Duration = Duration::from_secs(1);
-
 /// Logs a text of the user's code, which can have a password. A recorded span would export it, so it then stands outside.
 macro_rules! log_text {
     ($level:ident, $job:ident, $($line:tt)+) => {
@@ -111,12 +108,10 @@ impl Shared {
             };
             context.delivery().record_return();
             context.send_last_progress().await;
-            let own = match self.outages.as_ref().zip(job_type) {
-                _ if context.delivery().lacks_connection.load(Relaxed) => {
-                    Settlement::Released { after: NO_CONNECTION_PAUSE }
-                }
-                Some((outages, job_type)) => outages.judge(job_type.handler_id, own, job.attempt, is_batch),
-                None => own,
+            let own = match (context.delivery().pause_without_connection.get(), self.outages.as_ref().zip(job_type)) {
+                (Some(&after), _) => Settlement::Released { after },
+                (None, Some((outages, job_type))) => outages.judge(job_type.handler_id, own, job.attempt, is_batch),
+                (None, None) => own,
             };
             let facts = Facts {
                 is_ordered: mode == Mode::Ordered,

@@ -20,10 +20,10 @@ use crate::backend::defaults::ORIGINAL_GRACE;
 use crate::backend::delivery::Delivered;
 use crate::backend::settlement::{Ended, MAX_PAUSE, Mode, Settlement};
 use crate::backend::{Backend, DATABASE_RETRY_PAUSE, Database, MAX_WAIT, Queue, Take, Waited, call_timeout};
-use crate::common::log::Throttle;
 use crate::common::panic::Panic;
 use crate::events::blocked_keys::BlockedKeys;
 use crate::events::pops::{EventPops, Next, Pace};
+use crate::once::shortage::OFFER_PAUSE;
 use futures_util::FutureExt;
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -52,10 +52,9 @@ const MAX_UNSETTLED: usize = 16;
 const SUSPECT_LOSSES: u32 = 2;
 const SUSPECT_TIME: Duration = Duration::from_secs(5);
 
-/// A worker whose pool gives no connection takes no jobs for this time, so that other workers get those that it has given
-/// back. It then works for `MIN_TIME_BETWEEN_RESTS`, because its other jobs may not need that pool.
+/// A worker whose pool gives no connection takes no jobs for this time, so that other workers get those that it has
+/// offered.
 const REST_TIME: Duration = Duration::from_secs(5);
-const MIN_TIME_BETWEEN_RESTS: Duration = Duration::from_secs(25);
 
 const ROLE_ADVICE: &str =
     ". The login needs the role queen_service and a grant for this queue, or the role queen_consumer";
@@ -118,7 +117,6 @@ pub(super) async fn run(
         retry_at: None,
         suspect: None,
         rests_until: None,
-        rests: Throttle::default(),
         is_drained: false,
     };
     // When the running jobs must end. `None` until the worker stops.
@@ -198,7 +196,6 @@ struct Run {
     /// A job that may kill this process, and the time until which it runs alone.
     suspect: Option<(Uuid, Instant)>,
     rests_until: Option<Instant>,
-    rests: Throttle,
     /// Whether the worker runs until its queues are empty, and they are.
     is_drained: bool,
 }
@@ -333,7 +330,7 @@ impl Run {
     fn add_ended(&mut self, ended: Ended) {
         let is_kept = self.pops.may_keep(&ended);
         let (key, settlement) = &ended;
-        if key.progress.lacks_connection.load(Relaxed) && self.rests.allows(REST_TIME + MIN_TIME_BETWEEN_RESTS) {
+        if key.progress.pause_without_connection.get() == Some(&OFFER_PAUSE) {
             self.rests_until = Some(Instant::now() + REST_TIME);
         }
         if key.has_more() {

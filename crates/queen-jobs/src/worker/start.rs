@@ -43,7 +43,7 @@ async fn serve(
     if setup.defaults.link_delayed_jobs {
         crate::opentelemetry::defaults_link_delayed_jobs();
     }
-    let once = Supervisor::new(&setup.defaults);
+    let once = Supervisor::new(&setup.defaults, worker.concurrency);
     worker.states.insert(once.clone());
     let sweeper = worker.uses_once().then(|| Sweeper::start(broker.clone(), once.transactions.clone()));
     let stalls = Stalls::new(broker.clone(), once, worker.stats(), &setup.defaults);

@@ -102,9 +102,19 @@ impl<F> Source for OtherPool<F>
 where
     F: Fn() -> BoxFuture<'static, Result<Box<dyn PooledConnection>, BoxError>> + Send + Sync,
 {
-    /// Any error of an unknown pool may be its timeout.
     fn acquire(&self) -> BoxFuture<'_, Result<Box<dyn PooledConnection>, NoConnection>> {
-        Box::pin(self.0().map(|result| result.map_err(|error| NoConnection::Busy(Error::Database(error)))))
+        Box::pin(self.0().map(|result| result.map_err(busy_or_refused)))
+    }
+}
+
+/// Any error of an unknown pool may be its timeout, unless it comes from the driver.
+fn busy_or_refused(error: BoxError) -> NoConnection {
+    const MAX_CAUSES: usize = 16;
+    let first: &(dyn std::error::Error + 'static) = &*error;
+    let mut causes = std::iter::successors(Some(first), |&cause| cause.source()).take(MAX_CAUSES);
+    match causes.any(|cause| cause.is::<tokio_postgres::Error>()) {
+        true => NoConnection::Refused(Error::Database(error)),
+        false => NoConnection::Busy(Error::Database(error)),
     }
 }
 
