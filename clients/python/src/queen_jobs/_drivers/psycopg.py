@@ -3,7 +3,7 @@
 import inspect
 import json
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import Any
 
@@ -94,11 +94,17 @@ class _PsycopgTransaction(Transaction):
             async with AsyncExitStack() as stack:
                 if psycopg.Pipeline.is_supported():
                     await enter(stack, self.connection.pipeline())
-                for step in steps:
-                    if isinstance(step, str):
-                        await resolved(self.connection.execute(step, prepare=False))
-                    else:
-                        await resolved(cursor.execute(for_cursor(cursor, step[0]), [step[1]]))
+                try:
+                    for step in steps:
+                        if isinstance(step, str):
+                            await resolved(self.connection.execute(step, prepare=False))
+                        else:
+                            await resolved(cursor.execute(for_cursor(cursor, step[0]), [step[1]]))
+                except psycopg.Error:
+                    # If the pipeline saw this exception, it would log a warning about the skipped step.
+                    with suppress(psycopg.Error):
+                        await stack.aclose()
+                    raise
         except psycopg.errors.PipelineAborted as error:
             # If the answers arrive apart, that of the skipped step hides the error.
             raise error.__context__ or error from None
