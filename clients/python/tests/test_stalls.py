@@ -92,6 +92,6 @@ async def test_the_gil_is_named_for_a_lease_that_has_run_out_but_not_for_a_cance
 
 def test_jobs_without_a_connection_are_offered_once_a_minute_and_otherwise_make_room() -> None:
     shortage = Shortage(1)
-    for now, waited, pause in [(0, 1, 1), (1, 1, 1), (10, 1, 20), (10, 30, 62), (60, 1, 1), (69, 200, 300)]:
+    for now, waited, pause in [(0, 1, 1), (1, 1, 1), (10, 1, 20), (20, 30, 60), (60, 1, 1), (79, 200, 300)]:
         assert shortage.pauses_after(waited, now) == (pause, 5 if pause == 1 else 0)
     assert (shortage.lasts(400), shortage.lasts(500)) == (True, False)

@@ -31,4 +31,6 @@ class Shortage:
         self._due_at = now + pause
         if now >= self._offered_at + OFFER_INTERVAL:
             self._offered_at = now
-        return OFFER_PAUSES if now < self._offered_at + OFFER_TIME else (max(pause, MIN_PAUSE), 0)
+        # Jobs that have waited for long end further apart, because each may first have needed a new process.
+        is_offered = now < self._offered_at + OFFER_TIME * (3 if waited > MIN_PAUSE else 1)
+        return OFFER_PAUSES if is_offered else (max(pause, MIN_PAUSE), 0)
