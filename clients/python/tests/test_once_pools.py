@@ -18,6 +18,7 @@ import django.db
 import psycopg
 import pytest
 import sqlalchemy
+from django.db.backends.signals import connection_created
 from psycopg.conninfo import make_conninfo
 from sqlalchemy.orm import sessionmaker
 
@@ -158,7 +159,7 @@ async def test_two_functions_for_one_pool_share_the_transaction(shares_pool, dat
 
 
 @pytest.mark.parametrize("kind", ["sqlalchemy psycopg engine", "async sqlalchemy asyncpg sessionmaker"])
-async def test_a_commit_after_a_rollback_is_an_early_commit(kind, database, queue):
+async def test_a_commit_after_a_rollback_is_an_early_commit_or_warns(kind, defaults, database, queue, warnings):
     async def body(entry: str, tx: Any) -> None:
         await resolved(tx.rollback())
         await book(entry, tx)
@@ -170,8 +171,10 @@ async def test_a_commit_after_a_rollback_is_an_early_commit(kind, database, queu
         task = job(queue, retry=TWICE)(source.once(body))
         task.enqueue_many(database, [{"event": "committed"}, {"event": "undone"}])
         await drain(database, Worker(task))
-    assert booked(database) == ["committed"]
-    assert sorted("committed early" in error for error in dead_letters(database, queue)) == [False, True]
+    is_fatal = defaults == "0.6"
+    assert booked(database) == ["committed"] * (1 if is_fatal else 2)
+    assert sorted("committed early" in error for error in dead_letters(database, queue)) == [False, is_fatal]
+    assert ("each attempt stores" in warnings.text) != is_fatal
 
 
 async def test_sessions_need_neither_a_default_engine_nor_autobegin(database, queue):
@@ -201,12 +204,21 @@ async def test_a_deferred_trigger_runs_as_the_role_that_the_handler_has_taken(da
 
 
 async def test_a_write_to_another_database_of_django_is_named(warnings, monkeypatch):
+    def monitor(execute: Any, *arguments: Any) -> Any:
+        return execute(*arguments)
+
+    def add_monitor(connection: Any, **_: Any) -> None:
+        connection.execute_wrappers.append(monitor)
+
     def use(handler: Any) -> None:
         try:
+            connection_created.connect(add_monitor)
             handler("SELECT 1")
+            assert django.db.connection.execute_wrappers == [monitor]
             assert not warnings.text
             handler("DELETE FROM ledger")
         finally:
+            connection_created.disconnect(add_monitor)
             django.db.connections.close_all()
 
     async with open_source("django") as source:

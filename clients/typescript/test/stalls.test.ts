@@ -43,7 +43,7 @@ const hold = (pool: Pool) => pool.move(pool.borrow(0, {}), "live");
 test("handlers may take turns with the spare connection", (t) => {
   let time = 0;
   t.mock.method(performance, "now", () => time);
-  for (const [size, waiting, expected] of [[3, 1, 0], [3, 2, 10], [2, 1, 10]] as const) {
+  for (const [size, waiting, expected] of [[3, 1, 0], [3, 2, 10], [2, 1, 0], [2, 2, 10]] as const) {
     const pool = new Pool({ identity: {}, size: () => size, waiting: () => waiting });
     hold(pool);
     hold(pool);

@@ -127,8 +127,8 @@ export class Pool {
     const asking = [...this.#loans].filter(({ state }) => state === "asking");
     const waiting = this.view?.waiting?.();
     const [live, ended] = [this.count("live"), this.count("ended")];
-    // Handlers that take turns with the spare connection make progress, although all but one of them may wait.
-    const neededWaiters = live + ended < (this.size ?? 0) ? Math.max(1, live) : 1;
+    // With fewer waiters than holders, some handler is at work, and will free a connection.
+    const neededWaiters = Math.max(1, live);
     this.#othersWaitSince = (waiting ?? 0) >= asking.length + neededWaiters ? (this.#othersWaitSince ?? time) : undefined;
     return {
       size: this.size,

@@ -171,4 +171,6 @@ pub(super) const V0_6: &[Setting] = &[
         "the probe fails if ended attempts hold a whole pool, or if the login has been refused for a minute and no job runs"),
     setting(Worker, "forksDropConnections", "true", "false",
         "in Python, a forked process cannot use the connections of `once`, so it keeps no transaction open after its worker is killed"),
+    setting(Worker, "secondCommitIsFatal", "true", "false",
+        "with SQLAlchemy, a handler of `once` that rolls back, commits other changes and then fails is a dead letter at once, so no retry stores them again"),
 ];

@@ -189,9 +189,8 @@ impl Pool {
             ended_holders += usize::from(has_lasted(&mut holder.ended_since, has_ended));
         }
         let asking = self.turns.load(SeqCst).saturating_sub(usage.holders.len());
-        // Handlers that take turns with the spare connection make progress, although all but one of them may wait.
-        let has_spare = Some(usage.holders.len()) < self.source.max_size();
-        let needed_waiters = if has_spare { usage.holders.len().max(1) } else { 1 };
+        // With fewer waiters than holders, some handler is at work, and will free a connection.
+        let needed_waiters = usage.holders.len().max(1);
         let do_others_wait = match (self.source.waiters(), self.source.wait_timeout()) {
             (Some(waiters), _) => Some(has_lasted(&mut usage.others_wait_since, waiters >= asking + needed_waiters)),
             // If that handler waited, it would have failed by now.
@@ -433,15 +432,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn handlers_may_take_turns_with_the_spare_connection() {
-        for spare in [0, 1] {
-            let pool = Pool::of(Arc::new(Refusing(2 + spare)));
-            let mut holders = [(); 2].map(|()| Borrower::new(&pool, Arc::default(), spare));
+        for (handlers, spare) in [(1, 0), (2, 0), (2, 1)] {
+            let pool = Pool::of(Arc::new(Refusing(handlers + spare)));
+            let mut holders: Vec<_> = (0..handlers).map(|_| Borrower::new(&pool, Arc::default(), spare)).collect();
             for holder in &mut holders {
                 holder.hold(None);
             }
             pool.facts(spare);
             sleep(MIN_STALL).await;
-            assert_eq!(pool.facts(spare).do_others_wait, Some(spare == 0));
+            assert_eq!(pool.facts(spare).do_others_wait, Some(handlers == 1));
         }
     }
 

@@ -181,7 +181,9 @@ class _Handler:
             if loan.is_cut:
                 run.watched.abandon()
             if transaction.has_committed_another:
-                raise CommittedEarlyError from error
+                if run.defaults.second_commit_is_fatal:
+                    raise CommittedEarlyError from error
+                warn_once("`%s` commits `tx` after a rollback, so each attempt stores those changes again", self._name)
             # asyncpg's error is that of any other timeout.
             if is_pool_exhausted(error) and not isinstance(error, TimeoutError):
                 run.watched.turn.note_exhaustion()

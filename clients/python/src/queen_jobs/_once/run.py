@@ -60,6 +60,7 @@ class OnceRun:
         watchdog: Watchdog,
     ) -> None:
         self.watched = Watched(held, watchdog)
+        self.defaults = watchdog.defaults
         self._open_transactions = open_transactions
         self.handler, self.limit, self.held, self._arguments_of = handler, limit, held, arguments_of
         self.context = context = held.context

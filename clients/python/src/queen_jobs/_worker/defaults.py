@@ -33,6 +33,7 @@ class Defaults:
     once_leaves_connection: bool = False
     stalls_fail_probe: bool = False
     forks_drop_connections: bool = False
+    second_commit_is_fatal: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -72,4 +73,5 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         once_leaves_connection=found.get("onceLeavesConnection", False),
         stalls_fail_probe=found.get("stallsFailProbe", False),
         forks_drop_connections=found.get("forksDropConnections", False),
+        second_commit_is_fatal=found.get("secondCommitIsFatal", False),
     )

@@ -99,9 +99,8 @@ def _has_spare(pool: PoolFacts) -> bool:
 
 
 def _is_deadlocked(pool: PoolFacts) -> bool:
-    # Handlers that take turns with the spare connection make progress, although all but one of them may wait.
-    needed_waiters = pool.holders if _has_spare(pool) else 1
-    return pool.is_full and pool.since_change >= STALL_TIME and (pool.other_waiters or 0) >= needed_waiters
+    # With fewer waiters than holders, some handler is at work, and will free a connection.
+    return pool.is_full and pool.since_change >= STALL_TIME and (pool.other_waiters or 0) >= pool.holders
 
 
 class Stalls:
