@@ -58,6 +58,16 @@ def _act(action: str, name: str, tx: Any) -> None:
         case "own":
             signal.signal(signal.SIGALRM, signal.SIG_IGN)
             os.chdir("/")
+        case "fork":
+            if not (pid := os.fork()):
+                sys.exit(7)
+            assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 7
+        case "litter":
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            signal.alarm(300)
+        case "tidy":
+            signal.raise_signal(signal.SIGTERM)
+            assert signal.alarm(0) == 0
         case "progress":
             for percent in range(51):
                 current_job().progress(percent)
@@ -162,6 +172,9 @@ if os.environ.get("NO_SHELL"):
     from queen_jobs._processes import process
 
     process.SHELL = str(FOLDER / "missing")
+
+if name := os.environ.get("REMOVES"):
+    del os.environ[name]
 
 _report("import")
 if (FOLDER / "broken").exists() and "QUEEN_JOBS_CHILD" in os.environ:

@@ -117,6 +117,14 @@ def test_six_bad_jobs_harm_no_healthy_one(app: App) -> None:
     assert app.log().count("exceed --max-memory") == app.log().count("first_pause") == 1
 
 
+def test_forks_handlers_alarms_and_removed_variables_harm_no_job(app: App) -> None:
+    for kind in ("in_loop", "plain"):
+        app.enqueue(kind, "fork", "litter", "tidy")
+    app.run("--processes 1", REMOVES="SECRET", SECRET="1")
+    assert app.names("start") == app.names("done") == sorted(2 * ["fork", "litter", "tidy"])
+    assert not app.dead_letters()
+
+
 def test_after_a_crash_under_once_the_transaction_decides(app: App) -> None:
     app.enqueue("booking", "book query crash", "book commit crash", "book crash_afterwards", "book")
     app.run("--processes 2")

@@ -6,8 +6,9 @@ import math
 import os
 import signal
 import time
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
+from contextlib import nullcontext, suppress
+from functools import partial
 from traceback import walk_stack
 from types import FrameType
 from typing import Any, TypeVar
@@ -27,6 +28,7 @@ from .._worker.unknown_jobs import UnknownJobs
 from ..context import Context
 from ..job import Job
 from .channel import Status, ToParent
+from .containment import Contained, call_contained
 from .main_thread import MainThread
 
 T = TypeVar("T")
@@ -52,6 +54,14 @@ class ChildHeld(Held):
     def is_spent(self) -> bool:
         """Whether the function was cut short, so that the process may be in any state."""
         return self.is_task_cancelled or (not self.has_returned_in_time and time.monotonic() >= self.overdue_at)
+
+    async def call(self, function: Callable[[], object], *, is_async: bool, **options: Any) -> None:
+        """Also contain an async function. `Caller.call` calls itself until no option is left."""
+        with Contained() if is_async and not any(options.values()) else nullcontext():
+            await super().call(function, is_async=is_async, **options)
+
+    def _start_thread(self, function: Callable[[], object], *others: Any, **named: Any) -> asyncio.Future[None]:
+        return super()._start_thread(partial(call_contained, function), *others, **named)
 
     def note_change(self) -> None:
         """Tell the parent. Any thread may call this."""

@@ -1,8 +1,8 @@
 """Keeps children ready for a worker, which takes a job only when one of them is idle."""
 
 import asyncio
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -25,6 +25,7 @@ class Options:
     processes: int
     max_memory: int | None
     folder: str | None
+    environment: Mapping[str, str] = field(repr=False)
 
 
 class Children:
@@ -95,7 +96,7 @@ class Children:
             if self.start_error and self._starting:
                 return
             try:
-                child = Process(self._options.folder, self._receive)
+                child = Process(self._options.folder, self._options.environment, self._receive)
             except (OSError, RuntimeError) as error:
                 self._note_failed_start(str(error))
                 return

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from .._common.log import warn_once
+from .._common.log import logger, warn_once
 from .._once.outcome import has_committed, note_late_error
 from .._once.pool import PoolFacts
 from .._once.run import ROLE_CHANGED
@@ -34,6 +34,9 @@ stack, and is killed. Of two signals at once, the kernel could give one to anoth
 
 PREPARATION_TIME = 60.0
 """The seconds that a child gets on top of a time limit to import the function, and to convert its arguments."""
+
+HOOK_TIME = 60.0
+"""The seconds that a child gets for the hooks `after_attempt`."""
 
 
 class _Remote:
@@ -84,6 +87,12 @@ class _Remote:
         self.child.kill()
         # The slot counts as stuck if even that does not end the process.
         self.held.overdue_at = time.monotonic() + EXIT_TIME
+
+    def kill_hook(self) -> None:
+        text = "the process of job %s is killed, because a hook `after_attempt` has not returned for %g s"
+        logger.error(text, self.held.context.job_id, HOOK_TIME)
+        self.is_stopped = True
+        self.kill()
 
     def _signal(self) -> None:
         self.is_stopped = True
@@ -223,6 +232,9 @@ class ParentAttempts(Attempts):
                 if is_spent or remote.is_stopped:
                     remote.is_stopped = True
                     remote.child.set_timer(EXIT_TIME, remote.kill)
+                elif not (end.settlement.dead and (self._worker.on_dead_letter or remote.job.on_failure_outside)):
+                    # Those two functions have no time limit.
+                    remote.child.set_timer(HOOK_TIME, remote.kill_hook)
             case "ended", end, is_spent, megabytes:
                 remote.end = end
                 if is_spent or remote.is_stopped:

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from itertools import takewhile
 
@@ -46,7 +46,7 @@ def _start_guard() -> subprocess.Popen[bytes]:
 class Process:
     """Runs the worker's command again. `receive` gets its messages, and `dead` once its whole group has ended."""
 
-    def __init__(self, folder: str | None, receive: Callable[..., None]) -> None:
+    def __init__(self, folder: str | None, environment: Mapping[str, str], receive: Callable[..., None]) -> None:
         self._receive = receive
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
@@ -62,7 +62,7 @@ class Process:
             self._process = subprocess.Popen(
                 [sys.executable, *sys.orig_argv[1:]],
                 cwd=folder,
-                env={**os.environ, CHILD_VARIABLE: " ".join(map(str, files))},
+                env={**os.environ, **environment, CHILD_VARIABLE: " ".join(map(str, files))},
                 stdin=subprocess.DEVNULL,
                 pass_fds=files,
                 start_new_session=True,
@@ -143,4 +143,5 @@ def _last_stack(dumps: str) -> str:
     """Return the function's frames from the output of `faulthandler`, in the order of a traceback."""
     lines = dumps.rpartition("Stack (most recent call first):\n")[2].splitlines()
     frames = list(takewhile(lambda line: line.startswith("  File ") and call.__file__ not in line, lines))
+    frames = [line for line in frames if not line.endswith(" in call_contained")]
     return "\n".join(["Stack of the process (most recent call last):", *reversed(frames)]) if frames else ""

@@ -38,6 +38,9 @@ _first_folder: str | None = None
 with suppress(OSError):
     _first_folder = os.getcwd()
 
+_first_environment = dict(os.environ)
+"""The modules may also remove or rewrite variables, and will do so again in each child."""
+
 
 def serve(
     worker: Worker | Sequence[Worker],
@@ -86,9 +89,10 @@ def _use_processes(workers: Sequence[Worker], processes: int, max_memory: int | 
     from .._processes.children import Options
     from .._processes.parent import ParentAttempts
 
+    options = Options(processes, max_memory, _first_folder, _first_environment)
     for position, worker in enumerate(workers):
         worker.concurrency = processes
-        worker._make_attempts = partial(ParentAttempts, Options(processes, max_memory, _first_folder), position)
+        worker._make_attempts = partial(ParentAttempts, options, position)
 
 
 def check_process_options(options: Mapping[str, Any]) -> None:
