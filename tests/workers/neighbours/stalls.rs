@@ -90,7 +90,8 @@ pub async fn a_pool_that_cannot_connect_costs_no_attempt(driver: Driver) {
     let cluster = Cluster::start();
     let shop = Shop::new(&cluster, driver, "0.6").await;
     let pool = with(shop.pool_at(cluster.port()), json!({"user": "mistyped"}));
-    let broken = shop.worker(json!({"pool": pool})).await;
+    // With fewer slots, the pauses of these jobs would grow beyond the wait of a case.
+    let broken = shop.worker(json!({"pool": pool, "concurrency": 16})).await;
     let ids = shop.push("book", 3).await;
     logged(driver, &broken, NO_CONNECTION).await;
     reported(&shop, NO_CONNECTION).await;

@@ -62,6 +62,9 @@ async def psycopg2_pool() -> Pool:
         try:
             yield connection
         finally:
+            # The pool loses a connection for good if its own rollback fails.
+            with suppress(Exception):
+                connection.rollback()
             pool.putconn(connection)
 
     return Pool(pool.maxconn, once(borrow if DRIVER == "function" else pool), borrow)
