@@ -114,7 +114,7 @@ class Plain(TransactionTestCase):
         self.assertEqual(value("count(*) FROM queen.messages('default')"), 2)
         self.assertEqual(value("count(*) FROM queen.dlq('bad')"), 1)
         self.assertEqual(value("count(*) FROM queen.timers WHERE queue = 'later'"), 1)
-        self.assertEqual(value("count(*) FROM queen.flows WHERE ended_at IS NULL"), 1)
+        self.assertEqual(value("count(*) FROM queen.flows WHERE state <> 'cancelled'"), 1)
 
     test_second = test_first
 

@@ -133,7 +133,7 @@ describe("a worker", { concurrency: 4 }, () => {
     });
   });
 
-  test("stops touching its health file while all worker slots are stuck", async () => {
+  test("stops touching its health file while all places are stuck", async () => {
     const [{ open, opened }, healthFile] = [gate(), `${folder}/stuck`];
     let isRunning = false;
     const task = job({ queue: newQueue(), name: "task" }, () => {
