@@ -9,10 +9,11 @@ from queen_jobs import Worker
 from queen_jobs._worker.command import serve
 
 settings = json.loads(os.environ["WORKER_SETTINGS"])
-if "pid" in settings:
+parent = int(os.environ.setdefault("WORKER_PID", str(os.getpid())))
+if parent != os.getpid():
     # This is a child, and its parent has enqueued these jobs.
     settings |= {"enqueue": [], "enqueue_for_later": None}
-os.environ["WORKER_SETTINGS"] = json.dumps({"pid": os.getpid()} | settings)
+os.environ["WORKER_SETTINGS"] = json.dumps({"pid": parent} | settings)
 plain_run = Worker.run
 
 
