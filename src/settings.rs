@@ -24,6 +24,7 @@ static WORKER_DATABASES: Text = Text::new();
 static ZSTD_LEVEL: Number = Number::new(1);
 static MIN_COMPRESS_BYTES: Number = Number::new(512);
 static MAX_PAYLOAD_BYTES: Number = Number::new(64 << 20);
+pub const MAX_PROCESSED_MESSAGE_DAYS: i32 = 36_500;
 static PROCESSED_MESSAGE_DAYS: Number = Number::new(30);
 static SUMMARY_MIN_PARTITIONS: Number = Number::new(100);
 static LOW_DISK_PERCENT: Number = Number::new(15);
@@ -174,8 +175,8 @@ pub fn declare() {
         &PROCESSED_MESSAGE_DAYS,
         c"queen.processed_message_days",
         c"How long queen.process_once remembers a processed message, in days.",
-        c"If a message is delivered again after more than this many days, it may be processed a second time.",
-        (1, 36_500),
+        c"If a message is delivered again after more than this many days, it may be processed a second time. With the defaults 0.6, a longer retention of its queue counts unless this is set.",
+        (1, MAX_PROCESSED_MESSAGE_DAYS),
         ChangeableBy::Superuser,
         0,
     );
@@ -312,6 +313,10 @@ pub fn is_timer_horizon_chosen() -> bool {
 /// Returns for how many days `queen.process_once` remembers that a consumer has processed a message.
 pub fn processed_message_days() -> i32 {
     PROCESSED_MESSAGE_DAYS.get().max(1)
+}
+
+pub fn is_processed_message_days_chosen() -> bool {
+    !has_built_in_value("queen.processed_message_days")
 }
 
 pub fn summary_min_partitions() -> usize {

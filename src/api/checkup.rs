@@ -1,5 +1,6 @@
 //! The part of `queen.checkup` that judges queues. [`queen_core::checkup`] has the rules.
 
+use crate::broker::groups::mark_lifetime::{self, Lifetime, Lifetimes};
 use crate::error::Result;
 use crate::pg::calls::function_arguments::NoArguments;
 use crate::pg::calls::function_call::Call;
@@ -8,7 +9,8 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::groups::subscription;
-use crate::tables::queues::queue;
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::settle::processed_mark;
 use pgrx::pg_sys::Datum;
 use queen_core::checkup::{self, Finding};
 
@@ -27,5 +29,29 @@ pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
     for Finding { kind, queue, harm, changes } in checkup::findings(&queues)? {
         rows.put(&[Value::Text(kind), Value::Text(queue), Value::Text(&harm), Value::Jsonb(&changes.to_string())]);
     }
+    if let Some((harm, days)) = short_marks(&tables, settings::tenant()?, &stored) {
+        let subject = Value::Text("queen.processed_message_days");
+        rows.put(&[Value::Text("once_forgets"), subject, Value::Text(&harm), Value::Jsonb(&days.to_string())]);
+    }
     rows.done()
+}
+
+/// If messages outlive their marks of `process_once`, returns the harm, and the days that would be enough for all groups.
+fn short_marks(tables: &Tables, tenant: u128, queues: &[Queue]) -> Option<(String, u32)> {
+    if mark_lifetime::follows_retention() {
+        return None;
+    }
+    let needed = Lifetimes::of_queues(tables, queues);
+    let owners = processed_mark::recent_owners(tables, tenant).into_iter();
+    let longest = owners.map(|owner| (needed.of_group(tenant, &owner), owner)).max();
+    let (lifetime, owner) = longest?;
+    let days = lifetime.days().unwrap_or(settings::MAX_PROCESSED_MESSAGE_DAYS.unsigned_abs());
+    let remembered = Lifetime::shortest().days().filter(|&remembered| remembered < days)?;
+    let kept = lifetime.days().map_or("ever".to_owned(), |days| format!("{days} days"));
+    let harm = format!(
+        "once and process_once forget a message after {remembered} days, but \"{owner}\" can read a queue that keeps messages \
+         for {kept}. A seek back would repeat its work. After the statement, ALL groups remember that long, which takes disk \
+         space; restart the sidecars. With the defaults 0.6 and without this setting, each group follows its own queues."
+    );
+    Some((harm, days))
 }

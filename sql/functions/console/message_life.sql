@@ -9,7 +9,7 @@
 --         - message: null if retention has removed the message. payloadText has at most the first 256000 characters of
 --           the payload; payloadBytes is the length of the whole payload.
 --         - problem: {"code", "error"} if the message is damaged, otherwise null.
---         - firstOffset, lastOffset: the stored messages of the partition, or null if the queue was dropped.
+--         - firstOffset, lastOffset: the stored messages of the partition, or null if the partition is gone.
 --         - groups: {"group", "state", "position", "leaseExpiresAt", "dueAt", "outcome", "endedBy", "endedAt"} for each
 --           group that reads the partition, as in queen.message_groups. position is the offset of the first message that the group has not settled.
 --           Each also has "ignored", as is_ignored of queen.message_endings; "blockedBy", the dead letter behind which the

@@ -13,7 +13,8 @@
 --   consumer_group  With a group, the result is true once in each group. NULL stands for all groups: such a call is
 --                   false after a call of any group, and makes the calls of all groups false.
 -- Result: true for the first call, false for later calls. Maintenance deletes each entry
---         queen.processed_message_days days after the call that stored it.
+--         queen.processed_message_days days after the call that stored it. With the defaults 0.6, and unless that is set,
+--         the entry also stays for the longest retention among the queues of its group.
 -- Errors: QN001 (invalid name); 22023 (message_id is NULL).
 -- Example: SELECT queen.process_once('billing', message_id) FROM queen.pop('orders', 'billing');
 -- Tables: queen.processed_message, queen.processed_in_group (read, written).

@@ -32,6 +32,7 @@
 -- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
 -- - ineffective_max_size: maxSize is set.
 -- - no_owner: owner is not set.
+-- - once_forgets: a group has lately used once or process_once, and its queue keeps messages for longer than those remember them.
 --
 -- Result: One row for each finding, in this order. subject is a setting, database, function, login or queue. With needs_restart,
 --         the row stays until PostgreSQL has restarted.
@@ -253,10 +254,11 @@ BEGIN
 
     RETURN QUERY
     SELECT f.kind, f.queue, f.harm,
+           CASE f.kind WHEN 'once_forgets' THEN format('ALTER DATABASE %1$I SET %2$s = %3$s; SET %2$s = %3$s;', db, f.queue, f.changes) ELSE
            format('SELECT queen.configure(%L, %s)%s;', f.queue,
                   CASE f.kind WHEN 'no_owner' THEN 'jsonb_build_object(''owner'', session_user)' ELSE quote_literal(f.changes) END,
                   -- In another tenant, the call would create or change another queue.
-                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END),
+                  CASE WHEN NOT is_default_tenant THEN format(' WHERE queen.current_tenant() = %L', me) END) END,
            false
       FROM queen.queue_findings() f;
 END

@@ -50,7 +50,8 @@ BEGIN
            coalesce(r.transaction_id, (
                SELECT e.detail ->> 'originalTransactionId' FROM queen.dlq_event e
                 WHERE e.dlq_id = i.dlq_id AND e.plan_id = i.plan_id AND e.detail ? 'originalTransactionId' LIMIT 1)),
-           i.state, i.n < canary, i.done_at, i.error, q.name::text, t.name::text, i.to_partition_id, i.at_offset,
+           i.state, i.n < canary, i.done_at, i.error,
+           coalesce(q.name::text, moved.detail ->> 'toQueue'), coalesce(t.name::text, moved.detail ->> 'toPartition'), i.to_partition_id, i.at_offset,
            CASE WHEN NOT i.is_there THEN NULL
                 WHEN i.failed_again OR a.id IS NOT NULL OR s.outcome IN ('dead', 'cancelled', 'expired') THEN 'failed_again'
                 WHEN (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
@@ -63,6 +64,10 @@ BEGIN
       LEFT JOIN queen.dead_letter_record r ON r.id = i.dlq_id
       LEFT JOIN queen.partition t ON t.partition_id = i.to_partition_id
       LEFT JOIN queen.queue q ON q.qid = t.qid
+      -- Housekeeping removes a partition once it is empty.
+      LEFT JOIN LATERAL (SELECT e.detail FROM queen.dlq_event e
+                          WHERE i.is_there AND t.pid IS NULL AND e.dlq_id = i.dlq_id AND e.plan_id = i.plan_id
+                            AND e.detail ? 'toQueue' LIMIT 1) moved ON true
       LEFT JOIN queen.subscription g ON g.qid = t.qid AND g.name = i.consumer_group
       LEFT JOIN again a ON i.is_there AND a.partition_id = i.to_partition_id AND a.consumer_group = i.consumer_group
                        AND a.at_offset = i.at_offset

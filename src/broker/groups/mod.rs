@@ -5,6 +5,7 @@ pub mod blocking;
 pub mod drop;
 pub mod holders;
 pub mod idle;
+pub mod mark_lifetime;
 pub mod options;
 pub mod pause;
 mod rebuild;

@@ -10,7 +10,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::dead_letters::{dead_letter, replay_item, substitute};
+use crate::tables::dead_letters::{dead_letter_state, replay_item, substitute};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{removed_messages, segment};
 use std::cell::OnceCell;
@@ -57,7 +57,7 @@ impl Removals {
     fn is_needed(&self, tables: &Tables, readers: &Readers<'_>, partition: &Partition) -> bool {
         let now = clock::now();
         reader_to_remember(readers).is_some()
-            || dead_letter::any_of_partition(tables, partition.id)
+            || dead_letter_state::may_have_open(tables, partition.id)
             || readers.all.iter().flat_map(|reader| reader.progress(now).unsettled).any(|one| one.is_leased(now))
             || self.canary_partitions.get_or_init(replay_item::partitions_of_open_canaries).contains(&partition.id)
     }

@@ -9,7 +9,7 @@ use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::common::group_rows::{GroupRows, Place};
 use crate::tables::groups::subscription;
-use crate::tables::housekeeping::maintenance_bookmarks::LeftoverSearch;
+use crate::tables::housekeeping::maintenance_bookmarks::{Lap, LeftoverSearch};
 use crate::tables::outcomes::group_offsets;
 use crate::tables::storage::{partition, segment};
 
@@ -51,7 +51,7 @@ pub fn remove(tables: &Tables, search: &mut LeftoverSearch, until: Option<i64>) 
             return Deleted { rows: deleted, has_more: true };
         }
     }
-    search.places.retain(|&gid, _| subscription::is_known(tables, gid));
+    search.laps.retain(|&gid, _| subscription::is_known(tables, gid));
     search.table = 0;
     search.removed_partitions = 0;
     Deleted { rows: deleted, has_more: false }
@@ -63,19 +63,22 @@ fn turn_to(search: &mut LeftoverSearch, gid: i64) {
     search.has_seen_start = false;
 }
 
-/// A slice that reaches the end of the group's rows goes on at their start.
+/// A slice that reaches the end of its [`Lap`] goes on at the start of the group's rows.
 fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, until: Option<i64>) -> Deleted {
     let gid = search.gid;
     let length = SLICE + if rows == GroupRows::Hints { HINTS_PER_REMOVAL * search.removed_partitions } else { 0 };
-    let mut places = search.places.remove(&gid).unwrap_or_default();
-    let mut last = places.remove(&rows);
+    let mut laps = search.laps.remove(&gid).unwrap_or_default();
+    let (mut last, mut end) = laps.remove(&rows).map(|lap| (lap.after, lap.end)).unzip();
     let mut deleted = Deleted::default();
     while search.passed < length && !deleted.has_more {
         if last.is_none() && std::mem::replace(&mut search.has_seen_start, true) {
             break;
         }
-        last = rows.next(tables, gid, last.unwrap_or(Place::START));
-        let Some(place) = last else { continue };
+        last = rows.next(tables, gid, last.unwrap_or(Place::START)).filter(|&next| end.is_none_or(|end| next <= end));
+        let Some(place) = last else {
+            end = None;
+            continue;
+        };
         if place.pid > 0 && !partition::is_known(tables, place.pid) {
             deleted.rows += rows.delete_at(tables, gid, place);
         } else {
@@ -85,9 +88,13 @@ fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, u
         interrupts::check();
         deleted.has_more = clock::has_passed(until);
     }
-    places.extend(last.map(|place| (rows, place)));
-    if !places.is_empty() {
-        search.places.insert(gid, places);
+    if let Some(after) = last
+        && let Some(end) = end.or_else(|| rows.last(tables, gid))
+    {
+        laps.insert(rows, Lap { after, end });
+    }
+    if !laps.is_empty() {
+        search.laps.insert(gid, laps);
     }
     deleted
 }

@@ -174,10 +174,10 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     let mut bookmarks = before.bookmarks.clone();
     bookmarks.leftovers = LeftoverSearch { table: 0, gid: 0, ..bookmarks.leftovers };
     let mut orphans = scope.remove_leftovers(&mut bookmarks.leftovers, None).rows;
-    record_findings(&before, &held_after(tables, &before.held, &visited, &removed.held), &bookmarks);
     summaries::write_all(tables, visited.iter().copied());
     lost_hints::heal(tables, Some(tenant));
-    let [processed, ..] = old_records::KINDS.map(old_records::delete_all);
+    let [processed, ..] = old_records::KINDS.map(|kind| old_records::delete_all(kind, &mut bookmarks));
+    record_findings(&before, &held_after(tables, &before.held, &visited, &removed.held), &bookmarks);
     orphans += scope.tidy_parts().iter().map(|part| part()).sum::<i64>();
     Ok(Some((removed, Tidied { orphans, processed })))
 }
@@ -251,7 +251,7 @@ fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
     loop {
         let (part, began) = (progress.tidied_parts as usize, clock::steady());
         let is_finished = match (old_records::KINDS.get(part), parts.get(part.wrapping_sub(old_records::KINDS.len()))) {
-            (Some(delete_some), _) => !delete_some().has_more,
+            (Some(delete_some), _) => !delete_some(&mut progress.bookmarks).has_more,
             (_, Some(tidy)) => {
                 tidy();
                 true

@@ -150,6 +150,8 @@ pub fn remove_with_partition(tables: &Tables, gid: i64, pid: i64) {
     let place = Place { pid, ..Place::START };
     GroupRows::Cursors.delete_at(tables, gid, place);
     GroupRows::StartOffsets.delete_at(tables, gid, place);
+    // The last row also stands for offsets that were never used, so retention has left it.
+    GroupRows::IgnoredEvents.delete_at(tables, gid, place);
     // A pop replaces a parallel cursor without a row lock. Once it has this lock, it sees the deletion.
     if let Some(_no_pop) = Guard::exclusive(Resource::ParallelCursor(gid, pid), IfLocked::Skip)
         && let Some(rows) = parallel_cursor::lock_committed(tables, gid, pid).filter(|rows| !rows.is_empty())

@@ -21,7 +21,7 @@ pub enum GroupRows {
 }
 
 /// A place in an index that is ordered by time and partition. Most tables ignore the time.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
     pub time: i64,
     pub pid: i64,
@@ -100,6 +100,16 @@ impl GroupRows {
         }
         let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Int8(after.pid))];
         table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| Place { pid: row.int8(1), ..after })
+    }
+
+    /// Returns the last place at which the group has rows.
+    pub fn last(self, tables: &Tables, gid: i64) -> Option<Place> {
+        self.table(tables).scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow).backward().map(
+            |row| match self {
+                Self::Hints => Place { time: row.int8(1), pid: row.int8(2) },
+                _ => Place { pid: row.int8(1), ..Place::START },
+            },
+        )
     }
 
     /// Returns the `pid` of each of the group's rows, or `None` if there are more than `limit`.

@@ -60,6 +60,15 @@ pub fn is_open(tables: &Tables, id: u128) -> bool {
     find(tables, id).is_some_and(|state| state.status == Status::Open)
 }
 
+/// Returns whether a partition has an open dead letter, or too many others to read in every round of housekeeping.
+pub fn may_have_open(tables: &Tables, partition_id: u128) -> bool {
+    const MAX_CLOSED: usize = 100;
+    let table = tables.dead_letter_record().borrow();
+    let mut scan = table.scan(BY_MESSAGE, &[eq(1, Value::Uuid(partition_id))], Visibility::LatestSnapshot);
+    let statuses = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row).status));
+    statuses.enumerate().any(|(closed, status)| status == Status::Open || closed == MAX_CLOSED)
+}
+
 /// Returns whether another open transaction has updated or deleted the dead letter.
 pub fn is_changing(tables: &Tables, id: u128) -> bool {
     let table = tables.dead_letter_record().borrow();

@@ -12,6 +12,24 @@ pub struct Bookmarks {
     /// By queue.
     pub shortcuts: BTreeMap<i64, Shortcut>,
     pub leftovers: LeftoverSearch,
+    /// For each table of marks.
+    pub marks: [MarkSearch; 2],
+}
+
+/// The times at which the searches for expired marks of `process_once` go on.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct MarkSearch {
+    /// By lifetime, in days.
+    pub frontiers: BTreeMap<u32, i64>,
+    pub patrol: Option<i64>,
+}
+
+/// One way through the rows of a group in a table.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Lap {
+    pub after: Place,
+    /// The last place when the lap began. New rows can come faster than the search moves, so they wait for the next lap.
+    pub end: Place,
 }
 
 /// The search for unused groups goes on with this group, behind this partition.
@@ -83,7 +101,7 @@ pub struct LeftoverSearch {
     pub passed: i64,
     pub has_seen_start: bool,
     /// Where the next slice begins, for the groups that have more than one.
-    pub places: BTreeMap<i64, BTreeMap<GroupRows, Place>>,
+    pub laps: BTreeMap<i64, BTreeMap<GroupRows, Lap>>,
     /// How many partitions retention has removed since the last search.
     pub removed_partitions: i64,
 }

@@ -1,12 +1,15 @@
 //! Stores the marks of `process_once`: in `processed_in_group` for one group, and in `processed_message` for all.
 //! Rows are never updated, so a scan cannot miss one.
 
-use crate::pg::process::clock;
-use crate::pg::rows::index_scan::{InProgress, Key, Visibility, eq};
+use crate::pg::process::{clock, interrupts};
+use crate::pg::rows::index_scan::{Compare, InProgress, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row};
 use pgrx::pg_sys::TEXTARRAYOID;
+use std::cell::Ref;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// Says that a consumer has processed a message.
 #[derive(Clone, Copy)]
@@ -63,4 +66,99 @@ pub fn insert(tables: &Tables, mark: Mark<'_>) {
         }
         None => tables.processed_message().borrow().insert(&[tenant, consumer, message_id, at]),
     };
+}
+
+const BY_TIME: usize = 1;
+
+/// The owner of a mark is its group. That of a mark for all groups is the group with its consumer's name.
+#[derive(Clone, Copy)]
+pub enum MarkTable {
+    ForAllGroups,
+    ForOneGroup,
+}
+
+pub struct Batch {
+    pub deleted: i64,
+    /// The time of the first mark that was not judged, if there is one.
+    pub next: Option<i64>,
+}
+
+impl MarkTable {
+    pub const ALL: [Self; 2] = [Self::ForAllGroups, Self::ForOneGroup];
+
+    fn open(self, tables: &Tables) -> Ref<'_, Table> {
+        match self {
+            Self::ForAllGroups => tables.processed_message().borrow(),
+            Self::ForOneGroup => tables.processed_in_group().borrow(),
+        }
+    }
+
+    fn consumer<'a>(self, row: &Row<'a>) -> &'a str {
+        match self {
+            Self::ForAllGroups => row.text(1),
+            Self::ForOneGroup => row.text(3),
+        }
+    }
+
+    fn owner_and_time<'a>(self, row: &Row<'a>) -> (&'a str, i64) {
+        match self {
+            Self::ForAllGroups => (self.consumer(row), row.int8(3)),
+            Self::ForOneGroup => (row.text(4), row.int8(2)),
+        }
+    }
+
+    pub fn has_any_before(self, tables: &Tables, time: i64) -> bool {
+        let keys = [cmp(1, Compare::Less, Value::Time(time))];
+        self.open(tables).scan(BY_TIME, &keys, Visibility::CommittedNow).forward().is_some()
+    }
+
+    /// Reads about `size` marks from the start of `times`, and deletes those before the limit of their tenant and owner.
+    pub fn delete_expired(
+        self,
+        tables: &Tables,
+        times: Range<i64>,
+        size: i64,
+        limit_of: impl Fn(u128, &str) -> i64,
+    ) -> Batch {
+        let table = self.open(tables);
+        let keys =
+            [cmp(1, Compare::GreaterOrEqual, Value::Time(times.start)), cmp(1, Compare::Less, Value::Time(times.end))];
+        let mut scan = table.scan(BY_TIME, &keys, Visibility::CommittedNow);
+        let (mut read, mut deleted) = (0, 0);
+        while let Some(row) = scan.forward() {
+            let (owner, at) = self.owner_and_time(&row);
+            // More than a batch can have one time, and the next call must get further.
+            if deleted >= size || (read >= size && at > times.start) {
+                return Batch { deleted, next: Some(at) };
+            }
+            if at < limit_of(row.uuid(0), owner) {
+                deleted += i64::from(table.delete_unless_locked(row.tid));
+            }
+            read += 1;
+            interrupts::check();
+        }
+        Batch { deleted, next: None }
+    }
+}
+
+/// Returns the owners of the marks for each consumer's newest messages. No index finds all owners.
+pub fn recent_owners(tables: &Tables, tenant: u128) -> BTreeSet<String> {
+    const MARKS_PER_CONSUMER: usize = 5000;
+    const MAX_CONSUMERS: usize = 200;
+    let tenant = eq(1, Value::Uuid(tenant));
+    let mut owners = BTreeSet::new();
+    for kind in MarkTable::ALL {
+        let table = kind.open(tables);
+        let consumer_after = |name: &str| {
+            let keys = [tenant, cmp(2, Compare::Greater, Value::Text(name))];
+            table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| kind.consumer(&row).to_owned())
+        };
+        for consumer in std::iter::successors(consumer_after(""), |name| consumer_after(name)).take(MAX_CONSUMERS) {
+            let mut scan = table.scan(0, &[tenant, eq(2, Value::Text(&consumer))], Visibility::CommittedNow);
+            let newest = std::iter::from_fn(|| scan.backward().map(|row| kind.owner_and_time(&row).0.to_owned()));
+            owners.extend(newest.take(MARKS_PER_CONSUMER));
+            interrupts::check();
+        }
+    }
+    owners
 }

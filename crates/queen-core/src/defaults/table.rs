@@ -33,6 +33,8 @@ pub enum Rule {
     UnusedHoldsLapse,
     /// The problem `disk_low` is a warning, or critical. The defaults of the database decide this.
     LowDiskIsFault,
+    /// The marks of `process_once` last as long as their group's queues keep messages. The defaults of the database decide this.
+    MarksFollowRetention,
     /// A group that an ordered subscriber creates has `blockOnDeadLetter`. The defaults of the database decide this.
     SubscribersBlockKeys,
     /// A subscriber's batch stays whole however often it is deferred.
@@ -165,6 +167,9 @@ pub(super) const V0_6: &[Setting] = &[
         "a job's own retries take the attempts and the longest pause that they omit from these defaults"),
     setting(Worker, "timeoutsHoldKeys", "true", "false",
         "an ordered key waits for a handler that goes on after its timeout, except under `once`"),
+    setting(Database, "once remembers a message for", "its queue's retention, and at least 30 days", "30 days",
+        "a seek back repeats no work, also in a queue that keeps messages for ever; an explicit `queen.processed_message_days` wins")
+        .with(Rule::MarksFollowRetention),
     setting(Worker, "onceLeavesConnection", "true", "false",
         "the handlers of `once` leave one connection of their pool free, so that they can also read through that pool"),
     setting(Worker, "stallsFailProbe", "true", "false",

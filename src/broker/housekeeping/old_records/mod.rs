@@ -2,10 +2,12 @@
 //! audit log, and ended flows. The caller holds the lock of maintenance.
 
 mod ids;
+mod marks;
 
 use crate::pg::calls::spi;
 use crate::pg::commit::transaction;
 use crate::settings;
+use crate::tables::housekeeping::maintenance_bookmarks::Bookmarks;
 use crate::tables::outcomes::schedule_run;
 
 /// Number of rows that one statement deletes.
@@ -24,14 +26,21 @@ impl Deleted {
 }
 
 /// Each deletes one batch.
-pub const KINDS: [fn() -> Deleted; 7] =
-    [processed_messages, traces, audit_log, replay_plans, ended_jobs, ids::aliases, ids::kept_flows];
+pub const KINDS: [fn(&mut Bookmarks) -> Deleted; 7] = [
+    |bookmarks| marks::delete_some(&mut bookmarks.marks),
+    |_| traces(),
+    |_| audit_log(),
+    |_| replay_plans(),
+    |_| ended_jobs(),
+    |_| ids::aliases(),
+    |_| ids::kept_flows(),
+];
 
 /// Returns the number of deleted rows.
-pub fn delete_all(delete_some: fn() -> Deleted) -> i64 {
+pub fn delete_all(delete_some: fn(&mut Bookmarks) -> Deleted, bookmarks: &mut Bookmarks) -> i64 {
     let mut sum = 0;
     loop {
-        let Deleted { rows, has_more } = delete_some();
+        let Deleted { rows, has_more } = delete_some(bookmarks);
         sum += rows;
         if !has_more {
             return sum;
@@ -41,21 +50,6 @@ pub fn delete_all(delete_some: fn() -> Deleted) -> i64 {
 
 /// The end of a period of `$1` days.
 const LIMIT: &str = "now() - make_interval(hours => 24 * $1)";
-
-fn processed_messages() -> Deleted {
-    let rows = ["processed_message", "processed_in_group"].map(|table| {
-        let statement = format!(
-            "DELETE FROM queen.{table} WHERE ctid = ANY (ARRAY( \
-                 SELECT ctid FROM queen.{table} WHERE at < {LIMIT} ORDER BY at LIMIT $2))"
-        );
-        spi::execute(
-            "deleting processed messages",
-            &statement,
-            &[settings::processed_message_days().into(), BATCH.into()],
-        )
-    });
-    Deleted::of_batch(rows.iter().sum())
-}
 
 fn traces() -> Deleted {
     let days @ 1.. = settings::trace_days() else { return Deleted::default() };

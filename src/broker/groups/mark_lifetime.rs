@@ -1,0 +1,124 @@
+//! Answers how long the marks of `process_once` and `once` last.
+//!
+//! A mark names its group, but no queue. So it follows the longest retention among the tenant's queues that have a group of
+//! this name. If none has, as between a drop and a rebuild, it may belong to any queue.
+
+use crate::error::Result;
+use crate::pg::process::{clock, interrupts};
+use crate::pg::rows::table::Tables;
+use crate::settings;
+use crate::tables::database::compatible_release;
+use crate::tables::groups::subscription;
+use crate::tables::queues::queue::{self, Queue};
+use queen_core::defaults::Rule;
+use std::collections::{BTreeSet, HashMap};
+
+const SECONDS_PER_DAY: u32 = 86_400;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lifetime {
+    Days(u32),
+    Unlimited,
+}
+
+impl Lifetime {
+    /// What `queen.processed_message_days` gives every mark.
+    pub fn shortest() -> Self {
+        Self::Days(settings::processed_message_days().unsigned_abs())
+    }
+
+    /// How long a queue keeps a message that all groups have settled, rounded up.
+    pub fn of_messages(queue: &Queue) -> Self {
+        let options = &queue.options;
+        let retention = [options.retention_seconds, options.completed_retention_seconds];
+        let limits = retention.into_iter().filter(|_| options.retention_enabled).chain([options.max_wait_time_seconds]);
+        let first = limits.filter(|&seconds| seconds > 0).min();
+        first.map_or(Self::Unlimited, |seconds| Self::Days(seconds.unsigned_abs().div_ceil(SECONDS_PER_DAY)))
+    }
+
+    pub fn days(self) -> Option<u32> {
+        match self {
+            Self::Days(days) => Some(days),
+            Self::Unlimited => None,
+        }
+    }
+
+    /// Returns the time before which marks have expired at the time `now`.
+    pub fn limit_at(self, now: i64) -> i64 {
+        self.days().map_or(i64::MIN, |days| now - i64::from(days) * i64::from(SECONDS_PER_DAY) * 1_000_000)
+    }
+}
+
+pub fn follows_retention() -> bool {
+    Rule::MarksFollowRetention.holds_with(compatible_release::defaults())
+        && !settings::is_processed_message_days_chosen()
+}
+
+/// Returns the time from which on a group still has all its marks, or `i64::MIN`. A mark is younger than its message, so
+/// `once` can repeat only messages that were stored before this time. It reads all queues of the tenant.
+pub fn remembered_since(tables: &Tables, tenant: u128, group: &str) -> Result<i64> {
+    let queues = if follows_retention() { queue::of_tenant(tables, tenant)? } else { Vec::new() };
+    let lifetime = Lifetimes::of_queues(tables, &queues).of_group(tenant, group);
+    let limit = lifetime.limit_at(clock::now());
+    if lifetime == Lifetime::shortest() {
+        return Ok(limit);
+    }
+    // New defaults bring no mark back.
+    let chosen_at = compatible_release::rule_chosen_at(tenant, Rule::MarksFollowRetention);
+    Ok(chosen_at.map_or(limit, |at| limit.max(Lifetime::shortest().limit_at(at))))
+}
+
+/// The lifetimes of marks, by tenant.
+#[derive(Default)]
+pub struct Lifetimes(HashMap<u128, OfTenant>);
+
+struct OfTenant {
+    longest: Lifetime,
+    groups: HashMap<String, Lifetime>,
+}
+
+impl Lifetimes {
+    pub fn of_database(tables: &Tables) -> Self {
+        let mut lifetimes = Self::default();
+        let first = queue::next_qid(tables, 0).filter(|_| follows_retention());
+        for qid in std::iter::successors(first, |qid| queue::next_qid(tables, qid + 1)) {
+            let (tenant, retention) = match queue::by_qid(tables, qid) {
+                Ok(Some(queue)) => (Some(queue.tenant), Lifetime::of_messages(&queue)),
+                // Retention deletes nothing of a queue whose options it cannot read.
+                _ => (queue::name_of(tables, qid).map(|(tenant, _)| tenant), Lifetime::Unlimited),
+            };
+            if let Some(tenant) = tenant {
+                lifetimes.add(tables, tenant, qid, retention);
+            }
+        }
+        lifetimes
+    }
+
+    /// Returns the lifetimes that the messages of these queues need, whatever the defaults are.
+    pub fn of_queues(tables: &Tables, queues: &[Queue]) -> Self {
+        let mut lifetimes = Self::default();
+        queues.iter().for_each(|queue| lifetimes.add(tables, queue.tenant, queue.qid, Lifetime::of_messages(queue)));
+        lifetimes
+    }
+
+    fn add(&mut self, tables: &Tables, tenant: u128, qid: i64, retention: Lifetime) {
+        interrupts::check();
+        let lifetime = retention.max(Lifetime::shortest());
+        let known = self.0.entry(tenant).or_insert_with(|| OfTenant { longest: lifetime, groups: HashMap::new() });
+        known.longest = known.longest.max(lifetime);
+        for group in subscription::of_queue(tables, qid) {
+            let longest = known.groups.entry(group.name).or_insert(lifetime);
+            *longest = lifetime.max(*longest);
+        }
+    }
+
+    pub fn of_group(&self, tenant: u128, group: &str) -> Lifetime {
+        self.0.get(&tenant).map_or_else(Lifetime::shortest, |known| *known.groups.get(group).unwrap_or(&known.longest))
+    }
+
+    /// Returns each lifetime that a mark can have.
+    pub fn distinct(&self) -> BTreeSet<Lifetime> {
+        let known = self.0.values().flat_map(|known| known.groups.values().copied().chain([known.longest]));
+        known.chain([Lifetime::shortest()]).collect()
+    }
+}
