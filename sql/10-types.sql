@@ -315,7 +315,7 @@ COMMENT ON COLUMN queen.job_entry.transaction_id IS 'Transaction id of the messa
 COMMENT ON COLUMN queen.job_entry.timer_key IS 'Key of a scheduled job, otherwise NULL.';
 COMMENT ON COLUMN queen.job_entry.job_type IS 'The job that the last failure has named, or else the payload''s job_type. NULL if that is missing, redacted or cannot be decrypted.';
 COMMENT ON COLUMN queen.job_entry.attempt IS 'How often the job has started. 0 for a scheduled job.';
-COMMENT ON COLUMN queen.job_entry.error IS 'Error of the last failed attempt, masked as in dead letters. For a scheduled job, why it could not be stored.';
+COMMENT ON COLUMN queen.job_entry.error IS 'Error of the last failed attempt, masked as in dead letters. If failed_at is NULL, why a consumer has given a retrying job back. For a scheduled job, why it could not be stored.';
 COMMENT ON COLUMN queen.job_entry.traceback IS 'Traceback of the last failed attempt, masked as in dead letters.';
 COMMENT ON COLUMN queen.job_entry.failed_at IS 'When the last attempt failed.';
 COMMENT ON COLUMN queen.job_entry.due_at IS 'When a scheduled or retrying job is due. It may be past.';

@@ -391,6 +391,21 @@ CREATE INDEX failed_attempt_message_idx ON queen.failed_attempt (gid, pid, at_of
 ALTER TABLE queen.failed_attempt SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE queen.failed_attempt REPLICA IDENTITY FULL;
 
+-- Why a consumer has given a message back without a failure. A row is valid while due_at equals the end of the pause in
+-- delivery or cursor, and maintenance deletes it after that.
+-- Bounded by: the messages that are not settled
+-- Dumped: no
+CREATE TABLE queen.wait_reason (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    due_at    timestamptz NOT NULL,
+    reason    text NOT NULL                -- masked as in dead letters
+) USING heap;
+CREATE INDEX wait_reason_message_idx ON queen.wait_reason (gid, pid, at_offset, due_at);
+ALTER TABLE queen.wait_reason SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.wait_reason REPLICA IDENTITY FULL;
+
 -- The last report of each worker. If two transactions have reported under one name, the newest row is valid.
 -- Bounded by: housekeeping deletes those of workers that are gone
 -- Dumped: no

@@ -499,7 +499,7 @@ COMMENT ON COLUMN queen.job_entry.transaction_id IS 'Transaction id of the messa
 COMMENT ON COLUMN queen.job_entry.timer_key IS 'Key of a scheduled job, otherwise NULL.';
 COMMENT ON COLUMN queen.job_entry.job_type IS 'The job that the last failure has named, or else the payload''s job_type. NULL if that is missing, redacted or cannot be decrypted.';
 COMMENT ON COLUMN queen.job_entry.attempt IS 'How often the job has started. 0 for a scheduled job.';
-COMMENT ON COLUMN queen.job_entry.error IS 'Error of the last failed attempt, masked as in dead letters. For a scheduled job, why it could not be stored.';
+COMMENT ON COLUMN queen.job_entry.error IS 'Error of the last failed attempt, masked as in dead letters. If failed_at is NULL, why a consumer has given a retrying job back. For a scheduled job, why it could not be stored.';
 COMMENT ON COLUMN queen.job_entry.traceback IS 'Traceback of the last failed attempt, masked as in dead letters.';
 COMMENT ON COLUMN queen.job_entry.failed_at IS 'When the last attempt failed.';
 COMMENT ON COLUMN queen.job_entry.due_at IS 'When a scheduled or retrying job is due. It may be past.';
@@ -1075,6 +1075,21 @@ CREATE TABLE queen.failed_attempt (
 CREATE INDEX failed_attempt_message_idx ON queen.failed_attempt (gid, pid, at_offset, failures);
 ALTER TABLE queen.failed_attempt SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE queen.failed_attempt REPLICA IDENTITY FULL;
+
+-- Why a consumer has given a message back without a failure. A row is valid while due_at equals the end of the pause in
+-- delivery or cursor, and maintenance deletes it after that.
+-- Bounded by: the messages that are not settled
+-- Dumped: no
+CREATE TABLE queen.wait_reason (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    due_at    timestamptz NOT NULL,
+    reason    text NOT NULL                -- masked as in dead letters
+) USING heap;
+CREATE INDEX wait_reason_message_idx ON queen.wait_reason (gid, pid, at_offset, due_at);
+ALTER TABLE queen.wait_reason SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.wait_reason REPLICA IDENTITY FULL;
 
 -- The last report of each worker. If two transactions have reported under one name, the newest row is valid.
 -- Bounded by: housekeeping deletes those of workers that are gone
@@ -2731,7 +2746,8 @@ REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
 -- Arguments:
 --   lease_id        The lease_id that queen.pop returned.
 --   transaction_id  Transaction id of the message that failed.
---   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
+--   error           Text of the error, which the dead letter will contain. Cut at 4 KiB. With the status retry or release,
+--                   queen.jobs shows it as the reason of the wait.
 --   status          failed, retry, release or dlq, as in queen.ack.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until the message is delivered again, whatever retryLimit is. With the status retry, no
@@ -3877,7 +3893,7 @@ REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
 --         - payloadText: at most the first 256000 characters of the payload.
 --         - jobs: its rows of queen.jobs, as queen.job_json writes them. Empty if it waits for its first delivery, or is
---           settled.
+--           settled. An entry can have "waitReason", as in queen.list_jobs.
 -- Errors: 22023 (queue or message_id is NULL); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.job(queue, message_id) FROM queen.jobs('scheduled', max_rows => 1);
 -- Tables: Those of jobs; queen.transaction_id (read).
@@ -3917,7 +3933,7 @@ BEGIN
         'jobType', coalesce((entries[1]).job_type, queen.job_type_of(message.payload)),
         'payloadText', left(message.payload_text, 256000), 'payloadBytes', message.payload_bytes, 'headers', message.headers,
         'redacted', message.is_redacted, 'encrypted', message.is_encrypted,
-        'jobs', (SELECT coalesce(json_agg(queen.job_json(e)), '[]') FROM unnest(entries) e));
+        'jobs', (SELECT coalesce(json_agg(queen.job_with_reason(e)), '[]') FROM unnest(entries) e));
 END
 $$;
 
@@ -3967,6 +3983,7 @@ REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
 -- or the retries in a partition. The list misses a pop whose transaction is still open. list_jobs has more filters.
+-- For a job that was given back and has not failed, error is the reason for its wait.
 --
 -- Arguments:
 --   state           scheduled, running or retrying.
@@ -3978,7 +3995,7 @@ REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 -- Result: The jobs in the order of due_at, or of running_since. A restore loses error, traceback and failed_at.
 -- Errors: 22023 (unknown state, or invalid after or max_rows); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs('retrying', 'orders');
--- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.worker_report (read).
+-- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.of_queue_or_all({queue}); page_cursor COLLATE "C"
@@ -4047,7 +4064,8 @@ REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUB
 --   redacted  If true, search and show the payloads as queen.messages redacts them.
 -- Result: {"jobs", "next", "searched"}.
 --         - jobs: each has the keys of queen.job_json, and the first 500 characters of its payload (arguments) and,
---           while it runs, of its progress.
+--           while it runs, of its progress. A retrying job has "waitReason" if a consumer has given it back with a text,
+--           but without a failure.
 --         - next: null if the search has reached its end.
 --         - searched: how many jobs the call has read.
 -- Errors: 22023 (invalid filter, after, max_rows or max_ms); 22007 (invalid time); QN001 (invalid name); QN011 (damaged
@@ -9102,7 +9120,7 @@ BEGIN
         'retrying', (
             SELECT coalesce(json_agg(queen.job_json(j)), '[]')
               FROM queen.received_jobs('retrying', search => needle, max_rows => 5, redacted => redacted) j
-             WHERE needle IS NOT NULL AND EXISTS (SELECT FROM queen.failed_attempt)),
+             WHERE needle IS NOT NULL AND (EXISTS (SELECT FROM queen.failed_attempt) OR EXISTS (SELECT FROM queen.wait_reason))),
         'schedules', (
             SELECT coalesce(json_agg(s), '[]')
               FROM (SELECT s.queue, s.name FROM queen.schedules s WHERE strpos(lower(s.name COLLATE "default"), needle) > 0
@@ -9294,14 +9312,16 @@ REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM 
 --   redacted   If true, redact payloads as queen.messages does. A type stays readable if a subscriber of the queue handles or
 --              ignores it by name.
 -- Result: {"partitionId", "firstOffset", "next", "groups", "events"}, or NULL if the queue has no such key.
---         - groups: {"group", "blockedBy", "waiting"} for each group that reads the key. blockedBy is the open dead letter
---           that blocks it, and waiting counts the group's pending events.
+--         - groups: {"group", "blockedBy", "waiting", "deadLetter", "current"} for each group that reads the key. waiting
+--           counts the group's pending events. blockedBy is the open dead letter that blocks the key, and deadLetter has its
+--           {"offset", "error", "attempts", "failedAt"}. current is the event that the group retries next, or else one that
+--           it runs, as an entry of queen.job: with attempt, error, waitReason and dueAt. These three can be null.
 --         - events: {"offset", "createdAt", "transactionId", "type", "payloadText", "origin", "groups"}. payloadText has the
 --           first 300 characters. groups is as in queen.message_life. The origin of a replay is {"isRepair", "offset"}. That
 --           offset is null if the failed message has another key, or if its dead letter is gone and it is not on this page.
 -- Errors: 22023 (max_rows is not between 0 and 200); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.key_history('orders', 'Default', max_rows => 5);
--- Tables: Those of message_life; queen.event_type (read).
+-- Tables: Those of message_life and jobs; queen.event_type (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -9344,9 +9364,18 @@ BEGIN
         'next', nullif(oldest, place.log_start),
         'groups', (
             SELECT coalesce(json_agg(json_build_object(
-                       'group', g.consumer_group, 'blockedBy', queen.blocking_dead_letter(g.gid, g.pid), 'waiting', g.pending)
+                       'group', g.consumer_group, 'blockedBy', b.id, 'waiting', g.pending,
+                       'deadLetter', (
+                           SELECT json_build_object('offset', r.at_offset, 'error', r.error, 'attempts', r.attempts, 'failedAt', r.failed_at)
+                             FROM queen.dead_letter_record r WHERE r.id = b.id),
+                       'current', (
+                           SELECT queen.job_with_reason(j)
+                             FROM unnest(ARRAY['retrying', 'running']) s(state)
+                            CROSS JOIN queen.received_jobs(s.state, $1, g.consumer_group, place.partition_id, max_rows => 1, redacted => $5) j
+                            WHERE b.id IS NULL ORDER BY s.state = 'running' LIMIT 1))
                        ORDER BY g.consumer_group COLLATE "C"), '[]')
-              FROM queen.group_position g WHERE g.pid = place.pid AND g.gid IS NOT NULL),
+              FROM queen.group_position g CROSS JOIN queen.blocking_dead_letter(g.gid, g.pid) b(id)
+             WHERE g.pid = place.pid AND g.gid IS NOT NULL),
         'events', (
             WITH page AS MATERIALIZED (
                 SELECT * FROM queen.messages_at(array_fill(place.partition_id, ARRAY[cardinality(offsets)]), offsets, $5, 300, false))
@@ -9492,6 +9521,7 @@ REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;
 --           message waits; "forOtherGroup", which is true for another group's replay; "deadLetterId"; and "decision". That is open,
 --           replayed, repaired, discarded or null, or replaced if a rebuild or a second reading gets a replay in this place.
 --           "replay" then has its {"partitionId", "offset"}. "inPlaceOf" is the offset in whose place the group gets a replay.
+--           "waitsFor" is the offset of another message of its key, if this one rests only because that one does.
 --         - events: entries of the audit log about the dead letters and their replay plans, oldest first.
 --         - copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the
 --           group of the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has
@@ -11177,6 +11207,12 @@ CREATE FUNCTION queen.groups_json(partition_id uuid, at_offset bigint, message_i
                'dueAt', g.due_at, 'outcome', g.outcome, 'endedBy', g.ended_by, 'endedAt', g.ended_at,
                'ignored', g.outcome IS NOT NULL AND e.is_ignored,
                'blockedBy', CASE WHEN g.state = 'waiting' AND NOT f.is_foreign THEN queen.blocking_dead_letter(s.gid, p.pid) END,
+               -- The pause of a cursor belongs to one message, and holds back all others.
+               'waitsFor', CASE WHEN g.state = 'resting' AND NOT f.is_foreign AND EXISTS (
+                                     SELECT FROM queen.cursor k WHERE (k.gid, k.pid, k.not_before) = (s.gid, p.pid, g.due_at) OFFSET 0)
+                                THEN (SELECT nullif(min(h.first_offset), $2)
+                                        FROM queen.queue q CROSS JOIN queen.received_ranges(q.name, s.name, $1, 'retrying') h
+                                       WHERE q.qid = p.qid) END,
                'forOtherGroup', f.is_foreign, 'inPlaceOf', CASE WHEN own.taken THEN own.place END,
                'deadLetterId', d.id, 'decision', c.decision,
                'replay', CASE WHEN c.decision IN ('replayed', 'repaired') THEN r.address
@@ -11375,6 +11411,39 @@ COMMENT ON FUNCTION queen.job_type_of(jsonb) IS
 'Part of the lists of jobs: returns the job_type of a payload, unless it is redacted or no text.
 Example: SELECT queen.job_type_of(''{"job_type": "send_email"}'');';
 REVOKE ALL ON FUNCTION queen.job_type_of(jsonb) FROM PUBLIC;
+
+-- functions/internal/job_with_reason.sql
+
+-- Part of job and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
+--
+-- Arguments:
+--   job  A row of queen.jobs.
+-- Example: SELECT queen.job_with_reason(j) FROM queen.jobs('retrying') j;
+-- Tables: queen.partition, queen.subscription, queen.wait_reason (read).
+-- Locks: None.
+CREATE FUNCTION queen.job_with_reason(job queen.job_entry)
+    RETURNS json
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    plain constant json := queen.job_json(job);
+    said  constant text := (
+        SELECT w.reason
+          FROM queen.partition p
+          JOIN queen.subscription s ON s.qid = p.qid AND s.name = job.consumer_group
+          JOIN queen.wait_reason w ON (w.gid, w.pid, w.at_offset, w.due_at) = (s.gid, p.pid, job."offset", job.due_at)
+         WHERE p.partition_id = job.partition_id LIMIT 1);
+BEGIN
+    -- jsonb would reorder the keys.
+    RETURN coalesce((left(plain::text, -1) || ', "waitReason" : ' || to_json(said)::text || '}')::json, plain);
+END
+$$;
+
+COMMENT ON FUNCTION queen.job_with_reason(queen.job_entry) IS
+'Part of job and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
+Example: SELECT queen.job_with_reason(j) FROM queen.jobs(''retrying'') j;';
+REVOKE ALL ON FUNCTION queen.job_with_reason(queen.job_entry) FROM PUBLIC;
 
 -- functions/internal/keys_of.sql
 
@@ -11912,12 +11981,12 @@ REVOKE ALL ON FUNCTION queen.read_time(text, text) FROM PUBLIC;
 --   of_group      Only this consumer group.
 --   of_partition  Only this partition.
 --   at_offset     Only this offset.
---   search        Only jobs among the first 1000 whose last failure has this text in its job or error.
+--   search        Only jobs among the first 1000 with this text in their error, or in the job that their last failure has named.
 --   after         The page_cursor of such a job, which the caller has checked.
 --   max_rows      Return at most this many rows.
 --   redacted      If true, take the job type from the redacted payload.
 -- Example: SELECT * FROM queen.received_jobs('retrying', 'orders');
--- Tables: Those of depths and messages_at; queen.failed_attempt, queen.worker_report (read).
+-- Tables: Those of depths and messages_at; queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 CREATE FUNCTION queen.received_jobs(
     of_state text DEFAULT NULL,
@@ -11959,13 +12028,17 @@ BEGIN
           FROM (SELECT w.*, (sum(w.stop - w.start + 1) OVER (ORDER BY w.key, w.start) - wanted)::bigint AS excess FROM rest w) r
          CROSS JOIN generate_series(r.start, r.stop - greatest(r.excess, 0)) o(n)),
     page AS MATERIALIZED (
-        SELECT s.*, f.job, f.error, f.traceback, f.failed_at
+        SELECT s.*, f.job, coalesce(f.error, w.reason) AS error, f.traceback, f.failed_at
           FROM single s
           LEFT JOIN LATERAL (
                SELECT * FROM queen.failed_attempt f
                 WHERE (f.gid, f.pid, f.at_offset, f.failures) = (s.gid, s.pid, s.n, s.failures) AND f.failed_at >= s.failing_since
                 ORDER BY f.failed_at DESC LIMIT 1) f ON true
-         WHERE search IS NULL OR strpos(lower(concat_ws(chr(10), f.job, f.error)), lower(search)) > 0
+          LEFT JOIN LATERAL (
+               SELECT w.reason FROM queen.wait_reason w
+                WHERE f.failed_at IS NULL AND s.running_since IS NULL
+                  AND (w.gid, w.pid, w.at_offset, w.due_at) = (s.gid, s.pid, s.n, s.due_at) LIMIT 1) w ON true
+         WHERE search IS NULL OR strpos(lower(concat_ws(chr(10), f.job, f.error, w.reason)), lower(search)) > 0
          ORDER BY s.key, s.n LIMIT max_rows),
     message AS MATERIALIZED (
         SELECT m.queue, m.partition, m.partition_id, m."offset", m.message_id, m.transaction_id,
@@ -12684,7 +12757,7 @@ BEGIN
     FROM pg_constraint c JOIN pg_class t ON t.oid = c.confrelid
    WHERE c.contype = 'f' AND t.relnamespace = 'queen'::regnamespace
      AND t.relname IN ('cursor', 'parallel_cursor', 'delivery', 'ready', 'trimmed', 'failed_attempt', 'first_wait',
-                       'group_activity', 'rate_window', 'worker_report', 'subscriber_claim')
+                       'group_activity', 'rate_window', 'worker_report', 'subscriber_claim', 'wait_reason')
    ORDER BY c.conname;
 
   -- Only dumps of 0.0.1 lack the table timer.

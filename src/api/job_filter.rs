@@ -54,10 +54,10 @@ pub fn list_jobs(call: &Call, args: ListArguments<'_>) -> Result<Datum> {
     Ok(call.value(Value::Text(&page.to_string())))
 }
 
-/// Has the keys of `queen.job_json`, and `arguments`.
+/// Has the keys of `queen.job_json`, and those that `queen.list_jobs` adds.
 fn job_json(job: &Job, workers: &HashMap<u128, String>) -> serde_json::Value {
     let (running, message_id) = (job.span.filter(|span| span.state == LiveState::Running), id::format(job.message_id));
-    json!({
+    let mut entry = json!({
         "state": job.span.map_or(LiveState::Scheduled, |span| span.state).as_str(),
         "queue": job.queue, "group": job.group, "partition": job.partition,
         "partitionId": job.address.map(|(id, _)| id::format(id)), "offset": job.address.map(|(_, offset)| offset),
@@ -68,7 +68,11 @@ fn job_json(job: &Job, workers: &HashMap<u128, String>) -> serde_json::Value {
         "leaseExpiresAt": running.map(|span| iso(span.delivery.due_at)),
         "worker": running.and_then(|span| workers.get(&span.delivery.lease?)),
         "ordered": job.is_ordered, "arguments": job.arguments, "progress": job.progress,
-    })
+    });
+    if let Some(reason) = &job.wait_reason {
+        entry["waitReason"] = reason.as_str().into();
+    }
+    entry
 }
 
 arguments! {

@@ -259,6 +259,7 @@ fn suite(route: Route) -> Vec<Trial> {
         subscribers::{
             events_keep_their_order_and_foreign_ones_are_passed,
             a_failed_batch_costs_only_the_event_that_fails,
+            waits_show_their_reasons_and_failures_their_keys,
             a_deferred_backlog_stays_in_batches,
             an_outage_does_not_split_a_backlog_of_batches,
             an_undone_batch_is_split_although_it_has_a_pause,

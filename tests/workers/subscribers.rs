@@ -2,7 +2,7 @@
 
 use crate::process::{Worker, wait_for};
 use crate::router::Route;
-use crate::scene::{QUEUE, Scene, with};
+use crate::scene::{QUEUE, Scene, job, with};
 use crate::{Language, PYTHON};
 use queen_tests::session::quote;
 use serde_json::{Value, json};
@@ -86,6 +86,42 @@ pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) 
         assert_eq!(scene.dead_letters("transaction_id").await, ["a2"]);
         assert_eq!(scene.session.number(PASSED).await, 2);
     }
+}
+
+pub async fn waits_show_their_reasons_and_failures_their_keys(language: Language) {
+    let scene = Scene::new(language).await;
+    let key = format!("shop \"9\"\u{2028}{}", "é".repeat(150));
+    let end = format!("{}...\"", "é".repeat(91));
+    let has_key = |worker: &Worker| {
+        let log = worker.log();
+        assert!(!log.contains('\u{2028}') && !log.contains(&"é".repeat(92)), "{log}");
+        log.lines().any(|line| line.contains("no rate") && line.contains(r#"key="shop \"9\"\u"#) && line.contains(&end))
+    };
+    scene.publish(&key, "a1:fail").await;
+    let log = scene.subscribe_until_empty(json!({})).await;
+    assert!(log.contains("no rate") && !log.contains("shop"), "{log}");
+
+    scene.use_defaults().await;
+    scene.publish(&key, "a2:fail").await;
+    scene.publish("busy", "a3:defer").await;
+    let keyed = |item| with(item, json!({"queue": "passwords", "partition": key}));
+    scene
+        .push([
+            json!({"queue": QUEUE, "partition": "odd", "payload": {"type": "a"}}),
+            keyed(job("reset", "j", &["fail"])),
+            keyed(json!({"payload": {"job_type": "fax", "payload": {}}})),
+        ])
+        .await;
+    let (subscriber, worker) = (scene.subscriber(json!({})), scene.worker(json!({"queues": ["passwords"]})));
+    wait_for("the keys in the logs", async || has_key(&subscriber) && has_key(&worker)).await;
+    for reason in ["id`", "no handler"] {
+        let listed =
+            format!("SELECT count(*) FROM queen.jobs('retrying') WHERE error ~ '{reason}' AND failed_at IS NULL");
+        wait_for(reason, async || scene.session.number(&listed).await == 1).await;
+    }
+    // This pause is too short for a list to show it reliably.
+    let (storage, deferred) = (scene.storage().await, "SELECT count(*) FROM queen.wait_reason WHERE reason = 'closed'");
+    wait_for("the deferral", async || storage.number(deferred).await > 0).await;
 }
 
 pub async fn a_deferred_backlog_stays_in_batches(language: Language) {

@@ -328,7 +328,7 @@ impl Drop for Held {
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             // The pause keeps a consumer that drops each job from spinning.
-            let release = Settlement::Released { after: DATABASE_RETRY_PAUSE };
+            let release = Settlement::Released { after: DATABASE_RETRY_PAUSE, reason: None };
             let (database, key) = (self.database.share(), self.key.clone());
             runtime.spawn(async move { settle_one(&database, key, release).await });
         }
@@ -371,11 +371,11 @@ impl Delivery for QueenDelivery {
                     worker: &worker,
                     wait: self.unknown_jobs_wait,
                 };
-                unknown_jobs::refuse(Some(&*self.held.database.0), refusal).await
+                unknown_jobs::refuse(Some(&*self.held.database.0), refusal, death.reason.clone()).await
             }
             _ => None,
         };
-        if let Some(Settlement::LeftToOthers { after, reason }) = &wait {
+        if let Some(Settlement::LeftToOthers { after, reason, .. }) = &wait {
             info!(?after, ?job_type, "job waits for another worker: {reason}");
         }
         self.settle(wait.unwrap_or(Settlement::Dead(death))).await

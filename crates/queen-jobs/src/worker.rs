@@ -91,6 +91,7 @@ pub struct Worker {
     stops_when_empty: bool,
     /// Whether a completion that its handler does not commit uses an attempt.
     undone_completion_fails: bool,
+    logs_keys: bool,
     health_file: Option<PathBuf>,
     dead_letter_copies: DeadLetterCopies,
     is_ordered: bool,
@@ -206,6 +207,7 @@ impl Worker {
             unknown_jobs_wait: None,
             stops_when_empty: false,
             undone_completion_fails: false,
+            logs_keys: false,
             health_file: None,
             dead_letter_copies: DeadLetterCopies::Unchanged,
             is_ordered: false,

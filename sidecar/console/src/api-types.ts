@@ -1751,6 +1751,7 @@ export interface MessageGroup {
     leaseExpiresAt: string | null
     dueAt: string | null
     blockedBy: string | null
+    waitsFor: number | null
     forOtherGroup: boolean
     inPlaceOf: number | null
     deadLetterId: string | null
@@ -2166,6 +2167,7 @@ export interface Job {
     error: string | null
     traceback: string | null
     failedAt: string | null
+    waitReason?: string
     dueAt: string | null
     runningSince: string | null
     leaseExpiresAt: string | null
@@ -2206,6 +2208,13 @@ export interface KeyHistory {
         group: string
         blockedBy: string | null
         waiting: number
+        deadLetter: {
+            offset: number
+            error: string | null
+            attempts: number
+            failedAt: string
+        } | null
+        current: Job | null
     }[]
     events: {
         offset: number

@@ -45,7 +45,7 @@ BEGIN
         'retrying', (
             SELECT coalesce(json_agg(queen.job_json(j)), '[]')
               FROM queen.received_jobs('retrying', search => needle, max_rows => 5, redacted => redacted) j
-             WHERE needle IS NOT NULL AND EXISTS (SELECT FROM queen.failed_attempt)),
+             WHERE needle IS NOT NULL AND (EXISTS (SELECT FROM queen.failed_attempt) OR EXISTS (SELECT FROM queen.wait_reason))),
         'schedules', (
             SELECT coalesce(json_agg(s), '[]')
               FROM (SELECT s.queue, s.name FROM queen.schedules s WHERE strpos(lower(s.name COLLATE "default"), needle) > 0

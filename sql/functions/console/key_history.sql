@@ -8,14 +8,16 @@
 --   redacted   If true, redact payloads as queen.messages does. A type stays readable if a subscriber of the queue handles or
 --              ignores it by name.
 -- Result: {"partitionId", "firstOffset", "next", "groups", "events"}, or NULL if the queue has no such key.
---         - groups: {"group", "blockedBy", "waiting"} for each group that reads the key. blockedBy is the open dead letter
---           that blocks it, and waiting counts the group's pending events.
+--         - groups: {"group", "blockedBy", "waiting", "deadLetter", "current"} for each group that reads the key. waiting
+--           counts the group's pending events. blockedBy is the open dead letter that blocks the key, and deadLetter has its
+--           {"offset", "error", "attempts", "failedAt"}. current is the event that the group retries next, or else one that
+--           it runs, as an entry of queen.job: with attempt, error, waitReason and dueAt. These three can be null.
 --         - events: {"offset", "createdAt", "transactionId", "type", "payloadText", "origin", "groups"}. payloadText has the
 --           first 300 characters. groups is as in queen.message_life. The origin of a replay is {"isRepair", "offset"}. That
 --           offset is null if the failed message has another key, or if its dead letter is gone and it is not on this page.
 -- Errors: 22023 (max_rows is not between 0 and 200); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.key_history('orders', 'Default', max_rows => 5);
--- Tables: Those of message_life; queen.event_type (read).
+-- Tables: Those of message_life and jobs; queen.event_type (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -58,9 +60,18 @@ BEGIN
         'next', nullif(oldest, place.log_start),
         'groups', (
             SELECT coalesce(json_agg(json_build_object(
-                       'group', g.consumer_group, 'blockedBy', queen.blocking_dead_letter(g.gid, g.pid), 'waiting', g.pending)
+                       'group', g.consumer_group, 'blockedBy', b.id, 'waiting', g.pending,
+                       'deadLetter', (
+                           SELECT json_build_object('offset', r.at_offset, 'error', r.error, 'attempts', r.attempts, 'failedAt', r.failed_at)
+                             FROM queen.dead_letter_record r WHERE r.id = b.id),
+                       'current', (
+                           SELECT queen.job_with_reason(j)
+                             FROM unnest(ARRAY['retrying', 'running']) s(state)
+                            CROSS JOIN queen.received_jobs(s.state, $1, g.consumer_group, place.partition_id, max_rows => 1, redacted => $5) j
+                            WHERE b.id IS NULL ORDER BY s.state = 'running' LIMIT 1))
                        ORDER BY g.consumer_group COLLATE "C"), '[]')
-              FROM queen.group_position g WHERE g.pid = place.pid AND g.gid IS NOT NULL),
+              FROM queen.group_position g CROSS JOIN queen.blocking_dead_letter(g.gid, g.pid) b(id)
+             WHERE g.pid = place.pid AND g.gid IS NOT NULL),
         'events', (
             WITH page AS MATERIALIZED (
                 SELECT * FROM queen.messages_at(array_fill(place.partition_id, ARRAY[cardinality(offsets)]), offsets, $5, 300, false))

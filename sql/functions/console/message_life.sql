@@ -16,6 +16,7 @@
 --           message waits; "forOtherGroup", which is true for another group's replay; "deadLetterId"; and "decision". That is open,
 --           replayed, repaired, discarded or null, or replaced if a rebuild or a second reading gets a replay in this place.
 --           "replay" then has its {"partitionId", "offset"}. "inPlaceOf" is the offset in whose place the group gets a replay.
+--           "waitsFor" is the offset of another message of its key, if this one rests only because that one does.
 --         - events: entries of the audit log about the dead letters and their replay plans, oldest first.
 --         - copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the
 --           group of the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has

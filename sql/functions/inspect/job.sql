@@ -8,7 +8,7 @@
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
 --         - payloadText: at most the first 256000 characters of the payload.
 --         - jobs: its rows of queen.jobs, as queen.job_json writes them. Empty if it waits for its first delivery, or is
---           settled.
+--           settled. An entry can have "waitReason", as in queen.list_jobs.
 -- Errors: 22023 (queue or message_id is NULL); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT queen.job(queue, message_id) FROM queen.jobs('scheduled', max_rows => 1);
 -- Tables: Those of jobs; queen.transaction_id (read).
@@ -48,7 +48,7 @@ BEGIN
         'jobType', coalesce((entries[1]).job_type, queen.job_type_of(message.payload)),
         'payloadText', left(message.payload_text, 256000), 'payloadBytes', message.payload_bytes, 'headers', message.headers,
         'redacted', message.is_redacted, 'encrypted', message.is_encrypted,
-        'jobs', (SELECT coalesce(json_agg(queen.job_json(e)), '[]') FROM unnest(entries) e));
+        'jobs', (SELECT coalesce(json_agg(queen.job_with_reason(e)), '[]') FROM unnest(entries) e));
 END
 $$;
 

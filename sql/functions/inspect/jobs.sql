@@ -3,6 +3,7 @@
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
 -- or the retries in a partition. The list misses a pop whose transaction is still open. list_jobs has more filters.
+-- For a job that was given back and has not failed, error is the reason for its wait.
 --
 -- Arguments:
 --   state           scheduled, running or retrying.
@@ -14,7 +15,7 @@
 -- Result: The jobs in the order of due_at, or of running_since. A restore loses error, traceback and failed_at.
 -- Errors: 22023 (unknown state, or invalid after or max_rows); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs('retrying', 'orders');
--- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.worker_report (read).
+-- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.of_queue_or_all({queue}); page_cursor COLLATE "C"

@@ -17,7 +17,8 @@
 --   redacted  If true, search and show the payloads as queen.messages redacts them.
 -- Result: {"jobs", "next", "searched"}.
 --         - jobs: each has the keys of queen.job_json, and the first 500 characters of its payload (arguments) and,
---           while it runs, of its progress.
+--           while it runs, of its progress. A retrying job has "waitReason" if a consumer has given it back with a text,
+--           but without a failure.
 --         - next: null if the search has reached its end.
 --         - searched: how many jobs the call has read.
 -- Errors: 22023 (invalid filter, after, max_rows or max_ms); 22007 (invalid time); QN001 (invalid name); QN011 (damaged

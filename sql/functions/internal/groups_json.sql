@@ -29,6 +29,12 @@ CREATE FUNCTION queen.groups_json(partition_id uuid, at_offset bigint, message_i
                'dueAt', g.due_at, 'outcome', g.outcome, 'endedBy', g.ended_by, 'endedAt', g.ended_at,
                'ignored', g.outcome IS NOT NULL AND e.is_ignored,
                'blockedBy', CASE WHEN g.state = 'waiting' AND NOT f.is_foreign THEN queen.blocking_dead_letter(s.gid, p.pid) END,
+               -- The pause of a cursor belongs to one message, and holds back all others.
+               'waitsFor', CASE WHEN g.state = 'resting' AND NOT f.is_foreign AND EXISTS (
+                                     SELECT FROM queen.cursor k WHERE (k.gid, k.pid, k.not_before) = (s.gid, p.pid, g.due_at) OFFSET 0)
+                                THEN (SELECT nullif(min(h.first_offset), $2)
+                                        FROM queen.queue q CROSS JOIN queen.received_ranges(q.name, s.name, $1, 'retrying') h
+                                       WHERE q.qid = p.qid) END,
                'forOtherGroup', f.is_foreign, 'inPlaceOf', CASE WHEN own.taken THEN own.place END,
                'deadLetterId', d.id, 'decision', c.decision,
                'replay', CASE WHEN c.decision IN ('replayed', 'repaired') THEN r.address

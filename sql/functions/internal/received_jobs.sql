@@ -6,12 +6,12 @@
 --   of_group      Only this consumer group.
 --   of_partition  Only this partition.
 --   at_offset     Only this offset.
---   search        Only jobs among the first 1000 whose last failure has this text in its job or error.
+--   search        Only jobs among the first 1000 with this text in their error, or in the job that their last failure has named.
 --   after         The page_cursor of such a job, which the caller has checked.
 --   max_rows      Return at most this many rows.
 --   redacted      If true, take the job type from the redacted payload.
 -- Example: SELECT * FROM queen.received_jobs('retrying', 'orders');
--- Tables: Those of depths and messages_at; queen.failed_attempt, queen.worker_report (read).
+-- Tables: Those of depths and messages_at; queen.failed_attempt, queen.wait_reason, queen.worker_report (read).
 -- Locks: None.
 CREATE FUNCTION queen.received_jobs(
     of_state text DEFAULT NULL,
@@ -53,13 +53,17 @@ BEGIN
           FROM (SELECT w.*, (sum(w.stop - w.start + 1) OVER (ORDER BY w.key, w.start) - wanted)::bigint AS excess FROM rest w) r
          CROSS JOIN generate_series(r.start, r.stop - greatest(r.excess, 0)) o(n)),
     page AS MATERIALIZED (
-        SELECT s.*, f.job, f.error, f.traceback, f.failed_at
+        SELECT s.*, f.job, coalesce(f.error, w.reason) AS error, f.traceback, f.failed_at
           FROM single s
           LEFT JOIN LATERAL (
                SELECT * FROM queen.failed_attempt f
                 WHERE (f.gid, f.pid, f.at_offset, f.failures) = (s.gid, s.pid, s.n, s.failures) AND f.failed_at >= s.failing_since
                 ORDER BY f.failed_at DESC LIMIT 1) f ON true
-         WHERE search IS NULL OR strpos(lower(concat_ws(chr(10), f.job, f.error)), lower(search)) > 0
+          LEFT JOIN LATERAL (
+               SELECT w.reason FROM queen.wait_reason w
+                WHERE f.failed_at IS NULL AND s.running_since IS NULL
+                  AND (w.gid, w.pid, w.at_offset, w.due_at) = (s.gid, s.pid, s.n, s.due_at) LIMIT 1) w ON true
+         WHERE search IS NULL OR strpos(lower(concat_ws(chr(10), f.job, f.error, w.reason)), lower(search)) > 0
          ORDER BY s.key, s.n LIMIT max_rows),
     message AS MATERIALIZED (
         SELECT m.queue, m.partition, m.partition_id, m."offset", m.message_id, m.transaction_id,

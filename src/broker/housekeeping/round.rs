@@ -32,7 +32,7 @@ use crate::tables::housekeeping::maintenance_bookmarks::{Bookmarks, LeftoverSear
 use crate::tables::housekeeping::maintenance_progress::{self, Held, Progress};
 use crate::tables::produce::duplicate_commit;
 use crate::tables::queues::{queue, queue_grant};
-use crate::tables::settle::{failed_attempt, refused_job};
+use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
 use std::collections::HashSet;
@@ -307,6 +307,7 @@ const TIDY: [fn() -> i64; 5] = [
     group_activity::remove_orphans,
     || {
         failed_attempt::remove_outdated();
+        wait_reason::remove_outdated();
         0
     },
     || {

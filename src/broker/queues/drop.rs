@@ -85,6 +85,8 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
             // Maintenance may be deleting these rows, too, in another order.
             "DELETE FROM queen.failed_attempt WHERE ctid = ANY (ARRAY(SELECT f.ctid FROM queen.failed_attempt f \
                JOIN queen.subscription s USING (gid) WHERE s.qid = $1 FOR UPDATE OF f SKIP LOCKED))",
+            "DELETE FROM queen.wait_reason WHERE ctid = ANY (ARRAY(SELECT w.ctid FROM queen.wait_reason w \
+               JOIN queen.subscription s USING (gid) WHERE s.qid = $1 FOR UPDATE OF w SKIP LOCKED))",
             "DELETE FROM queen.segment s USING queen.partition p WHERE p.qid = $1 AND s.pid = p.pid",
             "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",

@@ -10,6 +10,7 @@ use crate::pg::shared::retry_counts;
 use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::failed_attempt::{self, FailedAttempt};
+use crate::tables::settle::wait_reason;
 use queen_core::delivery::ack::{AckResult, FailurePolicy, Status};
 use queen_core::delivery::retry::{self, RetryTiming};
 use queen_core::failure::classify::{classify, read_report};
@@ -105,6 +106,14 @@ pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack
     let traceback = ack.traceback.and_then(|text| failure_text::traceback(&consumer.queue.options, text));
     let attempt = FailedAttempt { gid, pid, offset, failed_at: now, failures: failures.into(), job, error, traceback };
     failed_attempt::replace(consumer.tables, &attempt);
+}
+
+/// Keeps what the consumer has said when it gave the message at `offset` back until `due_at`, without a failure.
+pub fn keep_wait_reason(consumer: &Consumer<'_>, offset: i64, due_at: i64, text: Option<&str>) {
+    if let Some(text) = text.filter(|text| !text.trim().is_empty()) {
+        let reason = failure_text::error(&consumer.queue.options, text);
+        wait_reason::replace(consumer.tables, consumer.ids(), offset, due_at, &reason);
+    }
 }
 
 /// Records a final failure. A dead letter cannot tell of it, because it may be deleted, or never be filed.

@@ -64,6 +64,8 @@ pub(super) fn acks(
             failure::keep_error(consumer, offset, settlement.cursor.retries, &ack, now);
         }
     }
+    let first = failures.clone().filter(|&(offset, _)| offset > cursor.committed).min_by_key(|&(offset, _)| offset);
+    let wait_reason = first.filter(|_| !settlement.failure_counted).and_then(|(_, ack)| ack.error);
     let mut blocked_by = None;
     if let Some((offset, ack)) = failures.into_iter().find(|&(offset, _)| Some(offset) == settlement.dead_letter) {
         // Without an error text of its own, a dead letter gets the first one of the request.
@@ -93,7 +95,7 @@ pub(super) fn acks(
             results::keep(consumer, offset, result, cursor.deliveries.attempts_of(offset), lease);
         }
     }
-    store(consumer, cursor, &settlement, delay, blocked_by, now);
+    store(consumer, cursor, &settlement, delay, wait_reason, blocked_by, now);
     if cursor.is_held_up() && lease.is_none() {
         for answer in settlement.results.iter_mut().filter(|answer| answer.error == Some(UNRESOLVABLE)) {
             answer.error = Some(KEY_BLOCKED);
@@ -124,6 +126,7 @@ pub(super) fn complete_lease(consumer: &Consumer<'_>, cursor: &Cursor) -> i64 {
         &settle(&cursor.as_ack_state(), Some(lease.id), live_at, &[item], &policy),
         None,
         None,
+        None,
         now,
     );
     lease.batch_end - cursor.leased_after()
@@ -134,6 +137,7 @@ fn store(
     before: &Cursor,
     settlement: &Settlement,
     delay: Option<i64>,
+    wait_reason: Option<&str>,
     blocked_by: Option<u128>,
     now: i64,
 ) {
@@ -154,6 +158,9 @@ fn store(
     }
     if let Some(id) = blocked_by {
         consumer.block(&mut cursor, id);
+    }
+    if let Some(due_at) = cursor.not_before {
+        failure::keep_wait_reason(consumer, cursor.failing_offset(consumer.group.conflation), due_at, wait_reason);
     }
     delivery_hints::replace_cursor(consumer, before, &cursor);
     transaction::require_durable();

@@ -158,7 +158,9 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
                 ignored_event::clear(consumer.tables, consumer.ids(), message.first..=message.last);
             }
             let is_split = message.is_split || ack.splits_batch();
-            give_back(consumer, &Delivery { due_at: pause_end(None), deferrals, attempts, is_split, ..*message });
+            let due_at = pause_end(None);
+            give_back(consumer, &Delivery { due_at, deferrals, attempts, is_split, ..*message });
+            failure::keep_wait_reason(consumer, message.first, due_at, ack.error);
         }
         Verdict::Retried => {
             let (failures, failing_since) = (message.failures.saturating_add(1), message.failing_since.or(Some(now)));

@@ -102,6 +102,7 @@ layouts! {
     group_activity: [INT8, TIME], [c"group_activity_gid_at_idx"];
     first_wait: [UUID, TEXT, TEXT, TIME], [c"first_wait_group_idx"];
     failed_attempt: [INT8, INT8, INT8, TIME, INT8, TEXT, TEXT, TEXT], [c"failed_attempt_message_idx"];
+    wait_reason: [INT8, INT8, INT8, TIME, TEXT], [c"wait_reason_message_idx"];
     worker_report:
         [UUID, TIME, TIME, TEXT, TEXT, BOOL, INT4, INT4, TEXT, TEXT, TEXT, INT4, BYTEA],
         [c"worker_report_name_idx"];

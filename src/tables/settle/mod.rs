@@ -3,3 +3,4 @@
 pub mod failed_attempt;
 pub mod processed_mark;
 pub mod refused_job;
+pub mod wait_reason;

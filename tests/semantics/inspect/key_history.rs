@@ -43,9 +43,11 @@ async fn each_group_has_its_own_story_through_a_block_a_repair_a_discard_and_a_r
     answer("g", &settings, "dlq").await;
     assert_eq!(column(&db, "g").await, "ignored open blockedBy blockedBy");
     let letter = db.rows("SELECT id FROM queen.dlq()").await;
+    let failed_at = db.rows("SELECT to_json(failed_at) #>> '{}' FROM queen.dead_letter_record").await;
+    let dead = json!({"offset": 1, "error": "Retries exhausted", "attempts": 1, "failedAt": failed_at});
     assert_eq!(
         history(&db, ", max_rows => 0", "$.groups[0]").await,
-        json!([{"group": "g", "blockedBy": letter, "waiting": 2}])
+        json!([{"group": "g", "blockedBy": letter, "waiting": 2, "deadLetter": dead, "current": null}])
     );
 
     db.run("SELECT queen.dlq_move_v1(id) FROM queen.dlq()").await;

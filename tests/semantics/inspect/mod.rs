@@ -17,3 +17,4 @@ mod stalls;
 mod status;
 mod stored_position;
 mod traces;
+mod wait_reasons;

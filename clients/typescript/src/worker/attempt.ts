@@ -16,7 +16,7 @@ import { Attempt, Timeout } from "./attempt-context.js";
 import { type End, endOf } from "./attempt-end.js";
 import { retryOf, timeoutOf } from "./defaults.js";
 import type { Held } from "./leases.js";
-import { ALL_TYPES, type Envelope, isBatch, withoutJob } from "./message.js";
+import { ALL_TYPES, type Envelope, isBatch, keyForLog, withoutJob } from "./message.js";
 import { ProgressSender } from "./progress.js";
 import type { Settings } from "./settings.js";
 import type { Settlement } from "./settlement.js";
@@ -299,7 +299,9 @@ export class Run {
     const { status, dead, delay, error, splitsBatch, repeatsBatch, ifUndone } = end.ack;
     const { logger } = this.settings;
     const { id, name, queue, attempt } = this.#context;
-    const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${queue}), attempt ${attempt}`;
+    const key = this.settings.defaults.logKeys && keyForLog(this.held.message);
+    const place = key ? `${queue}, key=${key}` : queue;
+    const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${place}), attempt ${attempt}`;
     const pause = `${delay?.toFixed(1)} s`;
     if (dead) logger.error(`${start}: dead letter: ${error}`, stack);
     else if (splitsBatch)

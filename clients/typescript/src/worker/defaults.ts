@@ -18,6 +18,7 @@ export interface Defaults {
   readonly onceLeavesConnection?: boolean;
   readonly stallsFailProbe?: boolean;
   readonly gatherEvents?: boolean;
+  readonly logKeys?: boolean;
   /** Names them in the log. */
   readonly description: string;
 }

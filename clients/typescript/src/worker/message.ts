@@ -9,6 +9,8 @@ export interface Message {
   id: string;
   queue: string;
   partitionId: string;
+  /** The name of a job's partition, unless that is the default one. */
+  partition?: string | undefined;
   offset: number;
   transactionId: string;
   leaseId: string;
@@ -63,6 +65,7 @@ export function messageOf(queue: string, row: string[], reader: JsonReader): Mes
     deliveries: Number(words[6]),
     storedAtMs: Number(words[7]),
     poppedAtMs: Number(words[8]),
+    partition: words.length > 9 ? words.slice(9).join(" ") : undefined,
     event: row[4] ? (reader.parse(row[4]) as EventLease) : undefined,
   };
 }
@@ -72,6 +75,16 @@ export const ALL_TYPES = "*";
 
 export function isBatch({ event }: Message): boolean {
   return event !== undefined && event.others.length > 0;
+}
+
+const MAX_LOGGED_KEY_LENGTH = 100;
+
+/** Returns the shortened key in quotes. A batch can have several, so it has none here. */
+export function keyForLog(message: Message): string | undefined {
+  const key = message.event?.key ?? message.partition;
+  if (key === undefined || key === "Default" || isBatch(message)) return undefined;
+  const start = [...key].slice(0, MAX_LOGGED_KEY_LENGTH).join("");
+  return JSON.stringify(start === key ? key : `${start}...`);
 }
 
 export interface Envelope {

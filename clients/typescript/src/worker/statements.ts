@@ -9,14 +9,15 @@ export const LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', $1, true)) IS NO
 /** For renewals, and for settlements that have met a lock before. All jobs share their connection. */
 export const BRIEF_LOCK_TIMEOUT = "50ms";
 
-/** Ids and numbers share a column, because each column costs `pg` time in each row. */
-const MESSAGE = `SELECT transaction_id, payload_text, headers,
+/** Ids and numbers share a column, because each column costs `pg` time in each row. A name can have spaces, so it is last. */
+const message = (partition: string) => `SELECT transaction_id, payload_text, headers,
   concat_ws(' ', message_id, partition_id, lease_id, "offset", failures, deferrals, delivery_attempt,
-            (date_part('epoch', created_at) * 1000)::bigint, (SELECT (date_part('epoch', clock_timestamp()) * 1000)::bigint))`;
+            (date_part('epoch', created_at) * 1000)::bigint, (SELECT (date_part('epoch', clock_timestamp()) * 1000)::bigint),
+            ${partition})`;
 
-export const TAKE = `${MESSAGE} FROM queen.pop_jobs($2, $3, $5, $4, $6, $7) WHERE ${LOCK_TIMEOUT}`;
+export const TAKE = `${message("nullif(partition, 'Default')")} FROM queen.pop_jobs($2, $3, $5, $4, $6, $7) WHERE ${LOCK_TIMEOUT}`;
 
-export const TAKE_EVENTS = `${MESSAGE}, event FROM queen.pop_events($2, $3, $6, $5, $4) WHERE ${LOCK_TIMEOUT}`;
+export const TAKE_EVENTS = `${message("NULL")}, event FROM queen.pop_events($2, $3, $6, $5, $4) WHERE ${LOCK_TIMEOUT}`;
 
 /**
  * The branches run in order, so the pop finds the next events of the completed keys. A lease that had ended gets a row

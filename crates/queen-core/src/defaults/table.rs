@@ -178,4 +178,6 @@ pub(super) const V0_6: &[Setting] = &[
         "in Python, a forked process cannot use the connections of `once`, so it keeps no transaction open after its worker is killed"),
     setting(Worker, "secondCommitIsFatal", "true", "false",
         "with SQLAlchemy, a handler of `once` that rolls back, commits other changes and then fails is a dead letter at once, so no retry stores them again"),
+    setting(Worker, "logKeys", "true", "false",
+        "the log line of a failure names the message's key (its partition), escaped and shortened"),
 ];

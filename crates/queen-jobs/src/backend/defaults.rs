@@ -21,6 +21,7 @@ pub(crate) struct Defaults {
     pub gather_events: bool,
     pub once_leaves_connection: bool,
     pub stalls_fail_probe: bool,
+    pub log_keys: bool,
     /// Only `run_all` needs it, because a worker leaves this default to `queen.refuse_job`.
     pub unknown_jobs_wait: Option<u64>,
     #[cfg(feature = "opentelemetry")]

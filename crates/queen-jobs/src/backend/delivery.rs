@@ -20,6 +20,8 @@ pub(crate) struct MessageKey {
     pub queue: Arc<str>,
     pub message_id: Uuid,
     pub partition_id: Uuid,
+    /// The name of a job's partition, unless that is the default one.
+    pub partition: Option<String>,
     pub transaction_id: String,
     pub lease: Uuid,
     pub offset: i64,
@@ -65,6 +67,14 @@ impl MessageKey {
             .filter(|_| self.looks_like_replay())
             .and_then(|id| id.as_str()?.parse().ok())
             .unwrap_or(self.message_id)
+    }
+
+    /// Returns the shortened key. A batch can have several, so it has none here.
+    pub fn key_for_log(&self) -> Option<String> {
+        const MAX_CHARS: usize = 100;
+        let key = self.event.as_ref().map(|event| &event.key).or(self.partition.as_ref());
+        let key = key.filter(|key| *key != "Default" && self.others().is_empty())?;
+        Some(key.char_indices().nth(MAX_CHARS).map_or_else(|| key.clone(), |(end, _)| format!("{}...", &key[..end])))
     }
 
     /// Returns the events that the handler of a batch gets.

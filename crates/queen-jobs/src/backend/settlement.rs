@@ -68,9 +68,10 @@ pub(crate) enum Settlement {
     /// A batch has failed, and comes again whole after the pause.
     BatchRepeated { after: Duration, error: String },
     /// The job comes again after the pause, as if it had not been delivered.
-    Released { after: Duration },
-    /// The same for a job that this worker cannot run.
-    LeftToOthers { after: Duration, reason: &'static str },
+    Released { after: Duration, reason: Option<String> },
+    /// The same for a job that this worker cannot run. Only the broker gets `detail`, which can name an unknown
+    /// field of the payload.
+    LeftToOthers { after: Duration, reason: &'static str, detail: String },
     /// The job becomes a dead letter.
     Dead(Death),
 }
@@ -86,7 +87,7 @@ pub(crate) struct IfUndone {
 
 impl Settlement {
     /// For a job that the worker has taken, but will not finish.
-    pub const GIVEN_BACK: Self = Self::Released { after: Duration::ZERO };
+    pub const GIVEN_BACK: Self = Self::Released { after: Duration::ZERO, reason: None };
 
     /// For an undone completion that uses no attempt. `pause` is that of a retry.
     pub fn undone(pause: Duration) -> Self {
@@ -133,10 +134,19 @@ impl Settlement {
         }
     }
 
+    /// Returns what the broker's lists say about a released job.
+    fn wait_reason(&self) -> Option<String> {
+        match self {
+            Self::Released { reason, .. } => reason.clone(),
+            Self::LeftToOthers { reason, detail, .. } => Some(format!("{reason}: {detail}")),
+            other => other.reason().map(str::to_owned),
+        }
+    }
+
     /// Returns what has this effect in a queue of the mode.
     pub fn in_mode(self, mode: Mode) -> Self {
         match self {
-            Self::Deferred { after, .. } if mode == Mode::Ordered => Self::Released { after },
+            Self::Deferred { after, reason } if mode == Mode::Ordered => Self::Released { after, reason: Some(reason) },
             other => other,
         }
     }
@@ -289,10 +299,13 @@ pub(crate) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
             set("status", "retry".into());
             set("error", text(error));
         }
-        Settlement::Released { after }
+        Settlement::Released { after, .. }
         | Settlement::LeftToOthers { after, .. }
         | Settlement::BatchRepeated { after, .. } => {
             set("status", "release".into());
+            if let Some(reason) = settlement.for_broker().wait_reason() {
+                set("error", text(&reason));
+            }
             if !after.is_zero() {
                 set("delay", seconds(after));
             }

@@ -33,6 +33,8 @@ use tracing::{Instrument, Span, debug, error, info, info_span, warn};
 /// A broker that halves deferred batches has made single events of the largest one by then.
 const DEFERRALS_BEFORE_WARNING: u32 = 20;
 
+const NO_CONNECTION: &str = "the pool of `once` has no working connection for it";
+
 /// Logs a text of the user's code, which can have a password. A recorded span would export it, so it then stands outside.
 macro_rules! log_text {
     ($level:ident, $job:ident, $($line:tt)+) => {
@@ -109,7 +111,7 @@ impl Shared {
             context.delivery().record_return();
             context.send_last_progress().await;
             let own = match (context.delivery().pause_without_connection.get(), self.outages.as_ref().zip(job_type)) {
-                (Some(&after), _) => Settlement::Released { after },
+                (Some(&after), _) => Settlement::Released { after, reason: Some(NO_CONNECTION.to_owned()) },
                 (None, Some((outages, job_type))) => outages.judge(job_type.handler_id, own, job.attempt, is_batch),
                 (None, None) => own,
             };
@@ -132,7 +134,7 @@ impl Shared {
                 _ => {}
             }
             let settlement = &end.settlement;
-            self.log(&job, settlement);
+            self.log(&job, &context, settlement);
             if is_batch && matches!(settlement, Settlement::Deferred { .. }) {
                 self.warn_of_deferred_batch(&job);
             }
@@ -180,13 +182,13 @@ impl Shared {
         let settle = |outcome| settle(outcome, job.attempt, retry, fastrand::f64());
         let Worker { unknown_jobs_wait, group, timeout, .. } = &self.worker;
         // The future is large, and would otherwise be a part of each job's.
-        let refuse = |job_type| {
+        let refuse = |job_type, detail| {
             let refusal =
                 Refusal { message: context.message(), group, job_type, worker: &self.name, wait: *unknown_jobs_wait };
-            Box::pin(unknown_jobs::refuse(self.database.as_ref().map(|database| &*database.0), refusal))
+            Box::pin(unknown_jobs::refuse(self.database.as_ref().map(|database| &*database.0), refusal, detail))
         };
         let Some(job_type) = self.worker.handler(&job.job_type) else {
-            let wait = refuse(Some(job.job_type.as_str())).await;
+            let wait = refuse(Some(job.job_type.as_str()), job.job_type.clone()).await;
             let outcome = if self.worker.events.is_some() { Outcome::NoEventHandler } else { Outcome::NoHandler };
             return wait.unwrap_or_else(|| settle(outcome(job.job_type.clone())));
         };
@@ -194,7 +196,9 @@ impl Shared {
             let handler = match (job_type.run)(job, context, self) {
                 Ok(handler) => handler,
                 Err(error) => {
-                    return refuse(None).await.unwrap_or_else(|| settle(Outcome::Undecodable(error)));
+                    return refuse(None, error.to_string())
+                        .await
+                        .unwrap_or_else(|| settle(Outcome::Undecodable(error)));
                 }
             };
             // `once` starts the time limit itself, when it has a connection.
@@ -227,7 +231,7 @@ impl Shared {
             context.delivery().enter(AttemptState::Undone);
             Report::start(&shared.worker, &context, waited).end(&end);
             let span = info_span!("undone", job_id = %job.job_id, job_type = job.job_type, queue = job.queue);
-            span.in_scope(|| shared.log(&job, &end.settlement));
+            span.in_scope(|| shared.log(&job, &context, &end.settlement));
             shared.report_death(&job, &context, &end.settlement).await;
         };
         IfUndone { settlement, report: report.boxed().shared() }
@@ -255,15 +259,20 @@ impl Shared {
         }
     }
 
-    fn log(&self, job: &Envelope, settlement: &Settlement) {
+    fn log(&self, job: &Envelope, context: &Context, settlement: &Settlement) {
+        let names_key = self.worker.logs_keys && settlement.reason().is_some();
+        let key = names_key.then(|| context.message().key_for_log()).flatten();
+        let key = key.as_deref();
         match settlement {
             Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => debug!("job done"),
             Settlement::Retried { after, error, .. } => {
-                log_text!(warn, job, ?after, "attempt failed, the job is tried again: {}", Escaped(error))
+                log_text!(warn, job, key, ?after, "attempt failed, the job is tried again: {}", Escaped(error))
             }
-            Settlement::Deferred { after, reason } => log_text!(info, job, ?after, "job deferred: {}", Escaped(reason)),
-            Settlement::LeftToOthers { after, reason } => {
-                log_text!(info, job, ?after, "job waits for another worker: {reason}")
+            Settlement::Deferred { after, reason } => {
+                log_text!(info, job, key, ?after, "job deferred: {}", Escaped(reason))
+            }
+            Settlement::LeftToOthers { after, reason, .. } => {
+                log_text!(info, job, key, ?after, "job waits for another worker: {reason}")
             }
             Settlement::Split { error } => {
                 log_text!(warn, job, "the batch has failed, and its events come again one by one: {}", Escaped(error))
@@ -276,8 +285,8 @@ impl Shared {
                 let reason = Escaped(death.reason_without_payload());
                 match self.worker.dead_letter_copies {
                     // The user does not expect dead letters, and the queue may drop the job.
-                    DeadLetterCopies::Off => log_text!(warn, job, "job is given up: {reason}"),
-                    _ => log_text!(error, job, "job is a dead letter: {reason}"),
+                    DeadLetterCopies::Off => log_text!(warn, job, key, "job is given up: {reason}"),
+                    _ => log_text!(error, job, key, "job is a dead letter: {reason}"),
                 }
             }
         }

@@ -109,7 +109,7 @@ mod tests {
             "fatal" => failed(JobError::fatal("no")),
             "deferred" => failed(JobError::deferred(after, "no")),
             "outage" => Settlement::BatchRepeated { after, error: "no".into() },
-            "unknown" => Settlement::LeftToOthers { after, reason: "no" },
+            "unknown" => Settlement::LeftToOthers { after, reason: "no", detail: String::new() },
             "stopped" | "abandoned" => Settlement::GIVEN_BACK,
             other => panic!("{other}"),
         }

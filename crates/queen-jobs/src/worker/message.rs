@@ -15,7 +15,7 @@ use uuid::Uuid;
 const MESSAGE: &str = "\
 SELECT concat(json_build_object(
            'offset', m.\"offset\", 'message_id', m.message_id, 'partition_id', m.partition_id, 'transaction_id', m.transaction_id,
-           'lease', m.lease_id, 'queue', m.queue, 'event', event,
+           'lease', m.lease_id, 'queue', m.queue, 'event', event, 'partition', job_key,
            'failures', m.failures, 'deferrals', m.deferrals, 'deliveries', m.delivery_attempt,
            'stored_at_ms', (date_part('epoch', m.created_at) * 1000)::bigint,
            'now_ms', (date_part('epoch', clock_timestamp()) * 1000)::bigint), E'\\n', m.headers, E'\\n', m.payload_text)";
@@ -24,7 +24,7 @@ SELECT concat(json_build_object(
 pub(super) fn take_statement(reads_events: bool) -> String {
     if reads_events {
         return format!(
-            "{MESSAGE} FROM (SELECT *, (SELECT $1::json ->> 'queue') AS queue
+            "{MESSAGE} FROM (SELECT *, (SELECT $1::json ->> 'queue') AS queue, NULL::text AS job_key
                                FROM queen.pop_events($1::json ->> 'queue', $1::json ->> 'group', $1::json ->> 'settings',
                                                      ($1::json ->> 'slots')::int, ($1::json ->> 'lease')::int)) m"
         );
@@ -32,7 +32,7 @@ pub(super) fn take_statement(reads_events: bool) -> String {
     format!(
         "{MESSAGE} FROM queen.pop_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'slots')::int,
                                 ($1::json ->> 'lease')::int, ($1::json ->> 'ownLeases')::boolean, $1::json ->> 'settings') m,
-                 (SELECT NULL::json) e (event)"
+                 LATERAL (SELECT NULL::json, nullif(m.partition, 'Default')) e (event, job_key)"
     )
 }
 
@@ -49,6 +49,7 @@ struct Message {
     offset: i64,
     message_id: Uuid,
     partition_id: Uuid,
+    partition: Option<String>,
     transaction_id: String,
     lease: Uuid,
     queue: String,
@@ -71,6 +72,7 @@ pub(super) fn read_message(row: &str) -> Result<Delivered, Error> {
             queue,
             message_id,
             partition_id,
+            partition: message.partition,
             transaction_id,
             lease,
             offset,

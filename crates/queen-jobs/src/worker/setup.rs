@@ -18,6 +18,7 @@ impl Worker {
         self.timeout = self.timeout.or(defaults.timeout.map(Duration::from_secs));
         self.grace = self.grace.or(defaults.grace.map(Duration::from_secs));
         self.undone_completion_fails = defaults.undone_completion_fails;
+        self.logs_keys = defaults.log_keys;
         *self.has_own_leases.get_mut() |= self.uses_once();
         for job_type in self.handlers.values_mut() {
             job_type.retry = defaults.retry_for(job_type.retry);

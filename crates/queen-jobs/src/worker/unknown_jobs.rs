@@ -8,7 +8,8 @@ use tracing::warn;
 const LOG_TARGET: &str = "queen_jobs::unknown_jobs";
 
 /// Returns how the job is given back, or `None` if it becomes a dead letter. In the transaction of a test, there is no broker to ask.
-pub(crate) async fn refuse(broker: Option<&dyn Backend>, refusal: Refusal<'_>) -> Option<Settlement> {
+/// `detail` names the unknown type, or the field that does not fit.
+pub(crate) async fn refuse(broker: Option<&dyn Backend>, refusal: Refusal<'_>, detail: String) -> Option<Settlement> {
     let after = match broker {
         Some(broker) => broker.refuse(&refusal).await.unwrap_or_else(|error| {
             warn!(target: LOG_TARGET, "cannot ask whether another worker can run the job: {}", error.for_log());
@@ -17,5 +18,5 @@ pub(crate) async fn refuse(broker: Option<&dyn Backend>, refusal: Refusal<'_>) -
         None => refusal.wait.filter(|wait| !wait.is_zero()).map(|wait| wait.min(crate::backend::settlement::MAX_PAUSE)),
     };
     let reason = refusal.job_type.map_or("its arguments do not fit this worker's handler", |_| "no handler yet");
-    after.map(|after| Settlement::LeftToOthers { after, reason })
+    after.map(|after| Settlement::LeftToOthers { after, reason, detail })
 }

@@ -79,7 +79,7 @@ function State({ of, partitionId }: { of?: MessageGroup; partitionId: string }) 
     if (blockedBy) return <span class="hold">waits behind a <Link class="above" to={viewOfDeadLetter(blockedBy)}>dead letter</Link></span>
     switch (state) {
         case "in_progress": return <span class="tag work">in progress</span>
-        case "resting": return <span class="hold">waits for a retry</span>
+        case "resting": return <span class="hold">{typeof of.waitsFor === "number" ? "waits for an earlier event" : "waits for a retry"}</span>
         case "waiting": return <>waiting</>
         case "removed": return <span class="tag dead">deleted unread</span>
         default: return <><OutcomeTag of={of} />{of.outcome === "completed" && of.inPlaceOf !== null && <span class="quiet"> in place of {number(of.inPlaceOf)}</span>}</>

@@ -120,7 +120,8 @@ function summary(life: Life): string {
     const { message, groups, deadLetters, copies } = life
     const failed = new Set(deadLetters.map(({ group }) => group))
     const others = groups.filter(({ group }) => !failed.has(group))
-    const inState = (...states: string[]) => others.filter(({ state, blockedBy }) => states.includes(state) && !blockedBy)
+    const behind = others.filter(({ waitsFor }) => typeof waitsFor === "number")
+    const inState = (...states: string[]) => others.filter(group => states.includes(group.state) && !group.blockedBy && !behind.includes(group))
     const blocked = others.filter(({ blockedBy }) => blockedBy)
     const [settled, working, waiting, resting, missed] = [inState("processed"), inState("in_progress"), inState("waiting"), inState("resting"), inState("removed")]
     const processed = settled.filter(group => kindOf(group) === "completed")
@@ -132,6 +133,7 @@ function summary(life: Life): string {
         working.length > 0 && `In progress${named("in", working)}.`,
         waiting.length > 0 && `Waits${named("for", waiting, " for a worker")}.`,
         blocked.length > 0 && `Waits behind a dead letter${named("in", blocked)}.`,
+        behind.length > 0 && `Waits for an earlier event of its key${named("in", behind)}.`,
         resting.length > 0 && `Waits for a retry${named("in", resting)}.`,
         missed.length > 0 && `Never processed${named("by", missed)}.`,
         ...[...failed].map(group => {
@@ -212,9 +214,10 @@ function entriesOf({ address, message, groups, deadLetters, events, copies, trac
     ]
 }
 
-function stateNow({ group, state, position, leaseExpiresAt, dueAt, blockedBy }: Life["groups"][number], offset: number): Omit<Entry, "time"> {
+function stateNow({ group, state, position, leaseExpiresAt, dueAt, blockedBy, waitsFor }: Life["groups"][number], offset: number): Omit<Entry, "time"> {
     const before = position === null ? 0 : offset - position
     if (blockedBy) return { color: "hold", title: `Blocked${inGroup({ group })}`, text: <>by an earlier <Link to={viewOfDeadLetter(blockedBy)}>dead letter</Link> of its key</> }
+    if (typeof waitsFor === "number") return { color: "hold", title: `Waits${inGroup({ group })}`, text: `for an earlier event of its key, at offset ${waitsFor}` }
     switch (state) {
         case "in_progress": return { color: "work", title: `In progress${inGroup({ group })}`, text: leaseExpiresAt && <>until <At at={leaseExpiresAt} />. Then the group gets it again</> }
         case "removed": return { color: "dead", title: `Never processed${named("by", [{ group }])}`, text: "because retention has deleted it before" }

@@ -104,7 +104,8 @@ const Attempt = ({ job }: { job: Job }) => <>
         ["Worker", job.state === "running" && <WorkerLink job={job} />],
         [job.attempt ? "Next attempt" : "Runs", job.dueAt && <><At at={job.dueAt} />, <Due at={job.dueAt} /></>],
         ["Key", job.timerKey && job.timerKey !== job.messageId && <code>{visibleName(job.timerKey)}</code>],
-        ["Last error", job.error && <span class="error">{visible(job.error)}</span>],
+        ["Waits because", job.waitReason && visible(job.waitReason)],
+        ["Last error", job.error && job.error !== job.waitReason && <span class="error">{visible(job.error)}</span>],
         ["Failed", job.failedAt && <><At at={job.failedAt} />, <Since at={job.failedAt} /> ago</>],
     ]} />
     {job.traceback && <Traceback text={job.traceback} />}

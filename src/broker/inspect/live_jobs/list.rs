@@ -5,7 +5,7 @@ use crate::broker::inspect::received::{Page, Span};
 use crate::error::Result;
 use crate::tables::outcomes::job_value::{self, Kind};
 use crate::tables::queues::queue::Queue;
-use crate::tables::settle::failed_attempt;
+use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::jobs::job_filter::{JobCursor, LiveState, job_type};
 use queen_core::names;
 use std::time::Instant;
@@ -30,7 +30,9 @@ pub struct Job {
     pub arguments: Option<String>,
     /// Only while it runs.
     pub progress: Option<String>,
+    /// The last failure, or else `wait_reason`.
     pub error: Option<String>,
+    pub wait_reason: Option<String>,
     pub traceback: Option<String>,
     pub failed_at: Option<i64>,
     pub due_at: Option<i64>,
@@ -185,6 +187,10 @@ fn describe(search: &Search<'_>, place: Place<'_>, stored: &StoredJob<'_>) -> Op
         && let Some(json) = value.json
     {
         job.progress = with_payload(search, Some(place.queue), json.as_bytes(), value.is_encrypted).arguments;
+    }
+    if span.state == LiveState::Retrying {
+        job.wait_reason = wait_reason::of_delivery(search.tables, &span.delivery, stored.offset);
+        job.error.clone_from(&job.wait_reason);
     }
     if let Some(failure) = failed_attempt::of_delivery(search.tables, &span.delivery, stored.offset) {
         job.job_type = failure.job.or(job.job_type);

@@ -3,6 +3,7 @@
 import asyncio
 import decimal
 import inspect
+import json
 import signal
 import sys
 import threading
@@ -36,6 +37,8 @@ ABANDON_TIME = 5.0
 """How long an async function may go on after its time limit before the attempt fails without it, in seconds."""
 
 THREAD_CHECK_INTERVAL = 0.05
+
+MAX_LOGGED_KEY_LENGTH = 100
 
 DEFERRALS_BEFORE_WARNING = 20
 """A broker that halves deferred batches has made single events of the largest one by then."""
@@ -292,7 +295,7 @@ class Attempts:
             hooks.tell(hooks.Attempt(context, end.hooks, duration, context.age, raised_by_job, settlement.error))
         if settlement is GIVEN_BACK:
             return end
-        _log(context, end, error)
+        _log(context, end, error, with_key=worker.defaults.logs_keys and settlement.error is not None)
         if end.hooks == "deferred" and context.is_batch and context.deferrals >= DEFERRALS_BEFORE_WARNING:
             warn_once(
                 "a batch of the group `%s` in `%s` keeps being deferred, and all its events wait. If one event is the "
@@ -343,10 +346,21 @@ def final_result(context: Context, returned: list[object]) -> KeptResult | None:
     return result
 
 
-def _log(context: Context, end: End, error: BaseException | None) -> None:
+def _queue_and_key(context: Context) -> str:
+    """Name both for the log. A batch can have several keys, so it has none here."""
+    key = context.key or (context.message.partition if context.message else None)
+    if key is None or key == "Default" or context.is_batch:
+        return context.queue
+    if len(key) > MAX_LOGGED_KEY_LENGTH:
+        key = f"{key[:MAX_LOGGED_KEY_LENGTH]}..."
+    return f"{context.queue}, key={printable(json.dumps(key, ensure_ascii=False))}"
+
+
+def _log(context: Context, end: End, error: BaseException | None, *, with_key: bool) -> None:
     level, text = end.settlement.log_entry()
     if logger.isEnabledFor(level):
-        name = (context.job_id, context.job_type and printable(context.job_type), context.queue, context.attempt)
+        place = _queue_and_key(context) if with_key else context.queue
+        name = (context.job_id, context.job_type and printable(context.job_type), place, context.attempt)
         logger.log(
             level,
             "job %s (%s in %s), attempt %d: %s",

@@ -34,6 +34,7 @@ class Defaults:
     stalls_fail_probe: bool = False
     forks_drop_connections: bool = False
     second_commit_is_fatal: bool = False
+    logs_keys: bool = False
 
     def retry_for(self, own: Retry) -> Retry:
         """Return the retries of a job that has these."""
@@ -74,4 +75,5 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         stalls_fail_probe=found.get("stallsFailProbe", False),
         forks_drop_connections=found.get("forksDropConnections", False),
         second_commit_is_fatal=found.get("secondCommitIsFatal", False),
+        logs_keys=found.get("logKeys", False),
     )

@@ -33,7 +33,7 @@ def job_of(row: tuple[Any, ...]) -> tuple[Message, Context]:
 
 def events_of(row: tuple[Any, ...]) -> tuple[Message, Context]:
     """Read a row of `TAKE_EVENTS`."""
-    row, description = row[:-1], row[-1]
+    row, description = (*row[:-1], None), row[-1]
     number_texts = NumberTexts()
     try:
         event = json.loads(description)

@@ -26,7 +26,7 @@ SELECT message_id, partition_id, "offset", transaction_id, lease_id, queue, payl
 
 _POP_ARGUMENTS = "%(queue)s, %(group)s, %(places)s, %(lease)s, %(own_leases)s, %(settings)s"
 
-TAKE = f"{_MESSAGE} FROM queen.pop_jobs({_POP_ARGUMENTS}) WHERE {_LOCK_TIMEOUT}"
+TAKE = f"{_MESSAGE}, nullif(partition, 'Default') FROM queen.pop_jobs({_POP_ARGUMENTS}) WHERE {_LOCK_TIMEOUT}"
 
 TAKE_EVENTS = f"""{_MESSAGE}, event::text
   FROM queen.pop_events(%(queue)s, %(group)s, %(settings)s, %(places)s, %(lease)s), (SELECT %(queue)s::text) q (queue)
@@ -141,3 +141,5 @@ class Message(NamedTuple):
     """How often the message was delivered, including this time. Deliveries after which it was deferred do not count."""
     stored_at_ms: int
     now_ms: int
+    partition: str | None = None
+    """The name of a job's partition, unless that is the default one."""

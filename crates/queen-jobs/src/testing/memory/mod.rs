@@ -425,7 +425,7 @@ impl MemoryBackend {
                 queues.block_key_of(&job);
             }
             Settlement::Split { .. } => queues.waiting.push(Stored { due: now, deferrals: job.deferrals + 1, ..job }),
-            Settlement::Released { after }
+            Settlement::Released { after, .. }
             | Settlement::LeftToOthers { after, .. }
             | Settlement::BatchRepeated { after, .. } => {
                 queues.waiting.push(Stored { due: due(after), is_deferred: true, ..job })

@@ -1,0 +1,42 @@
+//! Stores why a consumer has given a message back without a failure. A reason belongs to one pause, which its end
+//! identifies, so a later pop, release or seek outdates it without touching this table.
+
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::tables::position::delivery::Delivery;
+
+/// Returns why the delivery's message at `offset` waits.
+pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<String> {
+    let table = tables.wait_reason().borrow();
+    let [gid, pid, offset] = [delivery.gid, delivery.pid, offset].map(Value::Int8);
+    let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, Value::Time(delivery.due_at))];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    scan.forward()?.opt_text(4).map(str::to_owned)
+}
+
+/// Stores a reason in place of the one before it. Never waits.
+pub fn replace(tables: &Tables, (gid, pid): (i64, i64), offset: i64, due_at: i64, reason: &str) {
+    let table = tables.wait_reason().borrow();
+    let [gid, pid, offset] = [gid, pid, offset].map(Value::Int8);
+    // From the end, the scan meets no dead rows of earlier pauses.
+    let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, offset)], Visibility::CommittedNow);
+    if let Some(last) = scan.backward() {
+        table.delete_unless_locked(last.tid);
+    }
+    table.insert(&[gid, pid, offset, Value::Time(due_at), Value::opt_text(Some(reason))]);
+}
+
+/// Deletes the reasons of pauses that are over.
+pub fn remove_outdated() {
+    // `OFFSET 0` keeps the planner from reading all cursors.
+    let statement = "DELETE FROM queen.wait_reason WHERE ctid = ANY (ARRAY( \
+         SELECT w.ctid FROM queen.wait_reason w \
+          WHERE NOT EXISTS (SELECT FROM queen.delivery d \
+                             WHERE (d.gid, d.pid, d.first_offset, d.due_at) = (w.gid, w.pid, w.at_offset, w.due_at) \
+                               AND d.lease_id IS NULL) \
+            AND NOT EXISTS (SELECT FROM queen.cursor c WHERE (c.gid, c.pid, c.not_before) = (w.gid, w.pid, w.due_at) OFFSET 0) \
+            FOR UPDATE OF w SKIP LOCKED))";
+    spi::execute("deleting the reasons of ended pauses", statement, &[]);
+}
