@@ -6089,6 +6089,63 @@ CREATE FUNCTION queen.dlq_export(
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
+BEGIN
+    RETURN QUERY SELECT * FROM queen.dlq_export_v2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13);
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) IS
+'Exports the dead letters that match a filter as JSON Lines, newest failure first.
+Example: SELECT line FROM queen.dlq_export(error => ''timeout'');';
+REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) FROM PUBLIC;
+
+-- functions/dead_letters/dlq_export_v2.sql
+
+-- Exports dead letters as dlq_export does, and can select one key.
+--
+-- Arguments:
+--   queue           The same as in queen.dlq_export.
+--   consumer_group  The same as in queen.dlq_export.
+--   failure_class   The same as in queen.dlq_export.
+--   error_code      The same as in queen.dlq_export.
+--   fingerprint     The same as in queen.dlq_export.
+--   status          The same as in queen.dlq_export.
+--   from            The same as in queen.dlq_export.
+--   to              The same as in queen.dlq_export.
+--   job             The same as in queen.dlq_export.
+--   error           The same as in queen.dlq_export.
+--   payload         The same as in queen.dlq_export.
+--   redacted        The same as in queen.dlq_export.
+--   after           The same as in queen.dlq_export.
+--   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
+-- Result: As in queen.dlq_export.
+-- Errors: Those of queen.dlq_export.
+-- Example: SELECT line FROM queen.dlq_export_v2('orders', partition => 'Default');
+-- Tables: Those of queen.dlq_export; queen.partition (read).
+-- Locks: The call never waits for a lock.
+-- Read-only: yes
+-- Router: refused; call it on the queue's shard
+-- Inherits: dlq_export since 0.6.0
+CREATE FUNCTION queen.dlq_export_v2(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    job text DEFAULT NULL,
+    error text DEFAULT NULL,
+    payload text DEFAULT NULL,
+    redacted boolean DEFAULT false,
+    after text DEFAULT NULL,
+    partition text DEFAULT NULL
+)
+    RETURNS TABLE (line text, page_cursor text)
+    LANGUAGE plpgsql VOLATILE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
 DECLARE
     page_bytes constant int := 2097152;
     path     constant jsonpath := queen.payload_filter(payload);
@@ -6105,7 +6162,7 @@ BEGIN
     page_cursor := after;
     LOOP
         in_batch := 0;
-        FOR listed IN SELECT * FROM queen.dlq_list($1, $2, $3, $4, $5, $6, $7, $8, page_cursor, batch, redacted) LOOP
+        FOR listed IN SELECT * FROM queen.dlq_list_v2($1, $2, $3, $4, $5, $6, $7, $8, page_cursor, batch, redacted, $14) LOOP
             page_cursor := listed.page_cursor;
             in_batch := in_batch + 1;
             -- The line is also NULL if the dead letter was deleted just now.
@@ -6145,10 +6202,10 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) IS
-'Exports the dead letters that match a filter as JSON Lines, newest failure first.
-Example: SELECT line FROM queen.dlq_export(error => ''timeout'');';
-REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) FROM PUBLIC;
+COMMENT ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) IS
+'Exports dead letters as dlq_export does, and can select one key.
+Example: SELECT line FROM queen.dlq_export_v2(''orders'', partition => ''Default'');';
+REVOKE ALL ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_failures.sql
 
@@ -6305,6 +6362,113 @@ COMMENT ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, times
 Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) FROM PUBLIC;
 
+-- functions/dead_letters/dlq_failures_v2.sql
+
+-- Lists and counts failures as dlq_failures does, and can select one key.
+--
+-- With partition, it reads all dead letters of that key. total_messages is the number of those that match.
+--
+-- Arguments:
+--   queue           The same as in queen.dlq_failures.
+--   consumer_group  The same as in queen.dlq_failures.
+--   failure_class   The same as in queen.dlq_failures.
+--   error_code      The same as in queen.dlq_failures.
+--   fingerprint     The same as in queen.dlq_failures.
+--   status          The same as in queen.dlq_failures.
+--   from            The same as in queen.dlq_failures.
+--   to              The same as in queen.dlq_failures.
+--   after           The same as in queen.dlq_failures.
+--   max_rows        The same as in queen.dlq_failures.
+--   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
+-- Result: As in queen.dlq_failures.
+-- Errors: Those of queen.dlq_failures.
+-- Example: SELECT pending, error FROM queen.dlq_failures_v2('orders', partition => 'Default');
+-- Tables: Those of queen.dlq_failures; queen.partition (read).
+-- Locks: The call never waits for a lock.
+-- Read-only: yes
+-- Router: refused; call it on the queue's shard
+-- Inherits: dlq_failures since 0.6.0
+CREATE FUNCTION queen.dlq_failures_v2(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 50,
+    partition text DEFAULT NULL
+)
+    RETURNS SETOF queen.dlq_failure
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER ROWS 50
+    SET search_path = pg_catalog, pg_temp
+    SET plan_cache_mode = force_custom_plan
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
+    previous    constant text[] := regexp_match(after, '^([0-9]+)-(.*)$');
+    partition_ids uuid[];
+BEGIN
+    IF $11 IS NULL THEN
+        RETURN QUERY SELECT * FROM queen.dlq_failures($1, $2, $3, $4, $5, $6, $7, $8, $9, $10);
+        RETURN;
+    END IF;
+    -- This call only checks the arguments.
+    PERFORM FROM queen.dlq_failures($1, $2, $3, $4, $5, nullif($6, 'blocking'), NULL, NULL, $9, least($10, 0));
+    partition_ids := queen.partitions_named(queen.current_tenant(), $1, $11);
+    RETURN QUERY
+    WITH of_key AS MATERIALIZED (
+        SELECT r.id, r.kind, r.status, r.failed_at,
+               CASE WHEN $6 IS NULL THEN r.status IN ('pending', 'approved') ELSE $6 IN ('all', 'blocking', r.status) END AS is_chosen
+          FROM queen.dead_letter_record r
+         WHERE r.partition_id = ANY (partition_ids)
+           AND ($2 IS NULL OR r.consumer_group = $2) AND ($3 IS NULL OR r.failure_class = $3)
+           AND ($4 IS NULL OR r.error_code = $4) AND ($5 IS NULL OR r.fingerprint = $5)),
+    failure AS (
+        SELECT k.kind, count(*) FILTER (WHERE k.is_chosen) AS selected,
+               count(*) FILTER (WHERE k.status = 'pending') AS pending, count(*) FILTER (WHERE k.status = 'approved') AS approved,
+               count(*) FILTER (WHERE k.status = 'replayed') AS replayed, count(*) FILTER (WHERE k.status = 'discarded') AS discarded,
+               min(k.failed_at) FILTER (WHERE k.is_chosen) AS first_failed_at,
+               (array_agg(k.id ORDER BY k.failed_at DESC, k.id DESC) FILTER (WHERE k.is_chosen))[1] AS newest_id
+          FROM of_key k
+         WHERE ($7 IS NULL OR k.failed_at >= $7) AND ($8 IS NULL OR k.failed_at < $8)
+           AND ($6 IS DISTINCT FROM 'blocking' OR EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = k.id OFFSET 0))
+         GROUP BY k.kind
+        HAVING bool_or(k.is_chosen)),
+    page AS MATERIALIZED (
+        SELECT a.*
+          FROM (SELECT f.*, count(*) OVER () AS failures, (sum(f.selected) OVER ())::bigint AS messages FROM failure f) a
+         WHERE previous IS NULL OR (a.selected, a.kind) < (previous[1]::bigint, previous[2]::uuid)
+         ORDER BY a.selected DESC, a.kind DESC
+         LIMIT $10),
+    recent AS MATERIALIZED (
+        SELECT k.kind, date_trunc('minute', k.failed_at) AS at, count(*) AS filed
+          FROM of_key k WHERE k.failed_at > this_minute - interval '1 hour' GROUP BY 1, 2)
+    SELECT shared.queue, shared.consumer_group, shared.failure_class, shared.error_code, shared.fingerprint,
+           left(newest.error, 500), p.pending, p.approved, p.replayed, p.discarded, p.first_failed_at, newest.failed_at,
+           ARRAY(SELECT coalesce(t.filed, 0)
+                   FROM generate_series(this_minute - interval '59 minutes', this_minute, interval '1 minute') m(at)
+                   LEFT JOIN recent t ON t.kind = p.kind AND t.at = m.at ORDER BY m.at),
+           newest.id, shared.owner, shared.runbook, p.failures, p.messages, p.selected || '-' || p.kind,
+           shared.note, shared.noted_by, shared.noted_at, newest.job
+      FROM page p
+     CROSS JOIN LATERAL (SELECT * FROM queen.dead_letter_record r WHERE r.id = p.newest_id OFFSET 0) newest
+     -- Owner, runbook and note are the same for all keys.
+     CROSS JOIN queen.dlq_failures(newest.queue, newest.consumer_group, newest.failure_class, newest.error_code,
+                                   newest.fingerprint, 'all') shared
+     ORDER BY p.selected DESC, p.kind DESC;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) IS
+'Lists and counts failures as dlq_failures does, and can select one key.
+Example: SELECT pending, error FROM queen.dlq_failures_v2(''orders'', partition => ''Default'');';
+REVOKE ALL ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) FROM PUBLIC;
+
 -- functions/dead_letters/dlq_list.sql
 
 -- Lists the dead letters that match a filter, newest failure first, page by page.
@@ -6355,6 +6519,54 @@ COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamp
 Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
 REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
 
+-- functions/dead_letters/dlq_list_v2.sql
+
+-- Lists dead letters as dlq_list does, and can select one key.
+--
+-- Arguments:
+--   queue           The same as in queen.dlq_list.
+--   consumer_group  The same as in queen.dlq_list.
+--   failure_class   The same as in queen.dlq_list.
+--   error_code      The same as in queen.dlq_list.
+--   fingerprint     The same as in queen.dlq_list.
+--   status          The same as in queen.dlq_list.
+--   from            The same as in queen.dlq_list.
+--   to              The same as in queen.dlq_list.
+--   after           The same as in queen.dlq_list.
+--   max_rows        The same as in queen.dlq_list.
+--   redacted        The same as in queen.dlq_list.
+--   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
+-- Result: As in queen.dlq_list.
+-- Errors: Those of queen.dlq_list.
+-- Example: SELECT failed_at, error FROM queen.dlq_list_v2('orders', partition => 'Default');
+-- Tables: Those of queen.dlq_list; queen.partition (read).
+-- Locks: The call never waits for a lock.
+-- Read-only: yes
+-- Router: refused; call it on the queue's shard
+-- Inherits: dlq_list since 0.6.0
+CREATE FUNCTION queen.dlq_list_v2(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    redacted boolean DEFAULT false,
+    partition text DEFAULT NULL
+)
+    RETURNS SETOF queen.dead_letter
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_list_v2';
+
+COMMENT ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) IS
+'Lists dead letters as dlq_list does, and can select one key.
+Example: SELECT failed_at, error FROM queen.dlq_list_v2(''orders'', partition => ''Default'');';
+REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) FROM PUBLIC;
+
 -- functions/dead_letters/dlq_move_all.sql
 
 -- Replays all pending dead letters of a queue, and keeps their order within each key.
@@ -6365,7 +6577,8 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 -- Arguments:
 --   queue           Queue name.
 --   consumer_group  Replay only the dead letters of this consumer group. NULL means all groups.
---   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}.
+--   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}, or
+--                   {"partition": "shop-4"} for one key.
 -- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
 --         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
 -- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.
@@ -6871,7 +7084,7 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --                 blank.
 --   ids           Replay the dead letters with these ids. The call ignores dead letters that do not exist or are not
 --                 pending.
---   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, class, code,
+--   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, partition, class, code,
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
 --                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
@@ -7307,7 +7520,7 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_repair(uuid, boolean) FROM PUBLIC;
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
 --         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups",
---         "otherGroups", "replayTo", "failedGroups"}.
+--         "otherGroups", "replayTo", "failedGroups", "canaryRetries"}.
 --         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
 --         - gone: a person or another plan has already handled the dead letter.
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
@@ -7315,6 +7528,9 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_repair(uuid, boolean) FROM PUBLIC;
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
 --           "settled", "stillPending"}, for the messages of the canary. failedAgain has all that have ended without a
 --           completion, also by a seek, a cancel or retention.
+--         - canaryRetries: up to 10 messages of the canary that are being retried, as {"dlqId", "queue", "partition",
+--           "consumerGroup", "attempt", "error", "dueAt"}. They count as stillPending. error is redacted as in dead letters,
+--           and dueAt is null during an attempt. To go on without them, call queen.dlq_widen, or run `queen dlq widen --force`.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 --         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.
@@ -7334,6 +7550,7 @@ DECLARE
     p      queen.replay_plan;
     errors jsonb;
     paused jsonb;
+    counts jsonb;
 BEGIN
     SELECT r.* INTO p FROM queen.replay_plan r
      WHERE r.plan_id = dlq_plan_status.plan_id AND r.tenant = queen.current_tenant();
@@ -7354,12 +7571,14 @@ BEGIN
                   JOIN queen.subscription s ON s.qid = t.qid AND s.name = i.consumer_group AND s.paused_at IS NOT NULL
                  WHERE i.plan_id = p.plan_id AND i.n < p.canary) g;
     END IF;
+    counts := queen.replay_canary(p.plan_id, p.canary);
     RETURN jsonb_build_object(
         'planId', p.plan_id,
         'state', CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END,
         'phase', p.phase, 'planned', p.planned, 'moved', p.moved, 'duplicate', p.duplicate, 'failed', p.failed,
         'gone', p.gone, 'refused', p.refused, 'remaining', p.planned - p.next_n, 'rate', p.rate,
-        'canary', queen.replay_canary(p.plan_id, p.canary), 'autoWiden', p.auto_widen,
+        'canary', counts, 'autoWiden', p.auto_widen,
+        'canaryRetries', CASE WHEN counts -> 'stillPending' = '0' THEN '[]' ELSE queen.replay_canary_retries(p.plan_id, p.canary) END,
         'needsApproval', p.needs_approval, 'reason', p.reason, 'remediation', p.remediation, 'selection', p.selection)
         || jsonb_build_object(
         'toQueue', p.to_queue, 'toPartition', p.to_partition, 'maxRecords', p.max_records, 'digest', p.digest,
@@ -8133,7 +8352,7 @@ BEGIN
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase run_jobs_now run_now'),
-        (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
+        (6, 'Handle dead letters', 'dlq_list dlq_list_v2 dlq_count dlq_failures dlq_failures_v2 dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export dlq_export_v2'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
         (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
@@ -9014,7 +9233,7 @@ REVOKE ALL ON FUNCTION queen.report_worker(text, text, text[], jsonb) FROM PUBLI
 --   payload_chars   If not NULL, replace the key data by payloadText, a string with at most this many characters of the
 --                   payload, and payloadBytes, the length of the whole payload.
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
---         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
+--         dead letter is the payload, exactly as stored. blocksKey tells whether it blocks its key. A page has at most 16 MiB.
 -- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
 -- Example: SELECT queen.dlq_list_json('orders', max_rows => 10)::json -> 'next';
 -- Tables: The same as in queen.dlq_list.
@@ -10734,6 +10953,35 @@ COMMENT ON FUNCTION queen.depth(bigint, bigint) IS
 Example: SELECT pending FROM queen.depth(1, NULL);';
 REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
 
+-- functions/internal/dlq_blocks_key.sql
+
+-- Part of lists and exports: returns whether a dead letter blocks its key.
+--
+-- They ask for each row, and planning the view costs far more than reading it. PL/pgSQL keeps the plan.
+--
+-- Arguments:
+--   dlq_id  Id of the dead letter.
+-- Example: SELECT queen.dlq_blocks_key(id) FROM queen.dlq('orders');
+-- Tables: Those of the view blocked_keys.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_blocks_key(dlq_id uuid)
+    RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    -- The tables may be small when the plan is made.
+    SET enable_seqscan = off
+    SET jit = off
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = $1);
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_blocks_key(uuid) IS
+'Part of lists and exports: returns whether a dead letter blocks its key.
+Example: SELECT queen.dlq_blocks_key(id) FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_blocks_key(uuid) FROM PUBLIC;
+
 -- functions/internal/dlq_event_refuse.sql
 
 -- Part of the table dlq_event: refuses to change entries of the audit log, or to delete any but expired ones.
@@ -10885,7 +11133,7 @@ REVOKE ALL ON FUNCTION queen.dlq_record_reveal(uuid[]) FROM PUBLIC;
 --                pending.
 --   filter       Pass a filter instead of ids to return the dead letters that match all keys. The keys are queue,
 --                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
---                job, error (a part of its text, in any case),
+--                partition, job, error (a part of its text, in any case),
 --                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
 --                no leaves out dead letters that queen.dlq_overtaken returns. blocking, with the value true, selects those
 --                that block their key.
@@ -10911,6 +11159,7 @@ DECLARE
     bad   text;
     path  jsonpath;
     kinds uuid[];
+    partition_ids uuid[];
     since timestamptz;
     until timestamptz;
 BEGIN
@@ -10924,12 +11173,13 @@ BEGIN
         RAISE EXCEPTION 'the only value of the key "blocking" is true' USING ERRCODE = '22023';
     END IF;
     SELECT k.key INTO bad FROM jsonb_each(filter - 'blocking') k
-     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to', 'payload', 'overtaken')
+     WHERE k.key NOT IN ('queue', 'consumerGroup', 'partition', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to',
+                         'payload', 'overtaken')
         OR jsonb_typeof(k.value) <> 'string';
     IF FOUND THEN
         RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
               USING ERRCODE = '22023',
-                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload, overtaken and blocking.';
+                    HINT = 'Allowed keys are queue, consumerGroup, partition, class, code, fingerprint, job, error, from, to, payload, overtaken and blocking.';
     END IF;
     IF filter ->> 'overtaken' <> 'no' THEN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
@@ -10945,8 +11195,10 @@ BEGIN
         RAISE NOTICE 'the filter selects failures from % to %', to_json(coalesce(since, '-infinity')) #>> '{}',
               to_json(coalesce(until, 'infinity')) #>> '{}';
     END IF;
-    -- Translate these keys into kinds of dead letters, because only the kind has an index.
-    IF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+    -- Translate the filter into ids of partitions or kinds of dead letters, because only these have an index.
+    IF filter ? 'partition' THEN
+        partition_ids := queen.partitions_named(of_tenant, filter ->> 'queue', filter ->> 'partition');
+    ELSIF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
         kinds := ARRAY(
             SELECT DISTINCT t.kind FROM queen.dlq_tally t
              WHERE t.tenant = of_tenant
@@ -10963,6 +11215,7 @@ BEGIN
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
+           AND (partition_ids IS NULL OR r.partition_id = ANY (partition_ids))
            AND (kinds IS NULL OR r.kind = ANY (kinds))
            AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
            AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')
@@ -11846,6 +12099,42 @@ COMMENT ON FUNCTION queen.overdue_leases() IS
 Example: SELECT queen.overdue_leases();';
 REVOKE ALL ON FUNCTION queen.overdue_leases() FROM PUBLIC;
 
+-- functions/internal/partitions_named.sql
+
+-- Part of the filters of dead letters: returns the ids of the partitions with a name.
+--
+-- Dead letters have an index on this id, but none on the name. A partition stays as long as it has a dead letter.
+-- Releases before 0.3.0 did not keep it, so the function also reads the dead letters of that time.
+--
+-- Arguments:
+--   of_tenant  Tenant of the partitions.
+--   queue      Only this queue. NULL means all queues.
+--   partition  The name.
+-- Example: SELECT queen.partitions_named(queen.current_tenant(), 'orders', 'Default');
+-- Tables: queen.queue, queen.partition, queen.version_history, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.partitions_named(of_tenant uuid, queue text, partition text)
+    RETURNS uuid[]
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET jit = off
+    AS $$
+    SELECT ARRAY(SELECT p.partition_id
+                   FROM queen.queue q
+                  CROSS JOIN LATERAL (SELECT w.partition_id FROM queen.partition w WHERE w.qid = q.qid AND w.name = $3 OFFSET 0) p
+                  WHERE q.tenant = $1 AND ($2 IS NULL OR q.name = $2)
+                  UNION
+                 SELECT r.partition_id FROM queen.dead_letter_record r
+                  WHERE r.tenant = $1 AND r.partition = $3 AND ($2 IS NULL OR r.queue = $2)
+                    AND r.failed_at < (SELECT min(h.at) FROM queen.version_history h WHERE h.version !~ '^0[.][012][.]'))
+$$;
+
+COMMENT ON FUNCTION queen.partitions_named(uuid, text, text) IS
+'Part of the filters of dead letters: returns the ids of the partitions with a name.
+Example: SELECT queen.partitions_named(queen.current_tenant(), ''orders'', ''Default'');';
+REVOKE ALL ON FUNCTION queen.partitions_named(uuid, text, text) FROM PUBLIC;
+
 -- functions/internal/payload_filter.sql
 
 -- Part of other functions: reads the JSON path by which a filter selects payloads.
@@ -12310,6 +12599,51 @@ COMMENT ON FUNCTION queen.replay_canary(uuid, int) IS
 'Part of other functions: returns the outcomes of the first messages of a replay plan.
 Example: SELECT queen.replay_canary(plan_id, canary) FROM queen.replay_plan;';
 REVOKE ALL ON FUNCTION queen.replay_canary(uuid, int) FROM PUBLIC;
+
+-- functions/internal/replay_canary_retries.sql
+
+-- Part of dlq_plan_status: describes the first ten messages of a canary that their group is retrying.
+--
+-- Arguments:
+--   id    Id of the replay plan.
+--   size  Number of messages in the canary.
+-- Result: The member canaryRetries of the result of queen.dlq_plan_status.
+-- Example: SELECT queen.replay_canary_retries(plan_id, canary) FROM queen.replay_plan;
+-- Tables: Those of received_ranges; queen.replay_item, queen.failed_attempt, queen.wait_reason (read).
+-- Locks: None.
+CREATE FUNCTION queen.replay_canary_retries(id uuid, size int)
+    RETURNS jsonb
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    SELECT to_jsonb(ARRAY(
+        SELECT jsonb_build_object(
+                   'dlqId', i.dlq_id, 'queue', p.queue, 'partition', p.name, 'consumerGroup', i.consumer_group,
+                   'attempt', r.attempts, 'error', left(coalesce(f.error, d.reason), 500),
+                   'dueAt', CASE WHEN r.running_since IS NULL THEN r.due_at END)
+          FROM queen.replay_item i
+         CROSS JOIN LATERAL (SELECT w.name, q.name AS queue FROM queen.partition w JOIN queen.queue q ON q.qid = w.qid
+                              WHERE w.partition_id = i.to_partition_id OFFSET 0) p
+         -- received_jobs would also read the message, which can fail.
+         CROSS JOIN queen.received_ranges(p.queue, i.consumer_group, i.to_partition_id, NULL, i.at_offset) r
+          LEFT JOIN LATERAL (
+               SELECT w.error, w.failed_at FROM queen.failed_attempt w
+                WHERE (w.gid, w.pid, w.at_offset, w.failures) = (r.gid, r.pid, i.at_offset, r.failures) AND w.failed_at >= r.failing_since
+                ORDER BY w.failed_at DESC LIMIT 1) f ON true
+          LEFT JOIN LATERAL (
+               SELECT w.reason FROM queen.wait_reason w
+                WHERE (w.gid, w.pid, w.at_offset, w.due_at) = (r.gid, r.pid, i.at_offset, r.due_at) LIMIT 1) d ON true
+         WHERE i.plan_id = $1 AND i.n < $2 AND i.state IN ('moved', 'duplicate') AND i.at_offset IS NOT NULL
+           -- In an ordered batch, the attempts are those of its first message.
+           AND (r.running_since IS NULL OR f.failed_at IS NOT NULL OR r.attempts > 1 AND (NOT r.is_ordered OR r.first_offset = i.at_offset))
+         ORDER BY i.n LIMIT 10))
+$$;
+
+COMMENT ON FUNCTION queen.replay_canary_retries(uuid, int) IS
+'Part of dlq_plan_status: describes the first ten messages of a canary that their group is retrying.
+Example: SELECT queen.replay_canary_retries(plan_id, canary) FROM queen.replay_plan;';
+REVOKE ALL ON FUNCTION queen.replay_canary_retries(uuid, int) FROM PUBLIC;
 
 -- functions/internal/replay_conflating_groups.sql
 
@@ -13937,8 +14271,11 @@ GRANT EXECUTE ON FUNCTION queen.dlq_delete_row(uuid) TO queen_operator, queen_si
 GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;

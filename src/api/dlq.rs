@@ -122,7 +122,7 @@ pub(super) fn redaction(redacted: Option<bool>) -> Redaction {
     if redacted.unwrap_or(false) { Redaction::Always } else { Redaction::ByPrivilege }
 }
 
-pub(super) fn list(filter: &FilterArguments<'_>, page: &PageArguments<'_>) -> Result<Listed> {
+pub(super) fn list(filter: &FilterArguments<'_>, page: &PageArguments<'_>, partition: Option<&str>) -> Result<Listed> {
     let after = match page.after {
         None | Some("") => None,
         Some(text) => Some(dead_letter_record::parse_page_cursor(text).ok_or_else(|| {
@@ -131,11 +131,28 @@ pub(super) fn list(filter: &FilterArguments<'_>, page: &PageArguments<'_>) -> Re
     };
     let (from, to) = (page.from.map(|time| time.0), page.to.map(|time| time.0));
     let page = Page { from, to, after, limit: page.limit()?, skip: 0 };
-    Ok(dead_letter::list(settings::tenant()?, &filter.check()?, &page))
+    let (tenant, filter) = (settings::tenant()?, filter.check()?);
+    Ok(match partition {
+        Some(partition) => dead_letter::list_of_key(tenant, partition, &filter, &page),
+        None => dead_letter::list(tenant, &filter, &page),
+    })
 }
 
 pub fn dlq_list(call: &Call, (filter, page): (FilterArguments<'_>, PageArguments<'_>)) -> Result<Datum> {
-    return_rows(call, &list(&filter, &page)?, redaction(page.redacted), Payloads::unlimited(None))
+    return_rows(call, &list(&filter, &page, None)?, redaction(page.redacted), Payloads::unlimited(None))
+}
+
+arguments! {
+    pub struct KeyArguments<'a> {
+        partition: Option<&'a str>,
+    }
+}
+
+pub fn dlq_list_v2(
+    call: &Call,
+    (filter, page, key): (FilterArguments<'_>, PageArguments<'_>, KeyArguments<'_>),
+) -> Result<Datum> {
+    return_rows(call, &list(&filter, &page, key.partition)?, redaction(page.redacted), Payloads::unlimited(None))
 }
 
 pub fn dlq_count(call: &Call, filter: FilterArguments<'_>) -> Result<Datum> {

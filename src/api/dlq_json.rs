@@ -9,8 +9,8 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::values::datum::Value;
 use crate::pg::values::timestamp::iso;
 use crate::settings;
-use crate::tables::dead_letters::dead_letter;
 use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::{blocked_key, dead_letter};
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use serde_json::value::RawValue;
@@ -39,7 +39,7 @@ pub fn dlq_list_json(
     (filter, page, preview): (FilterArguments<'_>, PageArguments<'_>, PreviewArguments),
 ) -> Result<Datum> {
     let max_chars = preview.max_chars()?;
-    let records = list(&filter, &page)?;
+    let records = list(&filter, &page, None)?;
     let mut reader = PayloadReader::new(redaction(page.redacted));
     let mut out = String::from("{\"records\":[");
     let (mut written, mut last) = (0, None);
@@ -127,6 +127,7 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usiz
         job: Option<&'a str>,
         traceback: Option<&'a str>,
         stored_encrypted: bool,
+        blocks_key: bool,
     }
     let json = RecordJson {
         id: id::format(record.id),
@@ -163,6 +164,7 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usiz
         job: record.job.as_deref(),
         traceback: record.traceback.as_deref(),
         stored_encrypted: record.is_encrypted,
+        blocks_key: blocked_key::is_blocked_by(record),
     };
     // Serializing the dead letter cannot fail, because all its fields are texts, numbers, booleans or valid JSON.
     serde_json::to_string(&json).unwrap_or_default()

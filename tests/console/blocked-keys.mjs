@@ -87,6 +87,40 @@ export function blockedKeyScenarios({ PHONE, address, assert, person }) {
             sql("SELECT queen.drop_queue('billing')")
         },
 
+        async "blocked keys: lists name the key, and a retried canary says why it waits"(browser) {
+            sql(CREATE, ...[42, 43, 44].map(account => publish(account, "Paid")), ...["ledger", "webhooks"].flatMap(group => work(group, "true", "the database is down")))
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address("dead-letters?queue=billing"))
+            await ada.button("Change").click()
+            await ada.page.getByLabel("Key", { exact: true }).fill("44")
+            await ada.button("Apply").click()
+            await ada.see("2 messages in 2 failures")
+            await ada.page.getByLabel("Grouping").getByRole("link", { name: "Messages" }).click()
+            await ada.see("blocks this key")
+            const cells = await ada.page.locator(".key-cell").allTextContents()
+            assert(cells.join() === "44,44 blocks this key", cells.join())
+            await ada.check("letters-of-key")
+            await ada.page.getByLabel("All 2 that match").check()
+            await ada.button("Plan replay of 2").click()
+            await ada.see("This frees 1 blocked key.")
+
+            const plan = sql(`SELECT queen.dlq_plan('outage', 'it is back', NULL, '{"queue": "billing", "blocking": true}', canary => 1) ->> 'planId'`)
+            await ada.page.goto(address(`replay?id=${plan}`))
+            await ada.button("Replay the first 1").click()
+            await ada.see("waits in its queue")
+            sql(`SELECT queen.nack(lease_id, transaction_id, 'no such account', delay => '1 hour')
+                   FROM queen.pop_events('billing', 'ledger', '${JSON.stringify(GROUPS.ledger)}', 1)`)
+            for (const text of ["42, attempt 1: no such account", `queen dlq widen ${plan} --force`, "retrying, attempt 1"]) await ada.see(text)
+            await ada.check("canary-retried")
+            await ada.page.goto(address("jobs?queue=billing"))
+            await ada.see("delays this key")
+            await ada.check("retries-with-key")
+            await ada.page.getByRole("link", { name: "42", exact: true }).click()
+            await ada.see("What happened to 42")
+            await ada.leave()
+            sql(`SELECT queen.dlq_cancel_plan('${plan}')`, "SELECT queen.drop_queue('billing')")
+        },
+
         async "blocked keys: each page tells the same, and a late repair warns"(browser) {
             sql(CREATE, publish(42, "PlanChanged", "20.00"), publish(42, "Viewed"), publish(42, "PlanChanged", 3000), ...work("ledger"), ...work("webhooks"))
             const ada = await person(browser, PLANNER_TOKEN)

@@ -3,7 +3,7 @@
 use crate::cli::{CommandResult, DeadLetterDatabase, REASON_OPTIONS, create_login};
 use crate::prometheus::scrape;
 use crate::sidecar;
-use queen_tests::sidecar::json;
+use queen_tests::sidecar::{Sidecar, json};
 use queen_tests::{Client, shared_cluster};
 use std::time::Duration;
 
@@ -147,5 +147,67 @@ async fn the_command_frees_a_key_that_several_dead_letters_of_a_batch_block() {
     let plan = incident.db.queen(&incident.login, &replay(&["--dry-run", "--json"])).json();
     assert_eq!(json!([plan["planned"], plan["blockedKeys"]]), json!([5, 4]));
     incident.run(&replay(&[]), "completed").await.expect(0);
+    assert_eq!(incident.text(BLOCKED).await, "0");
+}
+
+#[tokio::test]
+async fn routes_and_commands_select_one_key() {
+    let incident = Incident::new().await;
+    let another_group = "SELECT count(queen.nack(lease_id, transaction_id, 'gone', 'dlq')) \
+                           FROM queen.pop('q', 'h', 1, 'k1', subscription_mode => 'all')";
+    incident.text(another_group).await;
+    let http = Sidecar::start(shared_cluster(), &incident.db.database);
+    let list = async |more: &str| http.get(&format!("/api/v1/dlq/list?partition=k1{more}")).await.expect(200);
+    let first = list("&limit=1").await;
+    let rest = list(&format!("&after={}", first["next"].as_str().unwrap())).await;
+    assert_eq!(json!([first["total"], first["records"][0]["blocksKey"], first["records"][1]]), json!([2, false, null]));
+    assert_eq!(json!([rest["next"], rest["records"][0]["blocksKey"], rest["records"][1]]), json!([null, true, null]));
+    assert_eq!(list("&error=gone").await, json!({"total": null, "records": first["records"], "next": null}));
+    assert_eq!(list("&queue=other").await, json!({"total": 0, "records": [], "next": null}));
+    assert_eq!(http.get("/api/v1/dlq/failures?partition=k1").await.expect(200)["messages"], 2);
+    let exported = http.get("/api/v1/dlq/export?partition=k1").await.text;
+    assert_eq!(exported.lines().count(), 2);
+    http.delete("/api/v1/dlq?queue=q&partition=k1").await.expect(400);
+    let discard = json!({"cause": "test", "note": "n", "filter": {"partition": "k2"}});
+    assert_eq!(http.post("/api/v1/dlq/discard", &discard).await.expect(200)["discarded"], 1);
+
+    let queen = |arguments: &[&str]| incident.db.queen(&incident.login, &[arguments, &["--partition", "k1"]].concat());
+    assert_eq!(queen(&["export"]).expect(0), exported);
+    let fourth_column = |arguments: &[&str]| -> Vec<String> {
+        queen(arguments)
+            .expect(0)
+            .lines()
+            .skip(1)
+            .map(|line| line.split_whitespace().nth(3).unwrap().to_owned())
+            .collect()
+    };
+    assert_eq!(fourth_column(&["list"]), ["pending"; 2], "a script gets the released columns");
+    assert_eq!(fourth_column(&["list", "--keys"]), ["k1"; 2]);
+    assert_eq!(queen(&replay(&["--canary", "0", "--json"])).json()["moved"], 1);
+    assert_eq!(incident.text("SELECT partition FROM queen.blocked_keys").await, "k0");
+    http.get("/api/v1/dlq/plans").await.expect(200);
+}
+
+#[tokio::test]
+async fn a_canary_that_is_retried_is_named_with_the_way_past_it() {
+    let incident = Incident::new().await;
+    let queen = |arguments: &[&str]| incident.db.queen(&incident.login, arguments);
+    let slow = queen(&replay(&["--canary", "1", "--canary-timeout", "0"]));
+    assert!(!slow.err.contains("being retried"), "{slow:?}");
+    let fail = "SELECT partition FROM queen.pop('q', 'g', 1), queen.nack(lease_id, transaction_id, 'status 503', delay => '1 hour')";
+    let (key, plan) = (incident.text(fail).await, incident.text(PLAN).await);
+    let retried = queen(&["replay", "--plan", &plan, "--canary-timeout", "0"]);
+    assert_eq!(retried.expect(1), slow.expect(1));
+    for (result, code) in [(retried, 1), (queen(&["plan", "--status", &plan]), 0), (queen(&["widen", &plan]), 1)] {
+        result.expect(code);
+        assert!(result.err.contains(&format!("key {key} of q, attempt 1: status 503")), "{result:?}");
+        assert!(result.err.contains(&format!("queen dlq widen {plan} --force")), "{result:?}");
+    }
+    let http = Sidecar::start(shared_cluster(), &incident.db.database);
+    assert_eq!(
+        http.get(&format!("/api/v1/dlq/plans/{plan}")).await.expect(200)["canaryRetries"][0]["error"],
+        "status 503"
+    );
+    queen(&["widen", &plan, "--force"]).expect(0);
     assert_eq!(incident.text(BLOCKED).await, "0");
 }

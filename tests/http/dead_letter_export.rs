@@ -35,8 +35,12 @@ async fn the_route_the_command_and_sql_export_the_same_lines() {
     assert_eq!((all.lines().count(), ids(&all).len()), (MANY, MANY));
     assert!(db.queen(&viewer, &["export", "--queue", "q"]).expect(0) == all);
     assert!(shared_cluster().psql(&db.database, "SELECT line FROM queen.dlq_export('q')").trim_end() == all.trim_end());
+    let key = shared_cluster().psql(&db.database, "SELECT partition FROM queen.dlq(max_rows => 1)");
+    assert!(db.queen(&viewer, &["export", "--partition", key.trim()]).expect(0) == all);
 
     // The first page has no match.
+    let of_key = db.queen(&viewer, &["list", "--partition", key.trim(), "--error", "timeout", "--json"]).json();
+    assert_eq!(of_key["records"][0]["job"], "mail");
     let oldest = format!("{}\n", all.lines().last().unwrap());
     let found = http.get("/api/v1/dlq/export?job=mail&error=timeout&endLine=true").await.text;
     assert_eq!(found, format!("{oldest}{{\"complete\":true,\"records\":1}}\n"));

@@ -38,6 +38,7 @@ impl DeadLetters {
                    FROM queen.dead_letter_record GROUP BY 1, 2, 3, 4, 5, 6, 7, 8"
             ))
             .await;
+        backend.run("UPDATE queen.version_history SET at = at - interval '2 days'").await;
         // One rare failure, which has the same size in each database.
         backend.run("SELECT queen.push('refunds', '1', partition => n::text) FROM generate_series(1, 10) n").await;
         backend
@@ -97,6 +98,10 @@ async fn compare_queries_with(dead_letters: usize) {
         "SELECT * FROM queen.dlq_stats()",
         "SELECT * FROM queen.dlq_failures()",
         "SELECT * FROM queen.dlq_depth",
+        "SELECT * FROM queen.dlq_list_v2(partition => '4')",
+        "SELECT * FROM queen.dlq_failures_v2(partition => '4')",
+        "SELECT * FROM queen.dlq_export_v2(partition => '4')",
+        r#"SELECT queen.dlq_discard(NULL, 'test', 'n', filter => '{"partition": "4"}', dry_run => true)"#,
         r#"SELECT queen.dlq_plan('r', 'c', filter => '{"queue": "refunds"}', dry_run => true)"#,
         r#"SELECT queen.dlq_discard(NULL, 'test', 'n', filter => '{"queue": "orders"}', dry_run => true)"#,
     ] {

@@ -107,6 +107,7 @@ export interface Api {
         exportDeadLetters: {
             queue?: unknown
             consumerGroup?: unknown
+            partition?: unknown
             class?: unknown
             code?: unknown
             fingerprint?: unknown
@@ -133,6 +134,7 @@ export interface Api {
         listDeadLetterEvidence: {
             queue?: unknown
             consumerGroup?: unknown
+            partition?: unknown
             class?: unknown
             code?: unknown
             fingerprint?: unknown
@@ -150,6 +152,7 @@ export interface Api {
         listFailures: {
             queue?: unknown
             group?: unknown
+            partition?: unknown
             class?: unknown
             code?: unknown
             fingerprint?: unknown
@@ -419,6 +422,7 @@ export interface Api {
                 blocking?: boolean
                 queue?: string
                 consumerGroup?: string
+                partition?: string
                 class?: string
                 code?: string
                 fingerprint?: string
@@ -441,6 +445,7 @@ export interface Api {
                 blocking?: boolean
                 queue?: string
                 consumerGroup?: string
+                partition?: string
                 class?: string
                 code?: string
                 fingerprint?: string
@@ -513,6 +518,7 @@ export interface Api {
             filter?: {
                 queue?: string
                 consumerGroup?: string
+                partition?: string
                 class?: string
                 code?: string
                 fingerprint?: string
@@ -1916,6 +1922,7 @@ export interface DeadLetterRecord {
     failedAt: string
     isEncrypted: boolean
     storedEncrypted: boolean
+    blocksKey?: boolean
     failureClass: "transient" | "permanent" | "poison" | "malformed" | "expired" | "policy" | "unknown"
     errorCode: string
     fingerprint: string
@@ -2519,6 +2526,7 @@ export interface PlanSelection {
     consumerGroup?: string | null
     class?: string | null
     code?: string | null
+    partition?: string | null
     fingerprint?: string | null
     from?: string | null
     to?: string | null
@@ -2645,6 +2653,15 @@ export interface ReplayPlan {
     replayTo?: "all" | "group" | "mixed"
     failedGroups?: OtherGroups
     otherGroups: OtherGroups | null
+    canaryRetries?: {
+        dlqId: string
+        queue: string
+        partition: string
+        consumerGroup: string
+        attempt: number
+        error: string | null
+        dueAt: string | null
+    }[]
     pausedGroups: {
         queue: string
         consumerGroup: string

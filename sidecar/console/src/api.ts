@@ -21,7 +21,7 @@ export type Me = Responses["me"]
 export type Now = Responses["statusNow"]
 export type Attention = Now["attention"][number]
 export type Group = Now["groups"][number]
-export type Filter = Query<"listFailures", "queue" | "group" | "class" | "code" | "fingerprint" | "from" | "to" | "status"> & Query<"listDeadLetterEvidence", "payload">
+export type Filter = Query<"listFailures", "queue" | "group" | "partition" | "class" | "code" | "fingerprint" | "from" | "to" | "status"> & Query<"listDeadLetterEvidence", "payload">
 export type FailureGroup = Responses["listFailures"]["failures"][number]
 /** With `payloadChars`, the server sends the payload's text. */
 export type DeadLetter = With<Responses["getDeadLetter"]["record"], { payloadText: JsonText; payloadBytes: number; headers: JsonText | null }>

@@ -46,9 +46,9 @@ export function planCommands(plan: PlanRequest): Commands {
 
 const STEPS = { approve: "dlq_approve", run: "dlq_run", widen: "dlq_widen", pause: "dlq_pause_plan", resume: "dlq_resume_plan", cancel: "dlq_cancel_plan" }
 
-export const stepCommands = (id: string, step: keyof typeof STEPS): Commands => [
-    ["queen dlq", `queen dlq ${step} ${id}`],
-    ["curl", curl(`api/v1/dlq/plans/${id}/${step}`, {})],
+export const stepCommands = (id: string, step: keyof typeof STEPS, body: { force?: true } = {}): Commands => [
+    ["queen dlq", `queen dlq ${step} ${id}${body.force ? " --force" : ""}`],
+    ["curl", curl(`api/v1/dlq/plans/${id}/${step}`, body)],
     ["SQL", `SELECT queen.${STEPS[step]}('${id}');`],
 ]
 

@@ -8,8 +8,12 @@ use uuid::Uuid;
 pub const LIST: Statement = sql_file!("dlq_list.sql");
 /// Like [`LIST`], but lists only dead letters that match a JSON path, a job type and a part of an error text.
 pub const LIST_MATCHING: Statement = sql_file!("dlq_list_matching.sql");
+/// Like [`LIST_MATCHING`], with a partition as the last parameter.
+pub const LIST_OF_KEY: Statement = sql_file!("dlq_list_of_key.sql");
 /// Groups dead letters by their error. Takes the same filters, pagination cursor and page size as [`LIST`].
 pub const FAILURES: Statement = sql_file!("dlq_failures.sql");
+/// Like [`FAILURES`], with a partition as the last parameter.
+pub const FAILURES_OF_KEY: Statement = sql_file!("dlq_failures_of_key.sql");
 /// Returns one dead letter without its payload, or NULL, for [`message_id`].
 pub const RECORD_WITHOUT_PAYLOAD: Statement = "SELECT queen.dlq_record_json($1::uuid, true, 0)";
 /// Returns one dead letter with its history. Its last parameter is the [`message_id`].

@@ -33,7 +33,7 @@ impl Export {
         if let Ok(Value::String(problem)) = db.call(KEY_PROBLEM, &[]).await {
             Failure::failed(format!("{problem}; encrypted payloads are not decrypted, and match nothing")).warn();
         }
-        let Filter { queue, consumer_group, class, code, fingerprint, job, error, from, to, .. } =
+        let Filter { queue, consumer_group, partition, class, code, fingerprint, job, error, from, to, .. } =
             &self.selection.filter;
         let filter = [
             queue,
@@ -48,10 +48,10 @@ impl Export {
             error,
             &self.selection.payload,
         ];
-        let mut export = dead_letter_export::Export::new(filter.map(Clone::clone), self.redacted);
+        let mut export = dead_letter_export::Export::new(filter.map(Clone::clone), partition.clone(), self.redacted);
         let mut output = std::io::stdout();
         while !export.has_ended() {
-            let page = match db.call_for_text(dead_letter_export::Export::STATEMENT, &export.params()).await {
+            let page = match db.call_for_text(export.statement(), &export.params()).await {
                 Ok(page) => page.unwrap_or_default(),
                 Err(failure) if export.records == 0 => {
                     let missing = check_names(db, queue, &None).await.err().filter(Failure::is_not_found);

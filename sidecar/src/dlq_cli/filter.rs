@@ -19,6 +19,9 @@ pub struct Filter {
     /// Select only dead letters of this consumer group
     #[arg(long = "group", value_name = "GROUP")]
     pub consumer_group: Option<String>,
+    /// Select only dead letters of this key, which is the name of their partition
+    #[arg(long, value_name = "KEY")]
+    pub partition: Option<String>,
     /// Select only dead letters of this class: transient, permanent, poison, malformed, expired, policy, unknown
     #[arg(long, value_parser = word)]
     pub class: Option<String>,

@@ -1,20 +1,23 @@
 use crate::cli_flags::integer;
 use crate::database::Param;
-use crate::database::dead_letters::{LIST, LIST_MATCHING, WHOLE_PAYLOAD};
+use crate::database::dead_letters::{LIST, LIST_MATCHING, LIST_OF_KEY, WHOLE_PAYLOAD};
 use crate::dead_letter_json::OPAQUE;
 use crate::dlq_cli::arguments::word;
 use crate::dlq_cli::filter::{Filter, check_listed_names};
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::Session;
-use crate::dlq_cli::table::table;
+use crate::dlq_cli::table::{on_terminal, table};
 use crate::json::rows;
 use clap::Args;
 use serde_json::Value;
+
+const KEY_COLUMNS: &str = "partition blocksKey";
 
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   queen dlq list --queue orders
+  queen dlq list --queue orders --partition shop-4
   queen dlq list --class poison --from '2026-01-31 12:00' --limit 20
   queen dlq list --job send_invoice --error timeout
   queen dlq list --queue orders --status all --json | jq -r '.records[].id'
@@ -34,6 +37,9 @@ pub struct List {
     /// Also show payloads
     #[arg(long)]
     payload: bool,
+    /// Show each key, and whether the dead letter blocks it, also if the output is not a terminal
+    #[arg(long)]
+    keys: bool,
 }
 
 impl List {
@@ -56,7 +62,9 @@ impl List {
             }
         }
         let job = if rows(&page, "records").iter().any(|record| record["job"].is_string()) { " job" } else { "" };
-        let mut columns = format!("id queue consumerGroup status failureClass errorCode attempts failedAt{job} error");
+        let keys = if self.keys { KEY_COLUMNS } else { on_terminal(KEY_COLUMNS) };
+        let mut columns =
+            format!("id queue consumerGroup {keys} status failureClass errorCode attempts failedAt{job} error");
         if self.payload {
             columns.push_str(" data");
         } else {
@@ -66,10 +74,11 @@ impl List {
     }
 
     async fn page(&self, db: &Session, after: Option<&str>, limit: i32) -> Result<Value, Failure> {
-        let Filter { queue, consumer_group, class, code, fingerprint, job, error, from, to, .. } = &self.filter;
+        let Filter { queue, consumer_group, partition, class, code, fingerprint, job, error, from, to, .. } =
+            &self.filter;
         let is_redacted = !self.payload;
         let filter: &[Param<'_>] = &[queue, consumer_group, class, code, fingerprint, &self.status, from, to];
-        if job.is_none() && error.is_none() {
+        if job.is_none() && error.is_none() && partition.is_none() {
             return db.call(LIST, &[filter, &[&after, &limit, &is_redacted, &WHOLE_PAYLOAD]].concat()).await;
         }
         // Each call checks only a part of the dead letters.
@@ -77,7 +86,10 @@ impl List {
         loop {
             let missing = limit - records.len() as i32;
             let rest: [Param<'_>; 7] = [&after, &missing, &is_redacted, &WHOLE_PAYLOAD, &None::<String>, job, error];
-            let mut page = db.call(LIST_MATCHING, &[filter, &rest].concat()).await?;
+            let mut page = match partition {
+                Some(partition) => db.call(LIST_OF_KEY, &[filter, &rest, &[partition]].concat()).await?,
+                None => db.call(LIST_MATCHING, &[filter, &rest].concat()).await?,
+            };
             records.extend_from_slice(rows(&page, "records"));
             after = page["next"].as_str().map(str::to_owned);
             if after.is_none() || records.len() as i32 >= limit {

@@ -5,10 +5,10 @@ use crate::dlq_cli::arguments::{Ids, all_ids, ids, word};
 use crate::dlq_cli::filter::{Filter, Selection, check_names};
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
-use crate::dlq_cli::plan_steps::{audience, conflating_groups, paused_groups, summary};
+use crate::dlq_cli::plan_steps::{audience, conflating_groups, paused_groups, summary, warn_of_retries};
 use crate::dlq_cli::repair::{self, read_payload};
 use crate::dlq_cli::session::Session;
-use crate::dlq_cli::table::{short, table, text};
+use crate::dlq_cli::table::{on_terminal, short, table, text};
 use crate::dlq_cli::time_options;
 use crate::json::rows;
 use clap::Args;
@@ -122,7 +122,7 @@ impl Plan {
                 Err(failure) => failure.warn(),
             }
         }
-        db.print_with_names(&status, || text).await
+        db.print_with_names(&status, || text).await.inspect(|()| warn_of_retries(&status))
     }
 
     /// Returns the plan that the options describe.
@@ -173,7 +173,8 @@ impl Plan {
             output += &format!("the plan is for a repair with a payload whose SHA-256 is {hash}\n");
         }
         let payload = if self.show_payload { " payloadText" } else { "" };
-        let sample = format!("dlqId queue consumerGroup failureClass errorCode error{payload}");
+        let key = on_terminal("partition");
+        let sample = format!("dlqId queue consumerGroup {key} failureClass errorCode error{payload}");
         output += &format!("\n{}\n", table("queue records needsApproval", rows(plan, "queues")));
         output += &format!("\nsample:\n{}\n", table(&sample, rows(plan, "sample")));
         match id {

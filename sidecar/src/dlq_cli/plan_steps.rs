@@ -4,7 +4,7 @@ use crate::database::Statement;
 use crate::database::dead_letters::{KEY_PROBLEM, PLAN, WIDEN, unproven};
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::Session;
-use crate::dlq_cli::table::{name, short, text};
+use crate::dlq_cli::table::{name, rest_of_line, short, text};
 use crate::dlq_cli::terminal::shell_word;
 use crate::json::rows;
 use clap::Args;
@@ -73,6 +73,7 @@ impl Widen {
     pub async fn run(self, db: &Session) -> Outcome {
         let status = db.call(PLAN, &[&self.start.plan]).await?;
         if let Some(reason) = unproven(&status).filter(|_| !self.force && status["state"] == "canary_done") {
+            warn_of_retries(&status);
             let paused = paused_groups(&status).map_or_else(String::new, |paused| format!("\n{paused}"));
             return Err(Failure::failed(format!("{reason}; --force continues anyway{paused}")));
         }
@@ -81,7 +82,33 @@ impl Widen {
 }
 
 pub async fn print_status(db: &Session, status: &Value) -> Outcome {
-    db.print_with_names(status, || summary(status)).await
+    db.print_with_names(status, || summary(status)).await.inspect(|()| warn_of_retries(status))
+}
+
+/// Names the messages of the canary that are being retried. Writes to standard error, because scripts read the summary.
+pub fn warn_of_retries(status: &Value) {
+    let describe = |retry: &Value| {
+        let [key, queue] = ["partition", "queue"].map(|member| name(&retry[member]));
+        let error = if retry["error"].is_null() { "no error text".to_owned() } else { rest_of_line(&retry["error"]) };
+        format!("  key {key} of {queue}, attempt {}: {error}", retry["attempt"])
+    };
+    let mut lines: Vec<String> = rows(status, "canaryRetries").iter().map(describe).collect();
+    if lines.is_empty() {
+        return;
+    }
+    if status["state"] == "canary_done" {
+        lines.push(choices_after_failure(status));
+    }
+    Failure::failed(format!("the canary is being retried:\n{}", lines.join("\n"))).warn();
+}
+
+/// Says how to go on with a plan that waits behind a failing canary.
+pub fn choices_after_failure(status: &Value) -> String {
+    let (plan, remaining) = (text(&status["planId"]), count(status, "remaining"));
+    format!(
+        "if the cause remains: queen dlq cancel {plan}, fix it, and replay again\n\
+         if only these messages are at fault, replay the other {remaining}: queen dlq widen {plan} --force"
+    )
 }
 
 /// Works on the running plans for a moment, and returns the status of this one.

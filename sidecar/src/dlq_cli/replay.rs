@@ -8,13 +8,17 @@ use crate::dlq_cli::filter::Selection;
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::plan::{consequences, create, rate};
-use crate::dlq_cli::plan_steps::{advance, count, paused_groups, print_status, report_end, run_until_stopped};
+use crate::dlq_cli::plan_steps::{
+    advance, choices_after_failure, count, paused_groups, print_status, report_end, run_until_stopped, warn_of_retries,
+};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::text;
 use crate::dlq_cli::terminal::visible;
+use crate::json::rows;
 use clap::Args;
 use queen_core::input::id;
 use serde_json::Value;
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
@@ -113,10 +117,16 @@ impl Replay {
         }
         status = run_until_stopped(db, plan, status).await?;
         let deadline = Instant::now() + Duration::from_secs(self.canary_timeout.unsigned_abs().into());
+        let mut retried = HashSet::new();
         while depends_on_canary(&status) {
             if let Some(advice) = obstacle(&status, deadline) {
                 print_status(db, &status).await?;
                 return Err(Failure::failed(advice));
+            }
+            let reported = retried.len();
+            retried.extend(rows(&status, "canaryRetries").iter().map(|retry| text(&retry["dlqId"])));
+            if retried.len() > reported {
+                warn_of_retries(&status);
             }
             let has_succeeded = count(&status["canary"], "stillPending") == 0;
             status = if has_succeeded && status["state"] == "done" {
@@ -145,10 +155,7 @@ fn obstacle(status: &Value, deadline: Instant) -> Option<String> {
     if failed > 0 {
         let next = match remaining {
             0 => "fix the cause, and replay them again".to_owned(),
-            _ => format!(
-                "if the cause remains: queen dlq cancel {plan}, fix it, and replay again\n\
-                 if only these messages are at fault, replay the other {remaining}: queen dlq widen {plan} --force"
-            ),
+            _ => choices_after_failure(status),
         };
         return Some(format!("{failed} message(s) of the canary have failed; queen dlq list shows why\n{next}"));
     }

@@ -4,6 +4,7 @@ use crate::dlq_cli::terminal::visible;
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, Table};
 use serde_json::Value;
+use std::io::IsTerminal;
 
 const MAX_CELL_CHARS: usize = 48;
 /// Maximum width of a table's last column, in characters.
@@ -41,6 +42,11 @@ pub fn table(columns: &str, rows: &[Value]) -> String {
     table.trim_fmt()
 }
 
+/// Returns these columns only if a person reads the output. Scripts rely on the positions of a released table's columns.
+pub fn on_terminal(columns: &str) -> &str {
+    if std::io::stdout().is_terminal() { columns } else { "" }
+}
+
 fn heading(key: &str) -> String {
     let spaced = key.chars().flat_map(|c| c.is_uppercase().then_some(' ').into_iter().chain([c]));
     spaced.collect::<String>().to_uppercase()
@@ -62,6 +68,11 @@ pub fn text(value: &Value) -> String {
 /// Returns a JSON value as one short line, for use in a sentence.
 pub fn short(value: &Value) -> String {
     shorten(&text(value), MAX_CELL_CHARS)
+}
+
+/// Returns a JSON value as the end of a line.
+pub fn rest_of_line(value: &Value) -> String {
+    shorten(&text(value), MAX_LAST_CELL_CHARS)
 }
 
 /// Returns a whole name, in quotes if it has outer spaces.

@@ -27,7 +27,7 @@ pub async fn export(context: Context) -> HandlerResult {
         warn_of_unusable_keys(&context).await;
     }
     let filter = [queue, group, class, code, fingerprint, status, from, to, job, error, payload];
-    let export = Export::new(filter, context.is_redacted()?);
+    let export = Export::new(filter, context.text("partition"), context.is_redacted()?);
     let has_end_line = context.flag("endLine")?.unwrap_or(false);
     let mut download = Download { context, export, has_end_line };
     // A failure of the first page still gets its own status.
@@ -48,7 +48,7 @@ impl Download {
     async fn next_page(&mut self) -> Result<Bytes, CallError> {
         let Context { app, caller, .. } = &self.context;
         let params = self.export.params();
-        let call = Call::new(CallKind::Expensive, caller.tenant, Export::STATEMENT, &params);
+        let call = Call::new(CallKind::Expensive, caller.tenant, self.export.statement(), &params);
         let page = app.database.call_with(Call { actor: caller.subject.as_deref(), ..call }).await?;
         let permit = app.response_memory.reserve(page.len(), Instant::now() + MEMORY_WAIT_TIMEOUT).await?;
         Ok(Arc::new(permit).hold(self.export.advance(page)))

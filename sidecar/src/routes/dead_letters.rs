@@ -4,7 +4,8 @@ use super::context::{Context, HandlerResult, ok};
 use super::dead_letters_queen_mq::check_maintenance_mode;
 use crate::database::dead_letter_actions::{Discarding, Repairing};
 use crate::database::dead_letters::{
-    EVENTS, FAILURES, LIST, LIST_MATCHING, NOTE, RECORD, RECORD_WITHOUT_PAYLOAD, STATS, message_id,
+    EVENTS, FAILURES, FAILURES_OF_KEY, LIST, LIST_MATCHING, LIST_OF_KEY, NOTE, RECORD, RECORD_WITHOUT_PAYLOAD, STATS,
+    message_id,
 };
 use crate::database::{CallKind, Param};
 use crate::error::Problem;
@@ -41,15 +42,17 @@ pub async fn list(context: Context) -> HandlerResult {
     let payload_chars = context.number::<i32>("payloadChars")?;
     let mut params: Vec<Param<'_>> = filter.iter().map(|value| value as Param<'_>).collect();
     params.extend([&limit as Param<'_>, &is_redacted, &payload_chars]);
-    let (job, error) = (context.text("job"), context.text("error"));
-    if payload.is_none() && job.is_none() && error.is_none() {
+    let [job, error, partition] = ["job", "error", "partition"].map(|name| context.text(name));
+    if payload.is_none() && job.is_none() && error.is_none() && partition.is_none() {
         return context.query(LIST, &params).await;
     }
     if payload.is_some() {
         warn_of_unusable_keys(&context).await;
     }
     params.extend([&payload as Param<'_>, &job, &error]);
-    context.query(LIST_MATCHING, &params).await
+    let Some(partition) = &partition else { return context.query(LIST_MATCHING, &params).await };
+    params.push(partition);
+    context.query(LIST_OF_KEY, &params).await
 }
 
 /// For a request that filters by payload.
@@ -64,7 +67,9 @@ pub async fn failures(context: Context) -> HandlerResult {
     let limit = context.number::<i32>("limit")?.unwrap_or(50).min(MAX_FAILURES);
     let mut params: Vec<Param<'_>> = filter.iter().map(|value| value as Param<'_>).collect();
     params.push(&limit);
-    context.query(FAILURES, &params).await
+    let Some(partition) = context.text("partition") else { return context.query(FAILURES, &params).await };
+    params.push(&partition);
+    context.query(FAILURES_OF_KEY, &params).await
 }
 
 pub async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {

@@ -16,7 +16,7 @@
 --   payload_chars   If not NULL, replace the key data by payloadText, a string with at most this many characters of the
 --                   payload, and payloadBytes, the length of the whole payload.
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
---         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
+--         dead letter is the payload, exactly as stored. blocksKey tells whether it blocks its key. A page has at most 16 MiB.
 -- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
 -- Example: SELECT queen.dlq_list_json('orders', max_rows => 10)::json -> 'next';
 -- Tables: The same as in queen.dlq_list.

@@ -6,7 +6,8 @@
 -- Arguments:
 --   queue           Queue name.
 --   consumer_group  Replay only the dead letters of this consumer group. NULL means all groups.
---   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}.
+--   filter          Further keys of the filter of queen.dlq_plan, such as {"code": "no_handler"}, or
+--                   {"partition": "shop-4"} for one key.
 -- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
 --         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
 -- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.

@@ -6,7 +6,7 @@
 --                pending.
 --   filter       Pass a filter instead of ids to return the dead letters that match all keys. The keys are queue,
 --                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
---                job, error (a part of its text, in any case),
+--                partition, job, error (a part of its text, in any case),
 --                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
 --                no leaves out dead letters that queen.dlq_overtaken returns. blocking, with the value true, selects those
 --                that block their key.
@@ -32,6 +32,7 @@ DECLARE
     bad   text;
     path  jsonpath;
     kinds uuid[];
+    partition_ids uuid[];
     since timestamptz;
     until timestamptz;
 BEGIN
@@ -45,12 +46,13 @@ BEGIN
         RAISE EXCEPTION 'the only value of the key "blocking" is true' USING ERRCODE = '22023';
     END IF;
     SELECT k.key INTO bad FROM jsonb_each(filter - 'blocking') k
-     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to', 'payload', 'overtaken')
+     WHERE k.key NOT IN ('queue', 'consumerGroup', 'partition', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to',
+                         'payload', 'overtaken')
         OR jsonb_typeof(k.value) <> 'string';
     IF FOUND THEN
         RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
               USING ERRCODE = '22023',
-                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload, overtaken and blocking.';
+                    HINT = 'Allowed keys are queue, consumerGroup, partition, class, code, fingerprint, job, error, from, to, payload, overtaken and blocking.';
     END IF;
     IF filter ->> 'overtaken' <> 'no' THEN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
@@ -66,8 +68,10 @@ BEGIN
         RAISE NOTICE 'the filter selects failures from % to %', to_json(coalesce(since, '-infinity')) #>> '{}',
               to_json(coalesce(until, 'infinity')) #>> '{}';
     END IF;
-    -- Translate these keys into kinds of dead letters, because only the kind has an index.
-    IF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+    -- Translate the filter into ids of partitions or kinds of dead letters, because only these have an index.
+    IF filter ? 'partition' THEN
+        partition_ids := queen.partitions_named(of_tenant, filter ->> 'queue', filter ->> 'partition');
+    ELSIF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
         kinds := ARRAY(
             SELECT DISTINCT t.kind FROM queen.dlq_tally t
              WHERE t.tenant = of_tenant
@@ -84,6 +88,7 @@ BEGIN
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
+           AND (partition_ids IS NULL OR r.partition_id = ANY (partition_ids))
            AND (kinds IS NULL OR r.kind = ANY (kinds))
            AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
            AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')

@@ -24,7 +24,7 @@
 --                 blank.
 --   ids           Replay the dead letters with these ids. The call ignores dead letters that do not exist or are not
 --                 pending.
---   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, class, code,
+--   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, partition, class, code,
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
 --                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.

@@ -14,7 +14,7 @@
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
 --         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups",
---         "otherGroups", "replayTo", "failedGroups"}.
+--         "otherGroups", "replayTo", "failedGroups", "canaryRetries"}.
 --         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
 --         - gone: a person or another plan has already handled the dead letter.
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
@@ -22,6 +22,9 @@
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
 --           "settled", "stillPending"}, for the messages of the canary. failedAgain has all that have ended without a
 --           completion, also by a seek, a cancel or retention.
+--         - canaryRetries: up to 10 messages of the canary that are being retried, as {"dlqId", "queue", "partition",
+--           "consumerGroup", "attempt", "error", "dueAt"}. They count as stillPending. error is redacted as in dead letters,
+--           and dueAt is null during an attempt. To go on without them, call queen.dlq_widen, or run `queen dlq widen --force`.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 --         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.
@@ -41,6 +44,7 @@ DECLARE
     p      queen.replay_plan;
     errors jsonb;
     paused jsonb;
+    counts jsonb;
 BEGIN
     SELECT r.* INTO p FROM queen.replay_plan r
      WHERE r.plan_id = dlq_plan_status.plan_id AND r.tenant = queen.current_tenant();
@@ -61,12 +65,14 @@ BEGIN
                   JOIN queen.subscription s ON s.qid = t.qid AND s.name = i.consumer_group AND s.paused_at IS NOT NULL
                  WHERE i.plan_id = p.plan_id AND i.n < p.canary) g;
     END IF;
+    counts := queen.replay_canary(p.plan_id, p.canary);
     RETURN jsonb_build_object(
         'planId', p.plan_id,
         'state', CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END,
         'phase', p.phase, 'planned', p.planned, 'moved', p.moved, 'duplicate', p.duplicate, 'failed', p.failed,
         'gone', p.gone, 'refused', p.refused, 'remaining', p.planned - p.next_n, 'rate', p.rate,
-        'canary', queen.replay_canary(p.plan_id, p.canary), 'autoWiden', p.auto_widen,
+        'canary', counts, 'autoWiden', p.auto_widen,
+        'canaryRetries', CASE WHEN counts -> 'stillPending' = '0' THEN '[]' ELSE queen.replay_canary_retries(p.plan_id, p.canary) END,
         'needsApproval', p.needs_approval, 'reason', p.reason, 'remediation', p.remediation, 'selection', p.selection)
         || jsonb_build_object(
         'toQueue', p.to_queue, 'toPartition', p.to_partition, 'maxRecords', p.max_records, 'digest', p.digest,

@@ -2,12 +2,24 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use crate::pg::rows::table::Tables;
+use crate::tables::dead_letters::dead_letter_filter::OPEN;
+use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dlq_tally::Kind;
+use crate::tables::groups::subscription;
 use crate::tables::storage::delivery_hint;
 
 /// The condition that the open dead letter `r` blocks its key.
 pub(in crate::tables) const IS_BLOCKING: &str =
     "EXISTS (SELECT FROM queen.blocking_dead_letter b WHERE b.id = r.id OFFSET 0)";
+
+/// Returns whether a dead letter blocks its key. Lists ask this for each row, so most groups need no statement.
+pub fn is_blocked_by(record: &Record) -> bool {
+    let statement = "SELECT WHERE queen.dlq_blocks_key($1)";
+    OPEN.contains(&record.status.as_str())
+        && subscription::find(&Tables::default(), record.qid, &record.group)
+            .is_some_and(|group| group.may_have_blocked_keys())
+        && !spi::select("reading blocked keys", statement, &[uuid(record.id).into()], |_| Ok(())).is_empty()
+}
 
 /// Counts the blocking ones among these kinds of dead letters.
 pub fn count_dead_letters(kinds: &[Kind]) -> i64 {

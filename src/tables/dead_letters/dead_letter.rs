@@ -220,6 +220,23 @@ pub struct Page {
     pub skip: i32,
 }
 
+/// A query gets only one lower and one upper bound on `failed_at`, because PostgreSQL 18 otherwise reads more index entries
+/// than necessary.
+const IN_BOUNDS: &str = "r.failed_at >= $3 AND (r.failed_at, r.id) < ($4, $5)";
+
+impl Page {
+    /// Returns the parameters of [`IN_BOUNDS`]. A missing bound becomes the lowest or highest possible time.
+    fn bounds(&self) -> (i64, i64, u128) {
+        let (end, end_id) =
+            [self.to.map(|to| (to, 0)), self.after].into_iter().flatten().min().unwrap_or((i64::MAX, 0));
+        (self.from.unwrap_or(i64::MIN), end, end_id)
+    }
+}
+
+fn blocking_condition(filter: &Filter<'_>) -> &'static str {
+    if filter.status == Some(BLOCKING) { IS_BLOCKING } else { "true" }
+}
+
 /// If [`list`] expects to read at most this many entries of the index on the kind of failure (`kind`), it prefers that
 /// to a scan by time.
 const CHEAP_ENTRIES: i64 = 5_000;
@@ -237,21 +254,15 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
         return Listed { records: Vec::new() };
     }
     let by_time = wanted.saturating_mul(kinds.total / passing + 1);
-    // Give the query only one lower and one upper bound on `failed_at`, because PostgreSQL 18 otherwise reads more
-    // index entries than necessary.
-    let time = "r.failed_at >= $3 AND (r.failed_at, r.id) < ($4, $5)";
-    let blocks = if filter.status == Some(BLOCKING) { IS_BLOCKING } else { "true" };
-    // A missing bound on the failure time becomes the lowest or highest possible time, which excludes no dead letter.
-    let (end, end_id) = [page.to.map(|to| (to, 0)), page.after].into_iter().flatten().min().unwrap_or((i64::MAX, 0));
-    let from = page.from.unwrap_or(i64::MIN);
     if by_kind <= by_time.max(CHEAP_ENTRIES) {
+        let (blocks, (from, end, end_id)) = (blocking_condition(filter), page.bounds());
         let ids: Vec<Uuid> = kinds.found.iter().map(|k| uuid(k.kind)).collect();
         let statuses: Vec<String> = kinds.found.iter().map(|k| k.status.clone()).collect();
         return Listed::select(
             &format!(
                 "(SELECT p.id FROM unnest($1::uuid[], $2::text[]) k (kind, status) \
                   CROSS JOIN LATERAL (SELECT r.id, r.failed_at FROM queen.dead_letter_record r \
-                                       WHERE r.kind = k.kind AND r.status = k.status COLLATE \"C\" AND {time} AND {blocks} \
+                                       WHERE r.kind = k.kind AND r.status = k.status COLLATE \"C\" AND {IN_BOUNDS} AND {blocks} \
                                        ORDER BY r.failed_at DESC, r.id DESC LIMIT $6 + $7) p \
                   ORDER BY p.failed_at DESC, p.id DESC LIMIT $6 OFFSET $7) page \
                  JOIN queen.dead_letter_record r ON r.id = page.id ORDER BY r.failed_at DESC, r.id DESC"
@@ -267,12 +278,25 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
             ],
         );
     }
+    scan(tenant, None, filter, page)
+}
+
+/// Like [`list`], for one key. The planner gets the ids as values, so that it scans by time if most dead letters have this key.
+pub fn list_of_key(tenant: u128, partition: &str, filter: &Filter<'_>, page: &Page) -> Listed {
+    let statement = "SELECT unnest(queen.partitions_named($1, $2, $3))";
+    let args = [uuid(tenant).into(), filter.queue.into(), partition.into()];
+    let ids = spi::select("finding partitions", statement, &args, |row| row[1].value::<Uuid>());
+    scan(tenant, Some(ids.into_iter().flatten().collect()), filter, page)
+}
+
+fn scan(tenant: u128, partition_ids: Option<Vec<Uuid>>, filter: &Filter<'_>, page: &Page) -> Listed {
+    let (blocks, (from, end, end_id)) = (blocking_condition(filter), page.bounds());
     Listed::select(
         &format!(
-            "queen.dead_letter_record r WHERE r.tenant = $1 AND {time} AND {blocks} AND r.status = ANY ($2) \
+            "queen.dead_letter_record r WHERE r.tenant = $1 AND {IN_BOUNDS} AND {blocks} AND r.status = ANY ($2) \
              AND ($8 IS NULL OR r.queue = $8) AND ($9 IS NULL OR r.consumer_group = $9) \
              AND ($10 IS NULL OR r.failure_class = $10) AND ($11 IS NULL OR r.error_code = $11) \
-             AND ($12 IS NULL OR r.fingerprint = $12) \
+             AND ($12 IS NULL OR r.fingerprint = $12) AND ($13 IS NULL OR r.partition_id = ANY ($13)) \
              ORDER BY r.failed_at DESC, r.id DESC LIMIT $6 OFFSET $7"
         ),
         &[
@@ -288,6 +312,7 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
             filter.class.into(),
             filter.code.into(),
             filter.fingerprint.into(),
+            partition_ids.into(),
         ],
     )
 }

@@ -73,8 +73,13 @@ impl Play {
                 self.add_replay(name, &dead, false);
             }
             2 => {
-                let blocking = self.blocking_dead_letters(name);
-                let answer = self.call(&format!(r#"dlq_move_all('q', '{name}', '{{"blocking": true}}')"#));
+                let mut blocking = self.blocking_dead_letters(name);
+                let mut filter = serde_json::json!({"blocking": true});
+                if dead["at_offset"].number() % 2 == 0 {
+                    filter["partition"] = key.into();
+                    blocking.retain(|other| other["partition"] == key);
+                }
+                let answer = self.call(&format!("dlq_move_all('q', '{name}', '{filter}')"));
                 ensure!(answer["moved"] == blocking.len() && answer["overtaken"] == 0, "dlq_move_all returns {answer}");
                 blocking.iter().for_each(|dead| self.add_replay(name, dead, false));
             }

@@ -2,6 +2,7 @@
 
 mod blocked_key_reports;
 mod blocked_views;
+mod canary_retries;
 mod classify;
 mod decide;
 mod discard_approval;
@@ -16,6 +17,7 @@ mod jobs;
 mod key_blocks;
 mod list;
 mod moves;
+mod one_key;
 mod opaque_payloads;
 mod order;
 mod plan_records;

@@ -15,13 +15,14 @@ import { DiscardButton } from "../parts/discard.tsx"
 import { ExportButton } from "../parts/export.tsx"
 import { Choice, FilterLine, TextField, Times, times } from "../parts/filter.tsx"
 import { PauseButton } from "../parts/group.tsx"
+import { KeyCell, hasKey } from "../parts/key-link.tsx"
 import { Pager } from "../parts/pager.tsx"
 import { DeadLetterPayload, LONGEST } from "../parts/payload.tsx"
 import { PlanForm, effectOf, orderOf } from "../parts/plan-form.tsx"
 import { LastHour } from "../parts/track.tsx"
 import { SimilarQueues, useUnknownQueue } from "../parts/unknown-queue.tsx"
 
-const FILTERS = ["queue", "group", "class", "code", "fingerprint", "status", "from", "to", "job", "error", "payload"] as const
+const FILTERS = ["queue", "group", "partition", "class", "code", "fingerprint", "status", "from", "to", "job", "error", "payload"] as const
 const CLASSES = ["transient", "unknown", "permanent", "poison", "malformed", "expired", "policy"]
 const RETRIED = ["transient", "unknown"]
 
@@ -125,13 +126,13 @@ function DeadLetterFilter({ filter }: { filter: Filter }) {
     const text = (name: keyof Filter, title: string, hint?: string) => <TextField {...{ name, title, hint }} value={filter[name]} />
     return <FilterLine
         words={[
-            filter.queue ?? "any queue", filter.group ?? "any group", filter.class, filter.code, filter.fingerprint && "one failure",
+            filter.queue ?? "any queue", filter.group ?? "any group", filter.partition && `key ${filter.partition}`, filter.class, filter.code, filter.fingerprint && "one failure",
             isBlocking(filter) ? "blocking a key" : isOpen(filter) ? "waiting" : filter.status === "all" ? "decided or not" : filter.status, times(filter),
             filter.job && `job ${filter.job}`, filter.error && `error contains “${filter.error}”`, payloadWords(filter.payload),
         ]}
         all={Object.keys(filter).length ? { show: view.value.params.show } : undefined} reset={{ row: undefined, plan: undefined }}
     >
-        {text("queue", "Queue")}{text("group", "Group")}
+        {text("queue", "Queue")}{text("group", "Group")}{text("partition", "Key")}
         <Choice name="class" title="Class" value={filter.class} of={[["", "any"], ...CLASSES.map((name): [string, string] => [name, name])]} />
         {text("code", "Code")}{text("fingerprint", "Fingerprint")}
         <Choice name="status" title="Status" value={filter.status} of={[["", "waiting"], ["blocking", "blocking a key"], ["replayed", "replayed"], ["discarded", "discarded"], ["all", "all"]]} />
@@ -165,7 +166,7 @@ function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; fi
     const newest = useLoaded(failure.newestId, () => getDeadLetter(failure.newestId, LONGEST))
     // The order check is a dry run, which only people who may plan a replay may ask for. It takes seconds for a large failure.
     const isLarge = failure.pending > DEFAULT_MAX_RECORDS
-    const order = useLoaded(readOnlyReason() || !failure.pending || isLarge ? null : `order of ${keyOf(failure)}`,
+    const order = useLoaded(readOnlyReason() || !failure.pending || isLarge ? null : `order of ${JSON.stringify(own)}`,
         () => tryPlan({ ...selection, reason: "order check", remediation: "order check" }))
     const record = newest.data?.record
     return <section class="details">
@@ -220,7 +221,7 @@ function Planning({ filter, chosen, messages, ids }: { filter: Filter; chosen?: 
     const title = chosen ? `Replay ${count(chosen.pending, "message")} of ${visibleName(chosen.queue)}, ${groupName(chosen.group)}: ${errorLine(chosen)}`
         : `Replay ${selected === undefined ? "the messages that match" : count(selected, "message")}`
     return <section class="details">
-        <PlanForm selection={selection} title={title} back={() => change({ plan: undefined, ids: undefined })} />
+        <PlanForm selection={selection} title={filter.partition ? `${title} (key ${visibleName(filter.partition)})` : title} back={() => change({ plan: undefined, ids: undefined })} />
     </section>
 }
 
@@ -234,6 +235,7 @@ function Messages({ filter }: { filter: Filter }) {
         () => tryPlan({ ...selectionOf(filter), reason: "count", remediation: "count" }))
     const records = loaded.data?.records ?? []
     const stable = useStableOrder(records, record => record.id)
+    const hasKeyColumn = !isBlocking(filter) && records.some(hasKey)
     const isEmpty = records.length === 0 && !loaded.next && !loaded.previous
     const unknown = useUnknownQueue(filter.queue, loaded.fresh && isEmpty)
     const total = loaded.data?.total ?? (counted.fresh ? counted.data?.planned : loaded.next || loaded.previous ? undefined : records.length)
@@ -257,13 +259,15 @@ function Messages({ filter }: { filter: Filter }) {
                 {unknown ? <SimilarQueues names={unknown.similar} /> : records.length === 0 ? loaded.next || loaded.previous ? <p class="empty">No dead letter on this page matches.</p> : <Empty filter={filter} /> : <table class="records" {...stable.hold}>
                     <thead><tr>
                         {isOpen(filter) && <th><span class="unseen">Select</span></th>}
-                        <th scope="col">{isBlocking(filter) ? "Key" : "Message"}</th><th scope="col">Where</th><th scope="col">Error</th><th scope="col" class="n">Failed</th>
+                        <th scope="col">{isBlocking(filter) ? "Key" : "Message"}</th>{hasKeyColumn && <th scope="col">Key</th>}
+                        <th scope="col">Where</th><th scope="col">Error</th><th scope="col" class="n">Failed</th>
                     </tr></thead>
                     <tbody>{stable.items.map(record => <tr key={record.id}>
                         {isOpen(filter) && <td class="pick"><input type="checkbox" data-select aria-label={`Select ${visibleName(record.transactionId)}`}
                             checked={ids === "all" || ids.includes(record.id)} onChange={() => toggle(record.id)} /></td>}
                         {isBlocking(filter) ? <td class="first"><Link data-row to={viewOfKey(record)}><b>{visibleName(record.partition)}</b></Link></td>
                             : <td class="first title mono"><Link data-row to={{ page: "dead-letter", params: { id: record.id } }}>{visibleName(record.transactionId)}</Link></td>}
+                        {hasKeyColumn && <KeyCell of={record} />}
                         <td class="wide">{visibleName(record.queue)}<small>{groupName(record.consumerGroup)}</small></td>
                         <td class="second">{errorLine({ job: record.job, error: record.error || record.reason })}</td>
                         <td class="n first-right"><At at={record.failedAt} /></td>

@@ -12,6 +12,7 @@ import { BulkActions } from "../parts/bulk-actions.tsx"
 import { FilterLine, TextField, Times, times } from "../parts/filter.tsx"
 import { Flows } from "../parts/flows.tsx"
 import { Due, WorkerLink, useJobActions, viewOfJob } from "../parts/job.tsx"
+import { KeyCell, hasKey } from "../parts/key-link.tsx"
 import { Pager } from "../parts/pager.tsx"
 import { ProgressBar } from "../parts/progress.tsx"
 import { Schedules } from "../parts/schedules.tsx"
@@ -80,6 +81,7 @@ function JobList({ state, filter, changed }: { state: List; filter: JobFilter; c
     const stable = useStableOrder(loaded.data?.jobs ?? [], keyOf)
     const { buttons, outcome, say } = useJobActions(() => Promise.all([loaded.reload(), changed()]))
     const hasErrors = state === "retrying" || stable.items.some(job => job.error)
+    const hasKeys = stable.items.some(hasKey)
     const hasAttempts = stable.items.some(job => job.attempt > 0)
     const hasTimes = stable.items.some(job => job.runningSince || job.dueAt)
     const isNarrow = filter.partition || filter.job || filter.text || filter.from || filter.to || filter.flowId
@@ -90,7 +92,7 @@ function JobList({ state, filter, changed }: { state: List; filter: JobFilter; c
         <Show loaded={loaded}>{({ jobs }) => jobs.length === 0 ? <p class="empty">{empty}</p>
             : <table class="jobs" {...stable.hold}>
                 <thead><tr>
-                    <th scope="col">Job</th><th scope="col">Queue</th><th scope="col">Arguments</th>
+                    <th scope="col">Job</th><th scope="col">Queue</th>{hasKeys && <th scope="col">Key</th>}<th scope="col">Arguments</th>
                     {hasAttempts && <th scope="col" class="n">Attempt</th>}
                     {state === "running" && <th scope="col">Worker</th>}
                     {hasErrors && <th scope="col">Last error</th>}
@@ -102,6 +104,7 @@ function JobList({ state, filter, changed }: { state: List; filter: JobFilter; c
                         {job.jobType !== null && <small class="mono">{visibleName(shortId(job.timerKey ?? job.transactionId))}</small>}
                     </td>
                     <td class="second name">{visibleName(job.queue)}{job.group !== null && job.group !== DEFAULT_GROUP && <small>{groupName(job.group)}</small>}</td>
+                    {hasKeys && <KeyCell of={job} delaysKey={job.ordered && job.state === "retrying"} />}
                     <td class="across arguments"><code>{visible(argumentsOf(job.arguments ?? ""))}</code>
                         {job.progress && <><ProgressBar of={job.progress} /><small>Progress: {visible(short(job.progress, 100))}</small></>}</td>
                     {hasAttempts && <td class="n second-right attempt">{number(job.attempt)}</td>}

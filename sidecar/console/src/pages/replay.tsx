@@ -13,6 +13,8 @@ import { freedKeys } from "../parts/blocked-keys.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { PauseButton } from "../parts/group.tsx"
+import { Due } from "../parts/job.tsx"
+import { KeyCell, KeyLink, hasKey } from "../parts/key-link.tsx"
 import { OnlyFailedGroups, OtherGroups } from "../parts/other-groups.tsx"
 import { OutcomeTag } from "../parts/outcome.tsx"
 import { Pager } from "../parts/pager.tsx"
@@ -93,6 +95,7 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
             <section>
                 <Facts of={[
                     ["Messages", <><b>{number(plan.planned)}</b>{origin(plan, records)}</>],
+                    ["Key", plan.selection.partition && visibleName(plan.selection.partition)],
                     ["Time span", failedSpan(plan.selection)],
                     ["Destination", target(plan)],
                     ["Speed", !plan.repairHash && `${number(plan.rate)} a second, about ${duration(Math.max(1, plan.planned / plan.rate))}${first && first < plan.planned ? `; ${number(first)} go first` : ""}`],
@@ -160,7 +163,8 @@ function Steps({ plan }: { plan: PlanStatus }) {
     if (canary.size) steps.push([
         tried ? `First ${number(canary.size)}: ${number(canary.settled)} settled` : `First ${number(canary.size)}`,
         canary.settled / canary.size,
-        canary.failedAgain ? <b class="dead">{number(canary.failedAgain)} failed again</b> : canary.stillPending ? `${number(canary.stillPending)} in their queues` : tried ? "none failed again" : "",
+        canary.failedAgain ? <b class="dead">{number(canary.failedAgain)} failed again</b>
+            : plan.canaryRetries?.length ? <b class="hold">held up by retries</b> : canary.stillPending ? `${number(canary.stillPending)} in their queues` : tried ? "none failed again" : "",
     ])
     if (rest > 0) steps.push(["Rest", Math.max(0, done - canary.size) / rest, `${number(Math.max(0, done - canary.size))} of ${number(rest)} moved`])
     steps.push([state === "cancelled" ? "Cancelled" : state === "expired" ? "Expired" : "Done", state === "done" ? 1 : 0, plan.endedAt && <At at={plan.endedAt} />])
@@ -198,6 +202,7 @@ function Actions({ plan, records, loaded }: { plan: PlanStatus; records: PlanRec
             </span>)}
         </p>}
         {state === "canary_done" && canary.stillPending > 0 && <p>{count(canary.stillPending, "message")} {canary.stillPending === 1 ? "is" : "are"} not processed yet. This page updates by itself.</p>}
+        <CanaryRetries plan={plan} />
         {!ended && plan.pausedGroups.map(({ queue, consumerGroup }) => <p key={queue + consumerGroup} class="hold actions">
             <span>{groupName(consumerGroup)} is paused on {visibleName(queue)}, so it does not process the messages.</span> <PauseButton queue={queue} group={consumerGroup} paused changed={loaded.reload} />
         </p>)}
@@ -218,11 +223,26 @@ function Actions({ plan, records, loaded }: { plan: PlanStatus; records: PlanRec
             {state === "running" && <button type="button" disabled={!!refusal} onClick={() => run("pause")}>Pause</button>}
             {!ended && <button type="button" disabled={!!refusal} onClick={() => setEnding(true)}>Cancel…</button>}
             {ended && remaining > 0 && <button type="button" disabled={!!refusal} onClick={() => planAgain(plan)}>Plan again for {count(remaining, "message")}</button>}
-            {!ended && <CopyAs commands={[["Link", location.href], ...(maySendRepair ? sendCommands(plan.planId) : stepCommands(plan.planId, step))]} />}
+            {!ended && <CopyAs commands={[["Link", location.href], ...(maySendRepair ? sendCommands(plan.planId) : stepCommands(plan.planId, step, step === "widen" && force ? { force } : {}))]} />}
             {refusal && <small>{refusal}</small>}
         </p>
         {ending && <EndDialog title="Cancel this replay" button="Cancel this replay" plan={plan} loaded={loaded} close={() => setEnding(false)} />}
     </section>
+}
+
+/** Until its retries are used up, a failing message only counts as not processed. */
+function CanaryRetries({ plan: { canaryRetries, state, planId } }: { plan: PlanStatus }) {
+    if (!canaryRetries?.length) return null
+    return <div class="canary-retries">
+        <p class="hold"><b>Being retried</b></p>
+        <ul>{canaryRetries.map(retry => <li key={retry.dlqId}>
+            Key <KeyLink of={retry} />, attempt {number(retry.attempt)}: {visible(retry.error ?? "no error text")}{" "}
+            <span class="quiet">{retry.dueAt ? <>· next attempt <Due at={retry.dueAt} /></> : "· running now"}</span>
+        </li>)}</ul>
+        {state === "canary_done" && <p>
+            If the fix has not worked, cancel this replay. If only these messages are at fault, continue below, or run <code>queen dlq widen {planId} --force</code>
+        </p>}
+    </div>
 }
 
 const sendCommands = (id: string): Commands => [["queen dlq", `queen dlq send-repair ${id}`], ["SQL", `SELECT queen.dlq_send_repair('${id}');`]]
@@ -243,17 +263,21 @@ const STATES: Record<string, string> = { planned: "", duplicate: "was there alre
 
 function Records({ plan, loaded }: { plan: PlanStatus; loaded: RecordList }) {
     const parts: [number, string][] = [[plan.moved, "moved"], [plan.duplicate, "already there"], [plan.failed, "failed"], [plan.gone, "handled elsewhere"], [plan.refused, "refused"], [plan.remaining, "not moved yet"]]
+    const hasKeys = loaded.data?.records.some(hasKey)
+    const retries = new Map(plan.canaryRetries?.map(retry => [retry.dlqId, retry.attempt]))
     return <section>
         <h2>What became of each message</h2>
         <p class="quiet">{count(plan.planned, "message")}: {parts.filter(([n]) => n > 0).map(([n, name]) => `${number(n)} ${name}`).join(", ")}</p>
         <Show loaded={loaded}>{({ records }) => <table class="moved">
-            <thead><tr><th scope="col">Message</th><th scope="col">Moved</th><th scope="col">Since then</th></tr></thead>
+            <thead><tr><th scope="col">Message</th>{hasKeys && <th scope="col">Key</th>}<th scope="col">Moved</th><th scope="col">Since then</th></tr></thead>
             <tbody>{records.map(record => <tr key={record.n}>
                 <td class="first title mono"><Link data-row to={{ page: "dead-letter", params: { id: record.dlqId } }}>{nameOf(record)}</Link>
                     {record.canary && <span class="tag">first</span>}</td>
+                {hasKeys && <KeyCell of={record} />}
                 <td class="second">{record.movedAt ? <At at={record.movedAt} /> : <span class="quiet">{STATES[record.state] || "not yet"}</span>}</td>
                 <td class={`first-right ${record.now === "failed_again" ? "dead" : ""}`}>{record.failedAgainAs
                     ? <Link to={{ page: "dead-letter", params: { id: record.failedAgainAs } }}>failed again</Link>
+                    : retries.has(record.dlqId) ? <span class="hold">retrying, attempt {retries.get(record.dlqId)}</span>
                     : record.now === "processed" ? <OutcomeTag of={record} /> : NOW[record.now ?? ""] ?? (record.error && visible(record.error))}</td>
             </tr>)}</tbody>
         </table>}</Show>
