@@ -16,12 +16,26 @@ groups:
             > 600
           or (max by (queue, group, database) (queen_group_due_seconds) > 600 unless on (queue, database) queen_dlq_queue_info))
           unless on (queue, group, database) max_over_time(queen_group_at_rate_limit[2m]) == 1
+          unless on (queue, group, database) max_over_time(queen_group_few_keys_late[2m]) == 1
         for: 5m
         labels:
           severity: '{{ if $labels.severity }}{{ $labels.severity }}{{ else }}warning{{ end }}'
         annotations:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}Consumer group {{ $labels.group }} is behind on {{ $labels.queue }}"
           description: "A message has been due for {{ $value | humanizeDuration }}, and is not taken. The reason: SELECT consumer_group, due, reason FROM queen.depths() WHERE queue = '{{ $labels.queue }}'.{{ if $labels.owner }} Owner {{ $labels.owner }}, runbook {{ $labels.runbook }}.{{ end }}"
+
+      - alert: KeysLate
+        # The cases that ConsumerGroupBehind leaves out. The queue's severity is that of a stopped service, so it does not apply.
+        expr: |
+          max by (queue, group, database) (queen_group_late_keys) > 0
+            and on (queue, group, database) queen_group_due_seconds > 600
+            and on (queue, group, database) max_over_time(queen_group_few_keys_late[2m]) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.database }}{{ . }}: {{ end }}{{ $value }} keys of {{ $labels.queue }} ({{ $labels.group }}) are late, while the others flow"
+          description: "SELECT * FROM queen.problems() names the key in which the most messages wait."
 
       - alert: GroupWithoutWorker
         expr: max by (queue, group, database) (queen_group_without_worker) == 1
@@ -86,7 +100,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}Group {{ $labels.group }} keeps {{ $value | humanize }} old messages of {{ $labels.queue }}"
-          description: "Retention deletes nothing behind a message that a group has not settled. SELECT held FROM queen.maintenance names it. If that job rests before a retry, queen.run_now ends its pause. If nobody uses the group, drop it."
+          description: "Retention deletes nothing behind a message that a group has not settled. SELECT * FROM queen.problems() names its key and the remedy."
 
       - alert: QueenDeletedUnread
         expr: max by (queue, group, database) (increase(queen_deleted_unread_total[1h])) > 0

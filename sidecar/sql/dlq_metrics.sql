@@ -30,12 +30,6 @@ series(name, labels, value) AS MATERIALIZED (
     SELECT 'queen_stalled', json_build_array(json_build_array('queue', s.queue), json_build_array('what', s.what)), count(*)
       FROM queen.stalls() s GROUP BY s.queue, s.what
      UNION ALL
-    SELECT v.name, json_build_array(json_build_array('queue', b.queue), json_build_array('group', b.consumer_group)), v.value
-      FROM queen.blocked_groups b
-     CROSS JOIN LATERAL (VALUES
-           ('queen_blocked_keys', b.keys), ('queen_blocked_waiting_events', b.waiting),
-           ('queen_blocked_oldest_age_seconds', greatest(extract(epoch FROM now() - b.blocked_since), 0))) v(name, value)
-     UNION ALL
     SELECT 'queen_blocking_transactions', '[]', count(DISTINCT b.statement) FROM queen.blocking_transactions() b
      UNION ALL
     SELECT 'queen_disk_free_bytes', '[]', min(d.free_bytes) FROM disk d
@@ -114,9 +108,6 @@ SELECT json_agg(json_build_object(
        ('queen_retention_held_messages', 'Messages beyond completedRetentionSeconds that stay because of a group.'),
        ('queen_deleted_unread_total', 'Messages that retention has deleted before the group had settled them.'),
        ('queen_blocking_transactions', 'Transactions that have been open for a minute, and hold up messages.'),
-       ('queen_blocked_keys', 'Keys that wait until a dead letter is replayed, repaired or discarded.'),
-       ('queen_blocked_waiting_events', 'Events that wait in blocked keys.'),
-       ('queen_blocked_oldest_age_seconds', 'Age in seconds of the oldest dead letter that blocks a key.'),
        ('queen_stalled', 'Groups, schedules or flows in which work is due, but nothing has ended for 30 minutes.'),
        ('queen_disk_free_bytes', 'Free bytes on the disk that stores the messages.'),
        ('queen_disk_low', '1 if less than queen.low_disk_percent of that disk is free, 2 below a third of that, otherwise 0.'),

@@ -5,11 +5,11 @@
 --   namespaces  the counts of each namespace; tasks: of each task
 --   overview    the counts of all queues together
 --   metrics     the metrics of queues and groups for Prometheus: {"name", "help", "values": [[labels, value], ...]}
-WITH depth AS MATERIALIZED (SELECT * FROM queen.depths()),
+WITH depth AS MATERIALIZED (SELECT * FROM queen.depths_with_keys()),
 groups AS MATERIALIZED (
     SELECT g.consumer_group, g.queue, d.partitions, d.processing, d.partitions_with_lag, d.total_lag, d.active_leases,
            d.leased_partitions, d.settled, g.conflation, g.subscription_mode, g.subscription_timestamp,
-           g.subscription_created_at, d.failing, d.retries, d.reason,
+           g.subscription_created_at, d.failing, d.retries, d.reason, d.late_keys, d.few_keys_late,
            coalesce(extract(epoch FROM clock_timestamp() - d.oldest_unsettled_at), 0)::float8 AS lag_seconds,
            greatest(extract(epoch FROM clock_timestamp() - d.due_since), 0)::float8 AS due_seconds
       FROM queen.consumer_groups g
@@ -52,11 +52,19 @@ series(name, labels, value) AS MATERIALIZED (
        FROM queues q WHERE q.dead_letter_to NOT IN ('', q.queue)
       GROUP BY q.dead_letter_to ORDER BY q.dead_letter_to COLLATE "C" LIMIT 1000)
      UNION ALL
+    SELECT v.name, json_build_array(json_build_array('queue', d.queue), json_build_array('group', d.consumer_group)), v.value
+      FROM depth d
+     CROSS JOIN LATERAL (VALUES
+           ('queen_blocked_keys', d.blocked_keys), ('queen_blocked_waiting_events', d.blocked_waiting),
+           ('queen_blocked_oldest_age_seconds', greatest(extract(epoch FROM now() - d.blocked_since), 0)::float8)) v(name, value)
+     WHERE d.blocked_keys > 0
+     UNION ALL
     SELECT v.name, json_build_array(json_build_array('queue', g.queue), json_build_array('group', g.consumer_group)), v.value
       FROM (SELECT * FROM groups ORDER BY due_seconds DESC, lag_seconds DESC LIMIT 1000) g
      CROSS JOIN LATERAL (VALUES ('queen_group_pending', g.total_lag), ('queen_group_lag_seconds', g.lag_seconds),
                                 ('queen_group_due_seconds', g.due_seconds), ('queen_group_settled', g.settled),
                                 ('queen_group_failing', g.failing), ('queen_group_retries_total', g.retries),
+                                ('queen_group_late_keys', g.late_keys), ('queen_group_few_keys_late', g.few_keys_late::int),
                                 ('queen_group_at_rate_limit', (g.reason IS NOT DISTINCT FROM 'rate_limit')::int),
                                 ('queen_group_without_worker', (g.reason IS NOT DISTINCT FROM 'no_worker')::int)) v(name, value))
 SELECT json_build_object(
@@ -137,6 +145,11 @@ SELECT json_build_object(
                               ('queen_group_retries_total', 'Failures after which a message was to be retried.'),
                               ('queen_group_at_rate_limit', '1 if messages wait because of the rate limit.'),
                               ('queen_group_without_worker', '1 if messages are due, and the group has no consumer.'),
+                              ('queen_blocked_keys', 'Keys that wait until a dead letter is replayed, repaired or discarded.'),
+                              ('queen_blocked_waiting_events', 'Events that wait in blocked keys.'),
+                              ('queen_blocked_oldest_age_seconds', 'Age in seconds of the oldest dead letter that blocks a key.'),
+                              ('queen_group_late_keys', 'Keys with a message that is unsettled after 5 minutes. Blocked keys do not count.'),
+                              ('queen_group_few_keys_late', '1 if only a few keys are late, while the group completes newer messages of others.'),
                               ('queen_group_pending', 'Unsettled messages of the consumer group.'),
                               ('queen_group_due_seconds', 'Seconds for which the group''s oldest due message has waited. Those that run, or rest before a retry, do not count.'),
                               ('queen_group_lag_seconds', 'Age of the group''s oldest unsettled message.')) m(name, help)))::text

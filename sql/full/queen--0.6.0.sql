@@ -4475,7 +4475,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
 --   not settled them or an earlier one. Also partition and offset of such a message. Each such group is listed, also one that
---   has only waited for the queue, or popped its namespace.
+--   has only waited for the queue, or popped its namespace. cause is blocked if a dead letter blocks that key.
 -- - disk_low: less than queen.low_disk_percent of the disk is free (see queen.disk_space); critical below a third of that.
 --   It is info without the defaults 0.5. Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
 --   groups that keep their messages; queue and count are those of the longest.
@@ -4493,7 +4493,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   Critical from 100, from one a minute, or for the class policy. planId names a running replay that has the oldest or the
 --   newest of them; if it has both, and at least as many messages left, the severity is info.
 -- - keys_blocked: dead letters block `count` keys of a group (see queen.blocked_keys), and `waiting` messages wait behind
---   them; text has the remedy. Critical from 100 keys, or after an hour.
+--   them; text has the remedy. Critical from 100 keys, or after an hour. partition and partitionId name the key in which most wait.
 -- - failing: at least 10 messages of a group have failed and will be retried; critical from 100. text is the commonest
 --   error among 200 of them; also job.
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
@@ -4519,6 +4519,9 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   number of due messages. Also reason, as in groups. Messages that run, or rest before a retry, do not count.
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
 --   limit lets the last of them through. Otherwise it is critical from 1000 messages, or after an hour.
+--   In a queue with several keys, lateKeys of `keys` have a message that is unsettled after 5 minutes, and partition and
+--   partitionId name the one in which most wait. fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
+--   a warning. With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
 -- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;
@@ -4573,7 +4576,7 @@ DECLARE
     result json;
 BEGIN
     WITH counted AS MATERIALIZED (
-        SELECT d.*, count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups FROM queen.depths() d),
+        SELECT d.*, count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups FROM queen.depths_with_keys() d),
     -- Copies of dead letters that nobody reads are an archive, and no backlog.
     copies AS MATERIALIZED (
         SELECT CASE WHEN o.target LIKE '.%' THEN q.name || o.target ELSE o.target END AS queue
@@ -4588,6 +4591,7 @@ BEGIN
         SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.overdue_at,
                coalesce(d.due, d.total_lag) AS due, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) AS overdue,
                d.reason, coalesce(d.workers, 0) AS workers, d.failing, d.failing_since,
+               d.partitions, d.late_keys, d.unserved_keys, d.few_keys_late, d.only_warns, d.worst_late_pid,
                s.paused_at, s.pause_reason, s.gid, s.registered,
                CASE WHEN s.options IS NULL THEN q.options
                     ELSE (SELECT o.options::text FROM queen.group_option o WHERE o.gid = s.gid) END AS options,
@@ -4601,6 +4605,7 @@ BEGIN
     late AS (
         SELECT g.*, g.due * (1 + 3600 / greatest(g.overdue, 600)) AS harm,
                CASE WHEN g.reason = 'rate_limit' THEN info
+                    WHEN g.only_warns THEN warning
                     WHEN g.reason = 'no_worker' OR g.gid IS NOT NULL AND (g.due >= 1000 OR g.overdue > 3600) THEN critical
                     ELSE warning END AS severity
           FROM place g WHERE g.paused_at IS NULL AND g.overdue > CASE g.reason WHEN 'no_worker' THEN 60 ELSE 300 END),
@@ -4700,9 +4705,12 @@ BEGIN
          UNION ALL
         (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
                     'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
-                    'partition', h.partition, 'offset', h."offset",
-                    'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
-                                   'partition %s. %s If nobody uses the group%s, drop it: SELECT queen.drop_consumer_group(%s);',
+                    'partition', h.partition, 'offset', h."offset", 'cause', b.cause,
+                    'text', format(CASE WHEN b.cause = 'blocked' THEN
+                                   'Retention keeps %s old messages of queue %s, because a dead letter of group %s blocks the key '
+                                   '%5$s. Replay, repair or discard that dead letter. The view queen.blocked_keys has its id.' ELSE
+                                   'Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
+                                   'partition %s. %s If nobody uses the group%s, drop it: SELECT queen.drop_consumer_group(%s);' END,
                                    h.messages, h.queue, h."group", h."offset", h.partition,
                                    CASE WHEN s.registered THEN 'If that job rests before a retry, queen.run_now ends its pause.'
                                         WHEN NOT s.registered THEN 'It pops only the partitions that it names.'
@@ -4712,6 +4720,11 @@ BEGIN
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
            JOIN queen.queue q ON q.tenant = me AND q.name = h.queue
            LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = h."group"
+           LEFT JOIN LATERAL (
+                SELECT 'blocked' FROM queen.partition p
+                 CROSS JOIN LATERAL (SELECT w.blocked_by FROM queen.cursor w WHERE w.gid = s.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
+                 WHERE p.qid = q.qid AND p.name = h.partition
+                   AND EXISTS (SELECT FROM queen.blocking_dead_letter d WHERE d.id = c.blocked_by OFFSET 0) OFFSET 0) b(cause) ON true
           WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
          UNION ALL
         SELECT array_position(severities, d.severity), 0, 0, NULL::timestamptz, json_build_object(
@@ -4795,11 +4808,15 @@ BEGIN
         (SELECT CASE WHEN b.keys >= 100 OR b.blocked_since < now - interval '1 hour' THEN critical ELSE warning END,
                 (b.keys + b.waiting) * (1 + 3600 / greatest(extract(epoch FROM now - b.blocked_since), 600)), 0, b.blocked_since, json_build_object(
                     'kind', 'keys_blocked', 'queue', b.queue, 'group', b.consumer_group, 'count', b.keys, 'waiting', b.waiting,
-                    'since', b.blocked_since,
-                    'text', format('Dead letters block %s key(s) of group %s, and %s event(s) wait behind them. The view queen.blocked_keys '
+                    'since', b.blocked_since, 'partition', p.name, 'partitionId', p.partition_id,
+                    'text', format('Dead letters block %s key(s) of group %s, and %s event(s) wait behind them%s. The view queen.blocked_keys '
                                    'lists them. Fix the cause, and free them with queen dlq replay --blocking, or repair or '
-                                   'discard each dead letter.', b.keys, b.consumer_group, b.waiting))
-           FROM queen.blocked_groups b ORDER BY 1, 2 DESC, b.queue, b.consumer_group LIMIT 10)
+                                   'discard each dead letter.', b.keys, b.consumer_group, b.waiting,
+                                   CASE WHEN b.waiting > 0 THEN '; most in ' || p.name END))
+           FROM (SELECT d.queue, d.consumer_group, d.blocked_keys AS keys, d.blocked_waiting AS waiting, d.blocked_since, d.worst_blocked_pid
+                   FROM depth d WHERE d.blocked_keys > 0) b
+           LEFT JOIN LATERAL (SELECT w.name, w.partition_id FROM queen.partition w WHERE w.pid = b.worst_blocked_pid OFFSET 0) p ON true
+          ORDER BY 1, 2 DESC, b.queue, b.consumer_group LIMIT 10)
          UNION ALL
         SELECT CASE WHEN g.failing >= 100 THEN critical ELSE warning END,
                g.failing * (1 + 3600 / greatest(extract(epoch FROM now - g.failing_since), 600)), 1, g.failing_since, json_build_object(
@@ -4898,15 +4915,25 @@ BEGIN
                                             'Set the queue option maxDeliveries to make such messages dead letters.')))
            FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
          UNION ALL
-        (SELECT g.severity, g.harm, CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.overdue_at, json_build_object(
+        (SELECT g.severity, g.harm, CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.overdue_at, (jsonb_build_object(
                     'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
                     'queue', g.queue, 'group', g.consumer_group, 'count', g.due, 'since', g.overdue_at, 'reason', g.reason,
                     -- At most a hundred years, which every client can read.
                     'endsAt', CASE g.reason WHEN 'rate_limit' THEN now + make_interval(secs => least(
                                   ceil(g.due / nullif((g.options::json ->> 'rateLimit')::numeric, 0))
-                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END)
+                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}'))::json
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.severity, w.harm DESC, w.rank) AS place
                    FROM late w) g
+           LEFT JOIN LATERAL (
+                SELECT jsonb_build_object(
+                           'keys', g.partitions, 'lateKeys', g.late_keys, 'fewKeysLate', g.few_keys_late,
+                           'partition', p.name, 'partitionId', p.partition_id,
+                           'text', CASE WHEN g.reason IN ('slow', 'retry_pause') THEN format(
+                               'Messages are late in %s of %s keys; most in %s. %s', g.late_keys, g.partitions, p.name,
+                               CASE WHEN g.few_keys_late THEN 'The other keys flow.'
+                                    WHEN g.unserved_keys > 0 THEN 'The workers do not keep up.'
+                                    ELSE 'Too few other keys flow to rule out a fault of the whole service.' END) END)
+                  FROM queen.partition p WHERE p.pid = g.worst_late_pid AND g.partitions > 1 OFFSET 0) k(keys) ON true
           WHERE g.place <= 10)
          UNION ALL
         (SELECT warning, 0, 10, NULL, json_build_object(
@@ -8358,7 +8385,7 @@ BEGIN
         (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
         (10, 'For library authors', 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate count_blocked_keys'),
         (11, 'For the console', 'find_jobs find_names group_lag history key_history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
-        (12, 'For the sidecar', 'shorten_texts')),
+        (12, 'For the sidecar', 'depths_with_keys shorten_texts')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (
@@ -9052,7 +9079,8 @@ REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, json
 -- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
 --
 -- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
---   none of the rate. After about 5000, it returns, perhaps without a row.
+--   none of the rate. After about 5000, it returns, perhaps without a row. So it does after 1000 keys that had nothing for
+--   the group, for example only replays for another one. queen.has_work tells whether events are left.
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
 --   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
@@ -10269,6 +10297,38 @@ COMMENT ON FUNCTION queen.configure_json(text, text, text) IS
 'configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar.
 Example: SELECT queen.configure_json(''orders'', ''{"leaseTime": 120}'');';
 REVOKE ALL ON FUNCTION queen.configure_json(text, text, text) FROM PUBLIC;
+
+-- functions/sidecar/depths_with_keys.sql
+
+-- Returns the rows of queen.depths with each group's late and blocked keys, so that status and the metrics read each key once.
+--
+-- Result: The columns of depths, and these, which are NULL without a group:
+--         - late_keys: the partitions that are not blocked, and whose first unsettled message has waited for over 5 minutes.
+--         - unserved_keys: those of them that a consumer could have taken for 5 minutes.
+--         - few_keys_late: whether only a few keys are late, while others flow. only_warns: and the defaults make that a warning.
+--         - blocked_keys, blocked_waiting, blocked_since: as in the view blocked_groups.
+--         - worst_late_pid, worst_blocked_pid: internal id of the partition in which the most messages wait.
+-- Example: SELECT queue, consumer_group, late_keys FROM queen.depths_with_keys();
+-- Tables: Those of depths; queen.dead_letter_record, queen.outcome, queen.ignored_event (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: all; queen_shards.all_shards()
+-- Inherits: depths since 0.6.0
+CREATE FUNCTION queen.depths_with_keys()
+    RETURNS TABLE (queue text, consumer_group text, partitions bigint, messages bigint, pending bigint, processing bigint,
+                   oldest_pending_at timestamptz, partitions_with_lag bigint, total_lag bigint, oldest_unsettled_at timestamptz,
+                   active_leases bigint, leased_partitions bigint, settled bigint, partitions_pending bigint,
+                   partitions_with_messages bigint, due bigint, due_since timestamptz, reason text, workers int, failing bigint,
+                   failing_since timestamptz, retries bigint, late_keys bigint, unserved_keys bigint, few_keys_late boolean,
+                   only_warns boolean, worst_late_pid bigint, blocked_keys bigint, blocked_waiting bigint,
+                   blocked_since timestamptz, worst_blocked_pid bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
+    AS 'MODULE_PATHNAME', 'queen_depths_with_keys';
+
+COMMENT ON FUNCTION queen.depths_with_keys() IS
+'Returns the rows of queen.depths with each group''s late and blocked keys, so that status and the metrics read each key once.
+Example: SELECT queue, consumer_group, late_keys FROM queen.depths_with_keys();';
+REVOKE ALL ON FUNCTION queen.depths_with_keys() FROM PUBLIC;
 
 -- functions/sidecar/due_json.sql
 
@@ -14349,6 +14409,7 @@ GRANT EXECUTE ON FUNCTION queen.tail_messages(text, text, text, int) TO queen_vi
 GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.depths_with_keys() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job_json(queen.job_entry) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.limit_to(text, text[]) TO queen_sidecar;

@@ -2,7 +2,7 @@
 
 use crate::api::arguments;
 use crate::broker::inspect::behind::Backlog;
-use crate::broker::inspect::depth::{self, Depth};
+use crate::broker::inspect::depth::{self, Depth, Wanted};
 use crate::broker::inspect::group_lag::{self, WorstFilter};
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{NoArguments, arguments};
@@ -11,10 +11,12 @@ use crate::pg::rows::table::Tables;
 use crate::pg::shared::retry_counts;
 use crate::pg::values::datum::Value;
 use crate::settings;
+use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::workers::worker_report::{self, Living};
 use pgrx::pg_sys::Datum;
+use queen_core::defaults::Rule;
 
 fn columns(depth: &Depth) -> [Value<'static>; 11] {
     [
@@ -41,9 +43,30 @@ fn backlog_columns(
     living: &Living,
 ) -> [Value<'static>; 4] {
     let Some(group) = group else { return [Value::Null; 4] };
-    let workers = living.get(&(queue.name.clone(), group.name.clone())).copied().unwrap_or(0);
+    let workers = workers_of(living, queue, group);
     let reason = backlog.reason(tables, queue, group, workers);
     [Value::Int8(backlog.due), Value::opt_time(backlog.due_since), Value::opt_text(reason), Value::Int4(workers)]
+}
+
+fn workers_of(living: &Living, queue: &Queue, group: &Subscription) -> i32 {
+    living.get(&(queue.name.clone(), group.name.clone())).copied().unwrap_or(0)
+}
+
+/// Returns the columns that `depths_with_keys` adds.
+fn key_columns(tables: &Tables, group: &Subscription, depth: &Depth, workers: i32) -> [Value<'static>; 9] {
+    let keys = &depth.keys;
+    let are_few = keys.are_few_late && !depth.backlog.is_unattended(tables, group, workers);
+    [
+        Value::Int8(keys.late.keys),
+        Value::Int8(keys.unserved),
+        Value::Bool(are_few),
+        Value::Bool(are_few && Rule::FewLateKeysOnlyWarn.holds_with(compatible_release::defaults())),
+        Value::opt_int8(keys.late.worst()),
+        Value::Int8(keys.blocked.keys),
+        Value::Int8(keys.blocked.messages),
+        Value::opt_time(keys.blocked.since),
+        Value::opt_int8(keys.blocked.worst()),
+    ]
 }
 
 arguments! {
@@ -73,6 +96,14 @@ pub fn depth(call: &Call, args: DepthArguments) -> Result<Datum> {
 }
 
 pub fn depths(call: &Call, _: NoArguments) -> Result<Datum> {
+    list_depths(call, Wanted::All)
+}
+
+pub fn depths_with_keys(call: &Call, _: NoArguments) -> Result<Datum> {
+    list_depths(call, Wanted::AllWithKeys)
+}
+
+fn list_depths(call: &Call, wanted: Wanted) -> Result<Datum> {
     let tables = Tables::default();
     let mut rows = call.rows();
     let living = worker_report::living(&tables, settings::tenant()?);
@@ -85,10 +116,15 @@ pub fn depths(call: &Call, _: NoArguments) -> Result<Datum> {
             let retries = retry_counts::of_group(group.gid).map_or(Value::Null, Value::Int8);
             [Value::Int8(depth.backlog.failing), Value::opt_time(depth.backlog.failing_since), retries]
         }));
+        if wanted == Wanted::AllWithKeys {
+            row.extend(group.map_or([Value::Null; 9], |group| {
+                key_columns(&tables, group, depth, workers_of(&living, queue, group))
+            }));
+        }
         rows.put(&row);
     };
     for queue in queue::of_tenant(&tables, settings::tenant()?)? {
-        let (whole, groups) = depth::of_queue_and_groups(&tables, &queue)?;
+        let (whole, groups) = depth::of_queue_and_groups(&tables, &queue, wanted)?;
         put(&queue, None, &whole);
         for (group, depth) in &groups {
             put(&queue, Some(group), depth);

@@ -2792,7 +2792,10 @@ export interface LiveStatus {
         freeBytes?: number
         totalBytes?: number
         what?: "group" | "schedule" | "flow"
-        cause?: string
+        cause?: string | null
+        keys?: number
+        lateKeys?: number
+        fewKeysLate?: boolean
         shard?: number
         waiting?: number
         requestId?: string

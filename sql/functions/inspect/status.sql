@@ -15,7 +15,7 @@
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
 --   not settled them or an earlier one. Also partition and offset of such a message. Each such group is listed, also one that
---   has only waited for the queue, or popped its namespace.
+--   has only waited for the queue, or popped its namespace. cause is blocked if a dead letter blocks that key.
 -- - disk_low: less than queen.low_disk_percent of the disk is free (see queen.disk_space); critical below a third of that.
 --   It is info without the defaults 0.5. Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
 --   groups that keep their messages; queue and count are those of the longest.
@@ -33,7 +33,7 @@
 --   Critical from 100, from one a minute, or for the class policy. planId names a running replay that has the oldest or the
 --   newest of them; if it has both, and at least as many messages left, the severity is info.
 -- - keys_blocked: dead letters block `count` keys of a group (see queen.blocked_keys), and `waiting` messages wait behind
---   them; text has the remedy. Critical from 100 keys, or after an hour.
+--   them; text has the remedy. Critical from 100 keys, or after an hour. partition and partitionId name the key in which most wait.
 -- - failing: at least 10 messages of a group have failed and will be retried; critical from 100. text is the commonest
 --   error among 200 of them; also job.
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
@@ -59,6 +59,9 @@
 --   number of due messages. Also reason, as in groups. Messages that run, or rest before a retry, do not count.
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
 --   limit lets the last of them through. Otherwise it is critical from 1000 messages, or after an hour.
+--   In a queue with several keys, lateKeys of `keys` have a message that is unsettled after 5 minutes, and partition and
+--   partitionId name the one in which most wait. fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
+--   a warning. With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
 -- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;
@@ -113,7 +116,7 @@ DECLARE
     result json;
 BEGIN
     WITH counted AS MATERIALIZED (
-        SELECT d.*, count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups FROM queen.depths() d),
+        SELECT d.*, count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups FROM queen.depths_with_keys() d),
     -- Copies of dead letters that nobody reads are an archive, and no backlog.
     copies AS MATERIALIZED (
         SELECT CASE WHEN o.target LIKE '.%' THEN q.name || o.target ELSE o.target END AS queue
@@ -128,6 +131,7 @@ BEGIN
         SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.overdue_at,
                coalesce(d.due, d.total_lag) AS due, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) AS overdue,
                d.reason, coalesce(d.workers, 0) AS workers, d.failing, d.failing_since,
+               d.partitions, d.late_keys, d.unserved_keys, d.few_keys_late, d.only_warns, d.worst_late_pid,
                s.paused_at, s.pause_reason, s.gid, s.registered,
                CASE WHEN s.options IS NULL THEN q.options
                     ELSE (SELECT o.options::text FROM queen.group_option o WHERE o.gid = s.gid) END AS options,
@@ -141,6 +145,7 @@ BEGIN
     late AS (
         SELECT g.*, g.due * (1 + 3600 / greatest(g.overdue, 600)) AS harm,
                CASE WHEN g.reason = 'rate_limit' THEN info
+                    WHEN g.only_warns THEN warning
                     WHEN g.reason = 'no_worker' OR g.gid IS NOT NULL AND (g.due >= 1000 OR g.overdue > 3600) THEN critical
                     ELSE warning END AS severity
           FROM place g WHERE g.paused_at IS NULL AND g.overdue > CASE g.reason WHEN 'no_worker' THEN 60 ELSE 300 END),
@@ -240,9 +245,12 @@ BEGIN
          UNION ALL
         (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
                     'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
-                    'partition', h.partition, 'offset', h."offset",
-                    'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
-                                   'partition %s. %s If nobody uses the group%s, drop it: SELECT queen.drop_consumer_group(%s);',
+                    'partition', h.partition, 'offset', h."offset", 'cause', b.cause,
+                    'text', format(CASE WHEN b.cause = 'blocked' THEN
+                                   'Retention keeps %s old messages of queue %s, because a dead letter of group %s blocks the key '
+                                   '%5$s. Replay, repair or discard that dead letter. The view queen.blocked_keys has its id.' ELSE
+                                   'Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
+                                   'partition %s. %s If nobody uses the group%s, drop it: SELECT queen.drop_consumer_group(%s);' END,
                                    h.messages, h.queue, h."group", h."offset", h.partition,
                                    CASE WHEN s.registered THEN 'If that job rests before a retry, queen.run_now ends its pause.'
                                         WHEN NOT s.registered THEN 'It pops only the partitions that it names.'
@@ -252,6 +260,11 @@ BEGIN
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
            JOIN queen.queue q ON q.tenant = me AND q.name = h.queue
            LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = h."group"
+           LEFT JOIN LATERAL (
+                SELECT 'blocked' FROM queen.partition p
+                 CROSS JOIN LATERAL (SELECT w.blocked_by FROM queen.cursor w WHERE w.gid = s.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
+                 WHERE p.qid = q.qid AND p.name = h.partition
+                   AND EXISTS (SELECT FROM queen.blocking_dead_letter d WHERE d.id = c.blocked_by OFFSET 0) OFFSET 0) b(cause) ON true
           WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
          UNION ALL
         SELECT array_position(severities, d.severity), 0, 0, NULL::timestamptz, json_build_object(
@@ -335,11 +348,15 @@ BEGIN
         (SELECT CASE WHEN b.keys >= 100 OR b.blocked_since < now - interval '1 hour' THEN critical ELSE warning END,
                 (b.keys + b.waiting) * (1 + 3600 / greatest(extract(epoch FROM now - b.blocked_since), 600)), 0, b.blocked_since, json_build_object(
                     'kind', 'keys_blocked', 'queue', b.queue, 'group', b.consumer_group, 'count', b.keys, 'waiting', b.waiting,
-                    'since', b.blocked_since,
-                    'text', format('Dead letters block %s key(s) of group %s, and %s event(s) wait behind them. The view queen.blocked_keys '
+                    'since', b.blocked_since, 'partition', p.name, 'partitionId', p.partition_id,
+                    'text', format('Dead letters block %s key(s) of group %s, and %s event(s) wait behind them%s. The view queen.blocked_keys '
                                    'lists them. Fix the cause, and free them with queen dlq replay --blocking, or repair or '
-                                   'discard each dead letter.', b.keys, b.consumer_group, b.waiting))
-           FROM queen.blocked_groups b ORDER BY 1, 2 DESC, b.queue, b.consumer_group LIMIT 10)
+                                   'discard each dead letter.', b.keys, b.consumer_group, b.waiting,
+                                   CASE WHEN b.waiting > 0 THEN '; most in ' || p.name END))
+           FROM (SELECT d.queue, d.consumer_group, d.blocked_keys AS keys, d.blocked_waiting AS waiting, d.blocked_since, d.worst_blocked_pid
+                   FROM depth d WHERE d.blocked_keys > 0) b
+           LEFT JOIN LATERAL (SELECT w.name, w.partition_id FROM queen.partition w WHERE w.pid = b.worst_blocked_pid OFFSET 0) p ON true
+          ORDER BY 1, 2 DESC, b.queue, b.consumer_group LIMIT 10)
          UNION ALL
         SELECT CASE WHEN g.failing >= 100 THEN critical ELSE warning END,
                g.failing * (1 + 3600 / greatest(extract(epoch FROM now - g.failing_since), 600)), 1, g.failing_since, json_build_object(
@@ -438,15 +455,25 @@ BEGIN
                                             'Set the queue option maxDeliveries to make such messages dead letters.')))
            FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
          UNION ALL
-        (SELECT g.severity, g.harm, CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.overdue_at, json_build_object(
+        (SELECT g.severity, g.harm, CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.overdue_at, (jsonb_build_object(
                     'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
                     'queue', g.queue, 'group', g.consumer_group, 'count', g.due, 'since', g.overdue_at, 'reason', g.reason,
                     -- At most a hundred years, which every client can read.
                     'endsAt', CASE g.reason WHEN 'rate_limit' THEN now + make_interval(secs => least(
                                   ceil(g.due / nullif((g.options::json ->> 'rateLimit')::numeric, 0))
-                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END)
+                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}'))::json
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.severity, w.harm DESC, w.rank) AS place
                    FROM late w) g
+           LEFT JOIN LATERAL (
+                SELECT jsonb_build_object(
+                           'keys', g.partitions, 'lateKeys', g.late_keys, 'fewKeysLate', g.few_keys_late,
+                           'partition', p.name, 'partitionId', p.partition_id,
+                           'text', CASE WHEN g.reason IN ('slow', 'retry_pause') THEN format(
+                               'Messages are late in %s of %s keys; most in %s. %s', g.late_keys, g.partitions, p.name,
+                               CASE WHEN g.few_keys_late THEN 'The other keys flow.'
+                                    WHEN g.unserved_keys > 0 THEN 'The workers do not keep up.'
+                                    ELSE 'Too few other keys flow to rule out a fault of the whole service.' END) END)
+                  FROM queen.partition p WHERE p.pid = g.worst_late_pid AND g.partitions > 1 OFFSET 0) k(keys) ON true
           WHERE g.place <= 10)
          UNION ALL
         (SELECT warning, 0, 10, NULL, json_build_object(

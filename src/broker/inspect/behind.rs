@@ -85,6 +85,11 @@ impl Backlog {
         signs.reason()
     }
 
+    /// Returns whether the group is paused, or has no consumer.
+    pub fn is_unattended(&self, tables: &Tables, group: &Subscription, workers: i32) -> bool {
+        group.paused || (workers == 0 && self.has_consumer(tables, group.gid, clock::now()) == Some(false))
+    }
+
     /// Looks for consumers that do not report: a lease, a recent call, or a pop whose transaction is open.
     fn has_consumer(&self, tables: &Tables, gid: i64, now: i64) -> Option<bool> {
         if self.processing > 0 || now - consumer_times::latest(gid)? < SILENCE {

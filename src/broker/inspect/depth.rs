@@ -3,16 +3,16 @@
 
 use crate::broker::inspect::behind::Backlog;
 use crate::broker::inspect::idle::{self, ANY_TIME};
-use crate::broker::position::Consumer;
-use crate::broker::position::progress::{GroupProgress, RestingCursors, SlowestGroup, StoredRange};
+use crate::broker::inspect::troubled_keys::TroubledKeys;
+use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange, each_of_neighbours};
 use crate::broker::storage::survey::Survey;
 use crate::error::Result;
-use crate::pg::process::{clock, interrupts};
+use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
-use crate::tables::storage::partition_summary::Totals;
+use crate::tables::storage::partition_summary::{Summary, Totals};
 use crate::tables::storage::removed_messages;
 use std::collections::BTreeSet;
 
@@ -37,6 +37,8 @@ pub struct Depth {
     pub partitions_with_messages: i64,
     /// Only [`of_queue_and_groups`] fills it, for the groups.
     pub backlog: Backlog,
+    /// Only [`Wanted::AllWithKeys`] fills it, for the groups.
+    pub keys: TroubledKeys,
 }
 
 impl Depth {
@@ -96,26 +98,28 @@ pub fn of_queue(tables: &Tables, queue: &Queue) -> Result<Depth> {
 }
 
 /// Counts the messages of a queue, both for the queue as a whole and for each of its consumer groups.
-pub fn of_queue_and_groups(tables: &Tables, queue: &Queue) -> Result<(Depth, Vec<(Subscription, Depth)>)> {
+pub fn of_queue_and_groups(
+    tables: &Tables,
+    queue: &Queue,
+    wanted: Wanted,
+) -> Result<(Depth, Vec<(Subscription, Depth)>)> {
     let groups = subscription::one_per_name(tables, queue.qid);
-    let (whole, depths) = count(tables, queue, &groups, Wanted::All)?;
+    let (whole, depths) = count(tables, queue, &groups, wanted)?;
     Ok((whole, groups.into_iter().zip(depths).collect()))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub enum Wanted {
     Queue,
     Groups,
     /// Both, and the backlogs of the groups.
     All,
+    /// Also their late and blocked keys.
+    AllWithKeys,
 }
 
 /// How often [`count`] begins again because housekeeping has removed partitions meanwhile.
 const RECOUNTS: usize = 2;
-/// Number of partitions whose cursors one index scan reads.
-const PAGE: usize = 256;
-/// Up to this distance between the keys of two partitions, that scan passes the cursors of the idle ones between them.
-const MAX_GAP: i64 = 4;
 
 /// Returns the depth of the queue, and that of each group.
 fn count(tables: &Tables, queue: &Queue, groups: &[Subscription], wanted: Wanted) -> Result<(Depth, Vec<Depth>)> {
@@ -123,13 +127,16 @@ fn count(tables: &Tables, queue: &Queue, groups: &[Subscription], wanted: Wanted
     loop {
         let survey = idle::survey_work(tables, queue.qid, groups);
         let mut counts = Counts::of_idle(&survey, groups);
-        counts.scan(tables, queue, &survey, survey.active(), wanted)?;
+        survey.each_active_page(|page, summaries| counts.add(tables, queue, page, summaries, wanted));
         let Counts { mut whole, mut of_groups, .. } = counts;
         let before = std::mem::replace(&mut removed, removed_messages::of_queue(tables, queue.qid));
         if before == removed || recounts == RECOUNTS {
             whole.settled += before;
             let readers = of_groups.iter_mut().zip(groups).filter(|(_, group)| group.registered);
             readers.for_each(|(depth, _)| depth.settled += before);
+            for (depth, group) in of_groups.iter_mut().zip(groups) {
+                depth.keys.compare_with_others(tables, &survey, group);
+            }
             return Ok((whole, of_groups));
         }
         recounts += 1;
@@ -163,55 +170,29 @@ impl<'g> Counts<'g> {
         Self { groups, whole, of_groups: groups.iter().map(of_group).collect() }
     }
 
-    /// Reads and adds `partitions`, which are in the order of their keys.
-    pub fn scan(
-        &mut self,
-        tables: &Tables,
-        queue: &Queue,
-        survey: &Survey<'_>,
-        mut partitions: impl Iterator<Item = Partition>,
-        wanted: Wanted,
-    ) -> Result<()> {
+    /// Reads and adds neighbouring partitions. Those with one of `summaries` cost less.
+    pub fn add(&mut self, tables: &Tables, queue: &Queue, page: &[Partition], summaries: &[Summary], wanted: Wanted) {
         let now = clock::now();
-        loop {
-            let page: Vec<Partition> = partitions.by_ref().take(PAGE).collect();
-            for neighbours in page.chunk_by(|one, next| !survey.has_summaries() || next.pid - one.pid <= MAX_GAP) {
-                self.add(tables, queue, neighbours, wanted, now)?;
-            }
-            if page.len() < PAGE {
-                return Ok(());
-            }
-        }
-    }
-
-    fn add(
-        &mut self,
-        tables: &Tables,
-        queue: &Queue,
-        neighbours: &[Partition],
-        wanted: Wanted,
-        now: i64,
-    ) -> Result<()> {
-        let resting: Vec<_> = self.groups.iter().map(|group| RestingCursors::read(tables, group, neighbours)).collect();
-        for partition in neighbours {
-            let (mut stored, mut slowest) = (StoredRange::read(tables, partition.pid), SlowestGroup::default());
-            for ((group, depth), resting) in self.groups.iter().zip(&mut self.of_groups).zip(&resting) {
-                let consumer = Consumer { tables, queue, partition, group };
-                let Some(progress) = resting.progress(&consumer, &stored, now)? else { continue };
+        each_of_neighbours(tables, queue, self.groups, page, summaries, now, |stored, of_groups| {
+            let mut slowest = SlowestGroup::default();
+            for ((group, depth), progress) in self.groups.iter().zip(&mut self.of_groups).zip(of_groups) {
+                let Some(progress) = progress.take() else { continue };
+                let options = group.options(queue);
                 if wanted != Wanted::Queue {
-                    depth.add(tables, &mut stored, &progress);
+                    depth.add(tables, stored, &progress);
                 }
-                if wanted == Wanted::All {
-                    depth.backlog.add(tables, &group.options(queue), &mut stored, &progress);
+                if matches!(wanted, Wanted::All | Wanted::AllWithKeys) {
+                    depth.backlog.add(tables, &options, stored, &progress);
+                }
+                if wanted == Wanted::AllWithKeys {
+                    depth.keys.add(tables, &options, stored, &progress, now);
                 }
                 slowest.consider(group, progress);
             }
             if wanted != Wanted::Groups {
-                let progress = slowest.progress(&stored);
-                self.whole.add(tables, &mut stored, &progress);
+                let progress = slowest.progress(stored);
+                self.whole.add(tables, stored, &progress);
             }
-            interrupts::check();
-        }
-        Ok(())
+        });
     }
 }

@@ -46,7 +46,9 @@ fn is_in_any(
         interrupts::check();
         let stored = StoredRange::read(tables, partition.pid);
         let progress = GroupProgress::read(tables, queue, group, &partition, &stored, clock::now())?;
-        if progress.is_some_and(|progress| progress.pending + progress.processing > 0 && !progress.due.is_blocked) {
+        if progress
+            .is_some_and(|progress| progress.pending + progress.processing > 0 && progress.due.blocked_since.is_none())
+        {
             return Ok(true);
         }
     }

@@ -21,5 +21,6 @@ pub mod received;
 pub mod stalls;
 pub mod status;
 pub mod tail;
+pub mod troubled_keys;
 pub mod verify;
 mod verify_counts;

@@ -13,6 +13,8 @@ use crate::tables::storage::partition;
 
 /// How often a difference must be found again.
 const CONFIRMATIONS: usize = 3;
+/// Number of partitions that are read at once.
+const PAGE: usize = 256;
 
 /// Returns the text of a problem if the counts of the queue are wrong.
 pub fn problem(tables: &Tables, queue: &Queue) -> Result<Option<String>> {
@@ -33,8 +35,11 @@ fn difference(tables: &Tables, queue: &Queue) -> Result<Option<String>> {
     }
     let assumed = Counts::of_idle(&survey, &groups);
     let mut scanned = Counts::empty(&groups);
-    let left_out = partition::all(tables, queue.qid).filter(|partition| !survey.is_active(partition.pid));
-    scanned.scan(tables, queue, &survey, left_out, Wanted::All)?;
+    let mut left_out = partition::all(tables, queue.qid).filter(|partition| !survey.is_active(partition.pid));
+    let pages = std::iter::repeat_with(|| Vec::from_iter(left_out.by_ref().take(PAGE)));
+    for page in pages.take_while(|page| !page.is_empty()) {
+        scanned.add(tables, queue, &page, &[], Wanted::All);
+    }
 
     let names = groups.iter().map(|group| format!("group \"{}\" of queue", group.name));
     let of_groups = names.zip(assumed.of_groups.iter().zip(&scanned.of_groups));

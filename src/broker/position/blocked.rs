@@ -62,11 +62,16 @@ impl<'a> Consumer<'a> {
 
     /// Returns the open dead letter that keeps pops from the key.
     pub fn blocking_dead_letter(&self, cursor: &Cursor) -> Option<u128> {
+        self.awaited_dead_letter(cursor).filter(|&id| dead_letter_state::is_open(self.tables, id))
+    }
+
+    /// Returns the dead letter that blocks the key, provided that it is still open.
+    pub(super) fn awaited_dead_letter(&self, cursor: &Cursor) -> Option<u128> {
         let id = cursor.blocked_by?;
         let frees_keys =
             |group: &Subscription| !group.may_have_blocked_keys() || group.has_options_with(|own| own.frees_keys);
         let is_freed = self.may_share() || self.is_still(frees_keys);
-        (!is_freed && dead_letter_state::is_open(self.tables, id)).then_some(id)
+        (!is_freed).then_some(id)
     }
 
     /// Returns the offset at which an ordered pop would begin, or `None` if the key is blocked.

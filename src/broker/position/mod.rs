@@ -154,11 +154,15 @@ impl<'a> Consumer<'a> {
         own.into_iter().chain((shared > 0 && self.may_share()).then_some((None, shared)))
     }
 
+    fn starts_at_oldest(&self) -> bool {
+        self.group.start_at == BEGINNING || self.partition.created_at > self.group.start_at
+    }
+
     /// Returns the offset after which the group begins if it has never read the partition.
     pub fn start(&self) -> i64 {
         let Consumer { tables, partition, group, .. } = *self;
         let trimmed = segment::trimmed(tables, partition.pid);
-        if group.start_at == BEGINNING || partition.created_at > group.start_at {
+        if self.starts_at_oldest() {
             return trimmed;
         }
         // In this order, because an append commits its row of `start_offset` with its messages.

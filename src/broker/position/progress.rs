@@ -5,13 +5,15 @@
 
 mod ahead;
 mod due;
-mod resting;
+mod neighbours;
 
 use super::{Consumer, Position, ordered, parallel};
 use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
+use crate::tables::dead_letters::dead_letter_state::FailureTimes;
+use crate::tables::dead_letters::group_replay::Foreign;
 use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::{self, Delivery};
@@ -19,10 +21,11 @@ use crate::tables::position::parallel_cursor;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::overlap::{Gap, gap_at};
 use crate::tables::storage::partition::Partition;
+use crate::tables::storage::partition_summary::Summary;
 use crate::tables::storage::segment;
 pub use due::Due;
+pub use neighbours::each_of_neighbours;
 use queen_core::delivery::ack::Lease;
-pub use resting::RestingCursors;
 
 pub struct Progress {
     /// The last offset that the group has received or skipped.
@@ -200,8 +203,22 @@ impl StoredRange {
         StoredRange { pid, first, last: tail.offset, last_write_at: tail.written_at, cached_time: None }
     }
 
+    fn of_summary(summary: &Summary) -> StoredRange {
+        let Summary { pid, oldest_at, newest_at, totals } = *summary;
+        let first = totals.appended - totals.messages;
+        let has_messages = totals.messages > 0;
+        StoredRange {
+            pid,
+            first,
+            last: totals.appended - 1,
+            last_write_at: has_messages.then_some(newest_at),
+            cached_time: has_messages.then_some((first, Some(oldest_at))),
+        }
+    }
+
     pub fn stored_at(&mut self, tables: &Tables, offset: i64) -> Option<i64> {
         match self.cached_time {
+            _ if offset == self.last => self.last_write_at,
             Some((cached, time)) if cached == offset => time,
             _ => {
                 let time = segment::at_or_after(tables, self.pid, offset).map(|segment| segment.created_at);
@@ -246,15 +263,30 @@ impl GroupProgress {
         now: i64,
     ) -> Result<Option<GroupProgress>> {
         let consumer = Consumer { tables, queue, partition, group };
-        let (mut received, foreign) = (consumer.progress(now), consumer.foreign_replays());
-        received.upto = foreign.pass(received.upto.max(stored.first - 1), stored.last);
+        let foreign = Some(consumer.foreign_replays());
+        Ok(Self::count(&consumer, consumer.progress(now), stored, foreign, &FailureTimes::default(), now))
+    }
+
+    /// `foreign` is `None` if the partition is known to have neither marked replays nor substitutes.
+    fn count(
+        consumer: &Consumer<'_>,
+        mut received: Progress,
+        stored: &StoredRange,
+        foreign: Option<Foreign<'_>>,
+        failures: &FailureTimes,
+        now: i64,
+    ) -> Option<GroupProgress> {
+        let count_foreign = |offsets| foreign.map_or(0, |foreign| foreign.count(offsets));
+        let upto = received.upto.max(stored.first - 1);
+        received.upto = foreign.map_or(upto, |foreign| foreign.pass(upto, stored.last));
         let mut progress = GroupProgress::after(received.upto, stored);
-        progress.pending -= foreign.count(received.upto + 1..=stored.last);
-        let dead_ahead = if progress.pending > 0 { consumer.dead_ahead(received.upto).len() as i64 } else { 0 };
+        progress.pending -= count_foreign(received.upto + 1..=stored.last);
+        let may_have_dead = progress.pending > 0 && foreign.is_some();
+        let dead_ahead = if may_have_dead { consumer.dead_ahead(received.upto).len() as i64 } else { 0 };
         progress.pending -= dead_ahead;
         for delivery in received.unsettled.iter().filter(|delivery| delivery.last >= stored.first) {
             let first = delivery.first.max(stored.first);
-            let passed = if received.replay_at().is_some() { 0 } else { foreign.count(first..=delivery.last) };
+            let passed = if received.replay_at().is_some() { 0 } else { count_foreign(first..=delivery.last) };
             let messages = delivery.last - first + 1 - passed;
             progress.settled = progress.settled.min(first - 1);
             match delivery.lease.filter(|_| delivery.is_leased(now)) {
@@ -270,9 +302,13 @@ impl GroupProgress {
         let lease = |one: &Delivery| Some(Lease { id: one.lease?, batch_end: one.last, expires_at: one.due_at });
         progress.lease = leased.min_by_key(|delivery| delivery.due_at).and_then(lease);
         progress.leases.dedup();
-        progress.due = Due::of(&consumer, &received, stored, now);
+        let blocked_since = |cursor| failures.of_open(consumer.tables, consumer.awaited_dead_letter(cursor)?);
+        progress.due = match received.ordered.as_ref().and_then(blocked_since) {
+            Some(since) => Due { is_ordered: true, blocked_since: Some(since), ..Due::default() },
+            None => Due::of(consumer, &received, stored, count_foreign, now),
+        };
         progress.due.messages = (progress.due.messages - dead_ahead).max(0);
-        Ok(received.is_read.then_some(progress))
+        received.is_read.then_some(progress)
     }
 
     /// Returns the progress of a group that has settled all messages up to `settled`, and received no others.

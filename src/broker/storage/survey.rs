@@ -15,6 +15,13 @@ use std::collections::BTreeSet;
 /// Many callers want only the first few summaries, so pages begin small.
 const FIRST_PAGE: usize = 4;
 const LARGEST_PAGE: usize = 256;
+/// Up to this distance between the keys of two partitions, one index scan reads both, and passes the rows between them.
+const MAX_GAP: i64 = 4;
+
+/// Divides sorted partitions into those that one index scan reads.
+fn neighbours(pids: &[i64]) -> impl Iterator<Item = &[i64]> {
+    pids.chunk_by(|one, next| next - one <= MAX_GAP).flat_map(|run| run.chunks(LARGEST_PAGE))
+}
 
 /// All summaries come from one snapshot, so each partition counts once, whatever housekeeping does meanwhile.
 pub struct Survey<'t> {
@@ -26,6 +33,8 @@ pub struct Survey<'t> {
     idle_upto: i64,
     /// The other active partitions. Some may be removed.
     listed: BTreeSet<i64>,
+    /// Those of them whose summaries are outdated.
+    changed: BTreeSet<i64>,
     visibility: Visibility,
 }
 
@@ -36,7 +45,16 @@ impl<'t> Survey<'t> {
         let idle_upto = summary.upto_pid;
         let listed =
             if idle_upto > 0 { changed_partition::in_snapshot(tables, &snapshot, qid) } else { BTreeSet::new() };
-        Survey { tables, qid, snapshot, summary, idle_upto, listed, visibility: Visibility::CommittedNow }
+        Survey {
+            tables,
+            qid,
+            snapshot,
+            summary,
+            idle_upto,
+            changed: listed.clone(),
+            listed,
+            visibility: Visibility::CommittedNow,
+        }
     }
 
     /// Uncommitted partitions are active too, and so are those whose open append has already read the queue's groups.
@@ -54,7 +72,11 @@ impl<'t> Survey<'t> {
     }
 
     pub fn also_visit(&mut self, pids: impl IntoIterator<Item = i64>) {
-        self.listed.extend(pids.into_iter().filter(|pid| (1..=self.idle_upto).contains(pid)));
+        let mut more: BTreeSet<i64> = pids.into_iter().filter(|pid| (1..=self.idle_upto).contains(pid)).collect();
+        if more.len() > self.listed.len() {
+            std::mem::swap(&mut more, &mut self.listed);
+        }
+        self.listed.extend(more);
     }
 
     pub fn also_visit_after(&mut self, pid: i64) {
@@ -116,6 +138,32 @@ impl<'t> Survey<'t> {
         listed.chain(partition::in_pages(tables, qid, after.max(idle_upto), visibility))
     }
 
+    fn listed_pids(&self) -> Vec<i64> {
+        self.listed.range(..=self.idle_upto).copied().collect()
+    }
+
+    /// Visits the partitions of [`Self::active`] in pages of neighbours. Each page comes with the valid summaries in its range,
+    /// in the same order: a partition that is active only for a group's backlog has one.
+    pub fn each_active_page(&self, mut visit: impl FnMut(&[Partition], &[Summary])) {
+        let Survey { tables, qid, idle_upto, visibility, .. } = *self;
+        let listed = self.listed_pids();
+        let listed = neighbours(&listed).map(|pids| partition::among(tables, qid, pids, visibility));
+        let mut rest = partition::in_pages(tables, qid, idle_upto, visibility);
+        let rest = std::iter::repeat_with(|| Vec::from_iter(rest.by_ref().take(LARGEST_PAGE)));
+        let is_valid = |pid: &i64| *pid <= self.summary.upto_pid && !self.changed.contains(pid);
+        for page in listed.chain(rest.take_while(|page| !page.is_empty())) {
+            let mut summarized = page.iter().map(|partition| partition.pid).filter(is_valid);
+            let mut summaries = Vec::with_capacity(page.len());
+            if let Some(first) = summarized.next() {
+                let pids = first..=summarized.next_back().unwrap_or(first);
+                partition_summary::each_between(tables, &self.snapshot, qid, pids, |one| {
+                    summaries.extend(is_valid(&one.pid).then_some(one));
+                });
+            }
+            visit(&page, &summaries);
+        }
+    }
+
     /// Adds up the partitions that [`Self::active`] leaves out.
     pub fn idle_totals(&self) -> Totals {
         if !self.has_summaries() {
@@ -126,7 +174,19 @@ impl<'t> Survey<'t> {
         if self.idle_upto < self.summary.upto_pid {
             totals -= sum(self.idle_upto + 1, self.summary.upto_pid);
         }
-        self.listed.range(..=self.idle_upto).for_each(|&pid| totals -= sum(pid, pid));
+        for pids in neighbours(&self.listed_pids()) {
+            partition_summary::each_between(
+                self.tables,
+                &self.snapshot,
+                self.qid,
+                pids[0]..=pids[pids.len() - 1],
+                |one| {
+                    if pids.binary_search(&one.pid).is_ok() {
+                        totals -= one.totals;
+                    }
+                },
+            );
+        }
         totals
     }
 

@@ -11,6 +11,7 @@ use crate::pg::values::row::{Origin, Row};
 use pgrx::pg_sys::{self, Datum};
 use queen_core::delivery::parallel::Writer;
 use queen_core::seen_transactions::SeenTransactions;
+use std::ops::RangeInclusive;
 
 /// Whether a scan returns uncommitted rows, and how it treats rows that change during the scan. Scans never use the
 /// transaction's snapshot, so pushes and pops see the latest commits even under REPEATABLE READ. Scans take no
@@ -56,6 +57,14 @@ pub fn eq(column: i16, value: Value<'_>) -> Key<'_> {
 /// Creates a condition that compares `column` (counted from 1) with `value`.
 pub fn cmp(column: i16, compare: Compare, value: Value<'_>) -> Key<'_> {
     Key { column, compare, value }
+}
+
+/// Creates the conditions that the `bigint` in `column` (counted from 1) lies in `range`.
+pub fn within(column: i16, range: &RangeInclusive<i64>) -> [Key<'static>; 2] {
+    [
+        cmp(column, Compare::GreaterOrEqual, Value::Int8(*range.start())),
+        cmp(column, Compare::LessOrEqual, Value::Int8(*range.end())),
+    ]
 }
 
 fn procedure(key: &Key<'_>) -> u32 {

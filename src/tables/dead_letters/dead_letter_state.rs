@@ -1,10 +1,11 @@
 //! Reads and locks the newest state of a dead letter without SQL, so that keys are blocked alike at every isolation level.
 
-use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength};
 use crate::tables::dead_letters::dead_letter_record::Record;
+use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
 
 const BY_MESSAGE: usize = 0;
@@ -43,12 +44,53 @@ pub struct State {
 fn from_row(row: &Row<'_>) -> State {
     let group = row.text(6).to_owned();
     let address = Address { id: row.uuid(0), qid: row.int8(2), partition_id: row.uuid(5), group, offset: row.int8(7) };
-    let status = match row.text(29) {
-        "replayed" => Status::Replayed,
-        "discarded" => Status::Discarded,
+    State { address, status: status_of(row), origin: row.origin }
+}
+
+fn status_of(row: &Row<'_>) -> Status {
+    match row.bytes(29) {
+        b"replayed" => Status::Replayed,
+        b"discarded" => Status::Discarded,
         _ => Status::Open,
-    };
-    State { address, status, origin: row.origin }
+    }
+}
+
+fn failed_at_if_open(row: &Row<'_>) -> Option<i64> {
+    (status_of(row) == Status::Open).then(|| row.int8(19))
+}
+
+/// Tells when open dead letters have failed.
+#[derive(Default)]
+pub struct FailureTimes(HashMap<u128, Option<i64>>);
+
+impl FailureTimes {
+    /// Ids rise with time, so one scan finds those of keys that have failed together. It gives up if it meets mostly others.
+    pub fn read_ahead(tables: &Tables, mut ids: Vec<u128>) -> Self {
+        const SPARE_MISSES: usize = 16;
+        ids.sort_unstable();
+        let [first, .., last] = ids[..] else { return Self::default() };
+        let table = tables.dead_letter_record().borrow();
+        let keys =
+            [cmp(1, Compare::GreaterOrEqual, Value::Uuid(first)), cmp(1, Compare::LessOrEqual, Value::Uuid(last))];
+        let mut scan = table.scan(BY_ID, &keys, Visibility::CommittedNow);
+        let mut found = HashMap::with_capacity(ids.len());
+        let mut misses = 0;
+        while misses < SPARE_MISSES + 2 * found.len()
+            && let Some(row) = scan.forward()
+        {
+            match ids.binary_search(&row.uuid(0)) {
+                Ok(at) => _ = found.insert(ids[at], failed_at_if_open(&row)),
+                Err(_) => misses += 1,
+            }
+        }
+        Self(found)
+    }
+
+    /// Returns `None` if the dead letter is closed or deleted.
+    pub fn of_open(&self, tables: &Tables, id: u128) -> Option<i64> {
+        let look_up = || tables.dead_letter_record().borrow().find(BY_ID, &[eq(1, Value::Uuid(id))], failed_at_if_open);
+        self.0.get(&id).copied().or_else(look_up)?
+    }
 }
 
 pub fn find(tables: &Tables, id: u128) -> Option<State> {

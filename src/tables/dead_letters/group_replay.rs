@@ -1,7 +1,7 @@
 //! Marks the replays that only one group gets. For the others, such a message is **foreign**. No producer can write the mark.
 
 use crate::pg::calls::spi;
-use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq, within};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::tables::common::rare_feature::{self, Users};
@@ -18,10 +18,19 @@ pub fn insert(tables: &Tables, replays: &[(i64, i64, i64, &str)]) {
             Value::Int8(offset),
             Value::Text(group),
         ]);
+        // An announcement clears the caches of all sessions. It is needless if an earlier row has outlasted the insert.
+        if partitions_between(tables, qid, &(0..=i64::MAX), 2).len() < 2 {
+            rare_feature::announce();
+        }
     }
-    if !replays.is_empty() {
-        rare_feature::announce();
-    }
+}
+
+/// Returns the partition of each of the first `limit` marks in these partitions.
+pub fn partitions_between(tables: &Tables, qid: i64, pids: &RangeInclusive<i64>, limit: usize) -> Vec<i64> {
+    let table = tables.group_replay().borrow();
+    let [from, upto] = within(2, pids);
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(qid)), from, upto], Visibility::CommittedNow);
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).take(limit).collect()
 }
 
 /// Returns partition and offset of the replays for a group's name.

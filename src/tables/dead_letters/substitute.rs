@@ -2,7 +2,7 @@
 //!
 //! Whoever closes a dead letter only inserts. A transaction must lock the group's position before it changes a row.
 
-use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq, within};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
@@ -93,6 +93,14 @@ pub fn of_group(tables: &Tables, qid: i64, group: &str) -> Vec<(i64, Substitute)
     let table = tables.substitute().borrow();
     let mut scan = table.scan(BY_PLACE, &group_keys(qid, group), Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| (row.int8(1), from_row(&row)))).collect()
+}
+
+/// Returns the partition of each of the group's first `limit` rows in these partitions.
+pub fn partitions_between(tables: &Tables, group: &Subscription, pids: &RangeInclusive<i64>, limit: usize) -> Vec<i64> {
+    let table = tables.substitute().borrow();
+    let keys = [group_keys(group.qid, &group.name), within(3, pids)];
+    let mut scan = table.scan(BY_PLACE, keys.as_flattened(), Visibility::LatestSnapshot);
+    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).take(limit).collect()
 }
 
 /// The substitutes of one group in one partition.

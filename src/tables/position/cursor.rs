@@ -6,7 +6,7 @@
 //! A reader goes straight to a cursor's newest row (highest `seq`), and so visits at most one heap page of dead tuples.
 
 use crate::pg::commit::advisory_lock::{Guard, Resource};
-use crate::pg::rows::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Scan, Visibility, cmp, eq, within};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::shared::group_changes;
 use crate::pg::values::datum::Value;
@@ -521,4 +521,10 @@ pub fn remove(tables: &Tables, cursor: &Cursor) {
     if cursor.was_blocked {
         delivery_hint::unmark_blocked(tables, cursor.gid, cursor.pid);
     }
+}
+
+/// Returns whether the group has a cursor in one of these partitions.
+pub fn any_between(tables: &Tables, snapshot: &LatestSnapshot, gid: i64, pids: &RangeInclusive<i64>) -> bool {
+    let [from, upto] = within(2, pids);
+    tables.cursor().borrow().scan_in(0, &[eq(1, Value::Int8(gid)), from, upto], snapshot).backward().is_some()
 }

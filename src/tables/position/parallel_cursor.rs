@@ -4,13 +4,14 @@
 
 use crate::pg::calls::spi;
 use crate::pg::commit::advisory_lock::{Resource, lock};
-use crate::pg::rows::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Scan, Visibility, cmp, eq, within};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::shared::group_changes;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::delivery::parallel::{Received, Writer};
+use std::ops::RangeInclusive;
 
 thread_local! {
     static LAST_ROW: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
@@ -305,4 +306,10 @@ pub fn each_of_group(tables: &Tables, gid: i64) -> impl Iterator<Item = i64> {
         after = [Visibility::IncludingUncommitted, Visibility::LatestSnapshot].into_iter().filter_map(first).min()?;
         Some(after)
     })
+}
+
+/// Returns whether the group has a cursor in one of these partitions.
+pub fn any_between(tables: &Tables, snapshot: &LatestSnapshot, gid: i64, pids: &RangeInclusive<i64>) -> bool {
+    let [from, upto] = within(2, pids);
+    tables.parallel_cursor().borrow().scan_in(0, &[eq(1, Value::Int8(gid)), from, upto], snapshot).backward().is_some()
 }

@@ -4,7 +4,7 @@ use super::{changed_partition, segment, transaction_id};
 use crate::pg::commit::advisory_lock::{Resource, lock, share, unlock};
 use crate::pg::commit::{transaction, turn};
 use crate::pg::process::clock;
-use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, InProgress, Visibility, cmp, eq, within};
 use crate::pg::rows::invalidation::queues_changed_at_once;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
@@ -85,6 +85,19 @@ pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
 /// Returns at most `limit` of the queue's partitions whose `pid` exceeds the argument `after`, in order of creation.
 pub fn after(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<Partition> {
     page(tables, qid, after, limit, Visibility::CommittedNow).into_iter().map(|(partition, _)| partition).collect()
+}
+
+/// Returns the queue's partitions among `pids`, which are sorted and close to each other.
+pub fn among(tables: &Tables, qid: i64, pids: &[i64], visibility: Visibility) -> Vec<Partition> {
+    let (Some(&first), Some(&last)) = (pids.first(), pids.last()) else { return Vec::new() };
+    let table = tables.partition().borrow();
+    let [from, upto] = within(2, &(first..=last));
+    let mut scan = table.scan(3, &[eq(1, Value::Int8(qid)), from, upto], visibility);
+    let mut found = Vec::with_capacity(pids.len());
+    while let Some(row) = scan.forward() {
+        found.extend(pids.binary_search(&row.int8(0)).is_ok().then(|| from_row(&row)));
+    }
+    found
 }
 
 /// Returns the queue's last partition that was created before the partition `pid`.

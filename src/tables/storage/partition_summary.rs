@@ -2,12 +2,12 @@
 //! housekeeping's lock writes these rows.
 
 use crate::pg::process::xact;
-use crate::pg::rows::index_scan::{Compare, Key, LatestSnapshot, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, Key, LatestSnapshot, Visibility, cmp, eq, within};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::common::group_rows::Place;
-use std::ops::{AddAssign, SubAssign};
+use std::ops::{AddAssign, RangeInclusive, SubAssign};
 
 const BY_PID: usize = 0;
 const BY_NEXT_XID: usize = 3;
@@ -100,17 +100,25 @@ pub fn delete(tables: &Tables, tid: Tid) {
 
 /// Adds up the summaries of the partitions `first` to `last`.
 pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, first: i64, last: i64) -> Totals {
-    let table = tables.partition_summary().borrow();
-    let keys = [
-        eq(1, Value::Int8(qid)),
-        cmp(2, Compare::GreaterOrEqual, Value::Int8(first)),
-        cmp(2, Compare::LessOrEqual, Value::Int8(last)),
-    ];
-    let (mut scan, mut sum) = (table.scan_in(BY_PID, &keys, snapshot), Totals::default());
-    while let Some(row) = scan.forward() {
-        sum += from_row(&row).totals;
-    }
+    let mut sum = Totals::default();
+    each_between(tables, snapshot, qid, first..=last, |summary| sum += summary.totals);
     sum
+}
+
+/// Visits the summaries of these partitions, in their order.
+pub fn each_between(
+    tables: &Tables,
+    snapshot: &LatestSnapshot,
+    qid: i64,
+    pids: RangeInclusive<i64>,
+    mut visit: impl FnMut(Summary),
+) {
+    let table = tables.partition_summary().borrow();
+    let [from, upto] = within(2, &pids);
+    let mut scan = table.scan_in(BY_PID, &[eq(1, Value::Int8(qid)), from, upto], snapshot);
+    while let Some(row) = scan.forward() {
+        visit(from_row(&row));
+    }
 }
 
 /// Returns at most `limit` partitions that were summarized after the transaction `xid` had begun to write.

@@ -35,6 +35,8 @@ pub enum Rule {
     LowDiskIsFault,
     /// The marks of `process_once` last as long as their group's queues keep messages. The defaults of the database decide this.
     MarksFollowRetention,
+    /// The problem `behind` is only a warning for a few late keys. The defaults of the database decide this.
+    FewLateKeysOnlyWarn,
     /// A group that an ordered subscriber creates has `blockOnDeadLetter`. The defaults of the database decide this.
     SubscribersBlockKeys,
     /// A subscriber's batch stays whole however often it is deferred.
@@ -161,6 +163,9 @@ pub(super) const V0_5: &[Setting] = &[
 
 #[rustfmt::skip]
 pub(super) const V0_6: &[Setting] = &[
+    setting(Database, "a few late keys beside flowing ones are", "a warning", "critical from 1000 messages, or after an hour",
+        "one customer's trouble does not make the problem `behind` critical")
+        .with(Rule::FewLateKeysOnlyWarn),
     setting(Worker, "stuckSlotsWarn", "true", "false",
         "the problem `worker_stuck` is a warning instead of info even while the worker has other slots"),
     setting(Worker, "retriesInherit", "true", "false",

@@ -3,6 +3,7 @@
 pub mod ack;
 pub mod behind;
 pub mod delivery_counts;
+pub mod late_keys;
 pub mod lease_keys;
 pub mod limit;
 pub mod parallel;

@@ -3,6 +3,7 @@
 use super::{Progress, StoredRange};
 use crate::broker::position::Consumer;
 use crate::tables::storage::segment;
+use std::ops::RangeInclusive;
 
 /// The pending messages of a group in one partition.
 #[derive(Clone, Copy, Default)]
@@ -21,17 +22,23 @@ pub struct Due {
     pub failing_since: Option<i64>,
     /// Whether a lease or a pause blocks the whole partition.
     pub is_ordered: bool,
-    /// Whether an open dead letter blocks the key.
-    pub is_blocked: bool,
+    /// When the open dead letter that blocks the key has failed.
+    pub blocked_since: Option<i64>,
+    /// About when a pop last took messages of an ordered partition, because it renews a hint that is over a second old.
+    pub taken_at: Option<i64>,
 }
 
 impl Due {
-    pub(super) fn of(consumer: &Consumer<'_>, progress: &Progress, stored: &StoredRange, now: i64) -> Self {
+    pub(super) fn of(
+        consumer: &Consumer<'_>,
+        progress: &Progress,
+        stored: &StoredRange,
+        count_foreign: impl Fn(RangeInclusive<i64>) -> i64,
+        now: i64,
+    ) -> Self {
         let Consumer { tables, queue, .. } = *consumer;
         let mut due = Self { is_ordered: progress.ordered.is_some(), ..Self::default() };
-        if progress.ordered.as_ref().is_some_and(|cursor| consumer.blocking_dead_letter(cursor).is_some()) {
-            return Self { is_blocked: true, ..due };
-        }
+        due.taken_at = progress.ordered.as_ref().and_then(|cursor| cursor.hint_at);
         for failed in progress.unsettled.iter().filter(|one| one.failures > 0 && one.last >= stored.first) {
             due.failing += failed.last - failed.first.max(stored.first) + 1;
             due.failing_since = due.failing_since.into_iter().chain(failed.failing_since).min();
@@ -41,7 +48,7 @@ impl Due {
             let first = delivery.first.max(stored.first);
             // The unread messages that a cancel has listed can include replays that the group passes.
             let is_listed = progress.ordered.is_none() && delivery.is_unread();
-            let passed = if is_listed { consumer.foreign_replays().count(first..=delivery.last) } else { 0 };
+            let passed = if is_listed { count_foreign(first..=delivery.last) } else { 0 };
             let messages = delivery.last - first + 1 - passed;
             if messages == 0 {
                 continue;
@@ -68,7 +75,7 @@ impl Due {
             .flatten();
         let end = delayed.map_or(stored.last + 1, |offset| offset.min(stored.last + 1));
         if first < end {
-            due.messages += end - first - consumer.foreign_replays().count(first..=end - 1);
+            due.messages += end - first - count_foreign(first..=end - 1);
             due.first = due.first.or(Some(first));
         }
         due

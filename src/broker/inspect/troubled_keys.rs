@@ -1,0 +1,154 @@
+//! Counts a group's late and blocked keys, and gathers the times that [`queen_core::delivery::late_keys`] compares.
+
+use crate::broker::position::progress::{GroupProgress, StoredRange};
+use crate::broker::storage::survey::Survey;
+use crate::pg::rows::table::Tables;
+use crate::tables::dead_letters::group_replay::Foreign;
+use crate::tables::groups::ignored_event;
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::outcomes::outcome;
+use crate::tables::storage::segment;
+use queen_core::delivery::late_keys::{LATE, MANY, are_few};
+use queen_core::jobs::outcome::Outcome;
+use queen_core::options::QueueOptions;
+use std::cmp::Reverse;
+
+/// Number of punctual keys that are searched for a completed message, those with the newest messages first.
+const MAX_SEARCHED: usize = 500;
+/// Number of settled messages that are searched in each.
+const MAX_STEPS_BACK: usize = 8;
+
+/// Some keys, and the messages that wait in them.
+#[derive(Default, PartialEq)]
+pub struct Tally {
+    pub keys: i64,
+    pub messages: i64,
+    pub since: Option<i64>,
+    /// The messages, the time and the partition of the worst key.
+    worst: Option<(i64, Reverse<i64>, i64)>,
+}
+
+impl Tally {
+    fn add(&mut self, pid: i64, messages: i64, since: i64) {
+        self.keys += 1;
+        self.messages += messages;
+        self.since = Some(self.since.map_or(since, |other| other.min(since)));
+        self.worst = self.worst.max(Some((messages, Reverse(since), pid)));
+    }
+
+    /// Returns the partition with the most messages, and among equals the one that has waited longest.
+    pub fn worst(&self) -> Option<i64> {
+        self.worst.map(|(_, _, pid)| pid)
+    }
+}
+
+/// A key that is neither late nor blocked.
+#[derive(PartialEq)]
+struct Punctual {
+    pid: i64,
+    settled: i64,
+    last_write_at: i64,
+}
+
+impl Punctual {
+    /// Returns when the last message was stored that a handler has completed. A broken service settles the others, too.
+    fn last_completed(&self, tables: &Tables, group: &Subscription) -> Option<i64> {
+        let pid = self.pid;
+        let is_completed = |&offset: &i64| {
+            !ignored_event::contains(tables, (group.gid, pid), offset)
+                && outcome::find(tables, group.gid, pid, offset)
+                    .is_none_or(|ending| ending.outcome == Outcome::Completed)
+                && !Foreign { tables, group, pid }.contains(offset)
+        };
+        let offset = (0..=self.settled).rev().take(MAX_STEPS_BACK).find(is_completed)?;
+        segment::at_or_before(tables, pid, offset).map(|head| head.created_at)
+    }
+}
+
+#[derive(Default, PartialEq)]
+pub struct TroubledKeys {
+    pub blocked: Tally,
+    pub late: Tally,
+    /// The late keys that a consumer could have taken all that time. The others wait for a message of their own.
+    pub unserved: i64,
+    /// The result of [`Self::compare_with_others`].
+    pub are_few_late: bool,
+    /// Since when keys are late, or have been blocked for as long. A service that fails in every key stands, too.
+    standing: Vec<i64>,
+    punctual: Vec<Punctual>,
+}
+
+impl TroubledKeys {
+    pub fn add(
+        &mut self,
+        tables: &Tables,
+        options: &QueueOptions,
+        stored: &mut StoredRange,
+        progress: &GroupProgress,
+        now: i64,
+    ) {
+        let due = &progress.due;
+        let is_late = |time: &i64| now - time > LATE;
+        if let Some(since) = due.blocked_since {
+            if is_late(&since) {
+                self.note_standing(since);
+            }
+            return self.blocked.add(stored.pid, progress.pending, since);
+        }
+        let delay = i64::from(options.hold_seconds()) * 1_000_000;
+        let new_since = due.first.and_then(|offset| stored.stored_at(tables, offset)).map(|time| time + delay);
+        let due_since = new_since.into_iter().chain(due.again_since).min();
+        // A key stands at its first message, also while that runs or rests.
+        let has_lag = progress.pending + progress.processing > 0;
+        let first_at = has_lag.then(|| stored.oldest_unsettled_at(tables, progress)).flatten();
+        let Some(first_at) = first_at.filter(|time| is_late(&(time + delay))) else {
+            return self.add_punctual(stored, progress.settled);
+        };
+        self.late.add(stored.pid, progress.pending, first_at);
+        self.note_standing(first_at);
+        let free_since = if due.is_ordered {
+            due_since.max(due.again_since).max(due.taken_at).filter(|_| progress.processing + due.resting == 0)
+        } else {
+            due_since.filter(|_| !(1..=progress.processing).contains(&options.concurrency_limits().partition.into()))
+        };
+        self.unserved += i64::from(free_since.as_ref().is_some_and(is_late));
+    }
+
+    fn note_standing(&mut self, since: i64) {
+        if self.standing.len() < MANY {
+            self.standing.push(since);
+        }
+    }
+
+    fn add_punctual(&mut self, stored: &StoredRange, settled: i64) {
+        if let Some(last_write_at) = stored.last_write_at.filter(|_| settled >= stored.first) {
+            self.punctual.push(Punctual { pid: stored.pid, settled, last_write_at });
+        }
+        if self.punctual.len() >= 2 * MAX_SEARCHED {
+            self.keep_newest();
+        }
+    }
+
+    fn keep_newest(&mut self) {
+        self.punctual.sort_unstable_by_key(|key| Reverse((key.last_write_at, key.pid)));
+        self.punctual.truncate(MAX_SEARCHED);
+    }
+
+    /// Decides whether the late keys are few, after all active partitions of the survey were added.
+    pub fn compare_with_others(&mut self, tables: &Tables, survey: &Survey<'_>, group: &Subscription) {
+        let may_be_few = self.late.keys > 0 && self.unserved == 0 && self.standing.len() < MANY;
+        let Some(since) = self.standing.iter().copied().min().filter(|_| may_be_few) else { return };
+        if group.registered {
+            let idle = survey.idle_newest_first((i64::MAX, i64::MAX)).take_while(|one| one.newest_at > since);
+            self.punctual.extend(idle.take(MAX_SEARCHED).map(|one| Punctual {
+                pid: one.pid,
+                settled: one.totals.appended - 1,
+                last_write_at: one.newest_at,
+            }));
+        }
+        self.keep_newest();
+        let newer = self.punctual.iter().take_while(|key| key.last_write_at > since);
+        let flowing = newer.filter_map(|key| key.last_completed(tables, group)).collect();
+        self.are_few_late = are_few(std::mem::take(&mut self.standing), flowing);
+    }
+}
