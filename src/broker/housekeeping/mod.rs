@@ -4,6 +4,7 @@ mod candidates;
 mod empty_partitions;
 pub mod erase;
 mod expiry;
+mod foreign_replays;
 mod leftovers;
 pub mod losses;
 mod old_records;

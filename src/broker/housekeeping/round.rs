@@ -10,7 +10,7 @@ use crate::broker::dead_letters::plan;
 use crate::broker::groups::idle;
 use crate::broker::housekeeping::retention::{EmptyPartition, Removed};
 use crate::broker::housekeeping::summaries;
-use crate::broker::housekeeping::{candidates, expiry, leftovers, old_records};
+use crate::broker::housekeeping::{candidates, expiry, foreign_replays, leftovers, old_records};
 use crate::broker::inspect::stalls;
 use crate::broker::storage::delivery_hints::sweeps;
 use crate::error::Result;
@@ -280,7 +280,8 @@ fn apply_retention_to(qid: i64, bookmarks: &mut Bookmarks, until: i64, removed: 
         return Ok(false);
     }
     let began = clock::steady();
-    if bookmarks.pass == Pass::default() && !sweeps::advance(&tables, &queue, until) {
+    let relieve_pops = || sweeps::advance(&tables, &queue, until) && foreign_replays::pass(&tables, &queue, until);
+    if bookmarks.pass == Pass::default() && !relieve_pops() {
         // This work does not recur, so it earns no pause.
         removed.took += clock::steady() - began;
         return Ok(false);
