@@ -2,7 +2,7 @@
 
 use crate::broker::groups::pause;
 use crate::broker::produce::message::TransactionPhase;
-use crate::broker::produce::pending;
+use crate::broker::produce::{pending, pending_timers};
 use crate::broker::rights::caller;
 use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
@@ -15,10 +15,14 @@ static CALLBACKS: Callbacks = Callbacks {
     before_prepare: || finish(TransactionPhase::Preparing),
     rolled_back: forget_written_rows,
     ended: forget_transaction,
-    savepoint_released: pending::keep,
+    savepoint_released: |level| {
+        pending::keep(level);
+        pending_timers::keep(level);
+    },
     savepoint_rolled_back: |level| {
         forget_written_rows();
         pending::discard(level);
+        pending_timers::discard(level);
     },
     early_lock_release: settings::early_lock_release,
 };
@@ -33,14 +37,18 @@ pub fn register() {
 const MAX_ROUNDS: usize = 1000;
 
 /// Runs before a transaction commits or is prepared. Pauses consumer groups that have too many dead letters, and stores
-/// the messages that the transaction has pushed. Their triggers can do both again.
+/// the timers and messages that the transaction has pushed. Their triggers can do both again.
 fn finish(phase: TransactionPhase) -> Result<()> {
     for _ in 0..MAX_ROUNDS {
-        if !pause::has_failures() && pending::is_empty() {
+        if !pause::has_failures() && pending::is_empty() && pending_timers::is_empty() {
             pending::close();
+            pending_timers::close();
             return Ok(());
         }
         transaction::run_at_end(|| {
+            if !pending_timers::is_empty() {
+                transaction::write_over_newest(pending_timers::write_all);
+            }
             if pause::has_failures() {
                 pause::pause_failing_groups(&Tables::default());
             }
@@ -63,6 +71,7 @@ fn forget_written_rows() {
 
 fn forget_transaction() {
     pending::clear();
+    pending_timers::clear();
     tables::position::cursor::forget_own_leases();
     tables::groups::group_activity::forget_transaction();
     pause::clear_failures();

@@ -2113,7 +2113,8 @@ REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
 -- Stores the messages that this transaction has pushed so far, instead of at commit. Returns their number.
 -- Keeps their partitions locked until the transaction ends.
 --
--- Afterwards the transaction can read its own messages, and its commit is shorter.
+-- Afterwards the transaction can read its own messages, and its commit is shorter. The call also writes and locks the
+-- timers that a push with timer_key has left to the commit, but does not count them.
 --
 -- Result: The number of stored messages, without duplicates. The result is 0 if the transaction has pushed no message.
 -- Errors: QN009, QN010 (the queue is encrypted and there is no valid encryption key).
@@ -2199,6 +2200,13 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 --   queen.timers has the cause in last_error.
 -- - For a task that repeats, schedule the next message in the transaction that acknowledges the current one.
 --
+-- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins, at every isolation
+-- level. The status tells whether the key had a timer at the time of the call; that timer can still fire before the
+-- commit. queen.timer, job_state and job_result find the new timer at once, but views, lists and queen.job do not. These
+-- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels one of them,
+-- one that stores messages at once (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
+-- drop_queue.
+--
 -- Arguments:
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.
 --   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
@@ -2233,9 +2241,9 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
 -- Locks: None before the commit. During the commit, the partitions, in ascending order; the option overlappingPushes
---        says whether the next push waits for the whole commit. With timer_key, the
---        row of the timer until the transaction ends, so two transactions that take two keys in opposite order can
---        deadlock. With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
+--        says whether the next push waits for the whole commit. With timer_key, also the row of the timer: with the
+--        defaults 0.6 during the commit, and otherwise from the call on, which can deadlock like the update of a row.
+--        With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})

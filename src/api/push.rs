@@ -172,7 +172,7 @@ fn accept(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Option<&
             member: member(pushed.own_id.unwrap_or(pushed.message_id), pushed.duplicate),
         });
     };
-    let scheduled = timer::schedule(tables, &push, timer_key, time)?;
+    let scheduled = timer::schedule(tables, &push, timer_key, time, timer::Writing::of_push())?;
     report_missing_workers();
     let status = if scheduled.replaced { "rescheduled" } else { "scheduled" };
     let status = if scheduled.duplicate { "duplicate" } else { status };
@@ -186,7 +186,7 @@ fn accept(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Option<&
 
 /// Like [`accept`], but the status tells if the message that has the same key is a job of another type.
 fn accept_job(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Option<&str>) -> Result<Accepted> {
-    let replaced = timer_key.and_then(|key| timer::plain_payload(push.tenant, &push.queue, key));
+    let replaced = timer_key.and_then(|key| timer::plain_payload(tables, push.tenant, &push.queue, key));
     let accepted = accept(tables, push.clone(), due, timer_key)?;
     let (other, status) = match (accepted.status, accepted.original) {
         ("rescheduled", _) => (replaced, "replaced_other_type"),

@@ -32,8 +32,7 @@ arguments! {
 
 pub fn cancel_timer(call: &Call, args: CancelTimerArguments<'_>) -> Result<Datum> {
     rights::require_push(args.queue)?;
-    let cancelled =
-        tables::produce::timer::delete(settings::tenant()?, args.queue, args.timer_key, args.transaction_id);
+    let cancelled = timer::cancel(settings::tenant()?, args.queue, args.timer_key, args.transaction_id);
     Ok(call.value(Value::Bool(cancelled.is_some())))
 }
 
@@ -48,7 +47,7 @@ arguments! {
 /// Returns a scheduled message as a row of the type `queen.stored_message`.
 pub fn timer(call: &Call, args: TimerArguments<'_>) -> Result<Datum> {
     let tenant = settings::tenant()?;
-    let Some(timer) = tables::produce::timer::find(tenant, args.queue, args.timer_key) else {
+    let Some(timer) = timer::find(tenant, args.queue, args.timer_key) else {
         return Ok(call.null());
     };
     // If the queue does not exist yet, it has no redaction options, so no field of the scheduled message is hidden.

@@ -122,6 +122,8 @@ pub const THEMES: [Theme; 19] = [
             ("run_schedule", 10),
         ],
         phrases: &[
+            "debounce 1:begin 2:begin 1:debounce 2:debounce nap fire_timers 2:commit 1:commit",
+            "1:begin 1:debounce 1:savepoint 1:debounce 1:cancel_timer 1:savepoint debounce 1:prepare debounce",
             "schedule 1:begin 1:push_batch nap fire_timers 1:commit schedule nap fire_timers",
             "declare_schedule make_schedule_due 1:begin 1:declare_schedule fire_timers 1:commit fire_timers run_schedule unschedule",
         ],

@@ -15,6 +15,7 @@ mod conflation;
 mod creation;
 mod cursor_replacement;
 mod databases;
+mod debounce;
 mod dedup;
 mod drop_and_ack;
 mod drops;

@@ -25,6 +25,13 @@
 --   queen.timers has the cause in last_error.
 -- - For a task that repeats, schedule the next message in the transaction that acknowledges the current one.
 --
+-- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins, at every isolation
+-- level. The status tells whether the key had a timer at the time of the call; that timer can still fire before the
+-- commit. queen.timer, job_state and job_result find the new timer at once, but views, lists and queen.job do not. These
+-- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels one of them,
+-- one that stores messages at once (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
+-- drop_queue.
+--
 -- Arguments:
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.
 --   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
@@ -59,9 +66,9 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
 -- Locks: None before the commit. During the commit, the partitions, in ascending order; the option overlappingPushes
---        says whether the next push waits for the whole commit. With timer_key, the
---        row of the timer until the transaction ends, so two transactions that take two keys in opposite order can
---        deadlock. With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
+--        says whether the next push waits for the whole commit. With timer_key, also the row of the timer: with the
+--        defaults 0.6 during the commit, and otherwise from the call on, which can deadlock like the update of a row.
+--        With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
 -- Read-only: no
 -- Router: one; queen_shards.of_queue({queue})

@@ -5,7 +5,7 @@ use crate::broker::outcomes::job_id::{Job, Replacements};
 use crate::broker::outcomes::judge::{Judge, Place};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::{Readers, State};
-use crate::broker::produce::pending;
+use crate::broker::produce::{pending, pending_timers};
 use crate::broker::rights;
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message;
@@ -15,7 +15,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, QUEUE_MODE};
 use crate::tables::outcomes::job_value::{self, JobValue, Kind};
 use crate::tables::outcomes::kept_outcome::{self, KeptOutcome};
-use crate::tables::outcomes::message_fate::{self, Event, LastFailure};
+use crate::tables::outcomes::message_fate::{self, Event, LastFailure, Scheduled};
 use crate::tables::queues::queue;
 use crate::tables::storage::segment;
 use queen_core::headers;
@@ -145,7 +145,14 @@ impl Job {
             let payload = headers::is_on(headers.as_deref(), SHOW_PAYLOAD).then_some(payload);
             return Ok(Report { payload, attempts: Some(0), ..Report::at(Stage::Waiting) });
         }
-        if let Some(job) = message_fate::scheduled(self.tenant, &self.queue, self.message_id) {
+        let unwritten =
+            pending_timers::find_message(self.tenant, &self.queue, self.message_id).map(|timer| Scheduled {
+                payload: timer.payload,
+                is_encrypted: timer.is_encrypted,
+                headers: timer.headers,
+                pushed_at: None,
+            });
+        if let Some(job) = unwritten.or_else(|| message_fate::scheduled(self.tenant, &self.queue, self.message_id)) {
             let is_shown = headers::is_on(job.headers.as_deref(), SHOW_PAYLOAD);
             let payload = is_shown.then(|| plain(job.payload.as_bytes(), job.is_encrypted)).flatten();
             let enqueued_at = job.pushed_at;

@@ -7,6 +7,7 @@ mod hold_partition;
 mod large_append;
 pub mod message;
 pub mod pending;
+pub mod pending_timers;
 mod prepared;
 pub mod push;
 mod push_index;

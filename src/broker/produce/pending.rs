@@ -3,6 +3,7 @@
 use crate::broker::produce::append::{Preparation, append, append_part, forget_first_offsets, prepare};
 use crate::broker::produce::large_append;
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
+use crate::broker::produce::pending_timers;
 use crate::broker::produce::push_index::PushIndex;
 use crate::broker::produce::push_log::{self, PushLog};
 use crate::error::Result;
@@ -275,6 +276,10 @@ impl Drop for Appending {
 /// Appends all pending pushes. Returns the number of messages that this call has written to their partitions. Skips
 /// pushes that turn out to be duplicates during the append, and counts them in their queue's statistics.
 pub fn append_all(phase: TransactionPhase) -> Result<i64> {
+    // Timers are locked before partitions. A commit has written them already.
+    if phase == TransactionPhase::Running {
+        pending_timers::write_all();
+    }
     if is_empty() {
         return Ok(0);
     }
@@ -299,6 +304,10 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
 
 /// Appends `pushes` at once, behind the pending pushes of their partitions. Those of other partitions stay pending.
 pub fn append_behind(tables: &Tables, pushes: &[Push<'_>]) -> Result<Vec<Pushed>> {
+    if !pushes.is_empty() {
+        // Another commit could otherwise hold one of the timers, and wait for one of these partitions.
+        pending_timers::write_all();
+    }
     if !is_empty() {
         let earlier: Vec<_> = PENDING.with_borrow_mut(|p| {
             p.note_savepoint();

@@ -52,9 +52,15 @@ impl PushLog {
         let header = header_of(push, id, &texts);
         parts[0] = &header;
         parts[1..].copy_from_slice(&texts.map(|text| text.unwrap_or_default().as_bytes()));
+        self.add_bytes(&parts);
+    }
+
+    /// Adds bytes whose meaning only the caller knows.
+    #[inline]
+    pub fn add_bytes(&mut self, parts: &[&[u8]]) {
         let size: usize = parts.iter().map(|part| part.len()).sum();
         if self.newest.len() + size > MEMORY_BYTES && TempFile::may_have(self.end() + size as u64) {
-            self.spill(&parts);
+            self.spill(parts);
             return;
         }
         let newest = Rc::make_mut(&mut self.newest);

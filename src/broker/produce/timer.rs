@@ -9,6 +9,7 @@ use crate::broker::produce::append::append;
 use crate::broker::produce::cron::{self, Verdict};
 use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
 use crate::broker::produce::pending::count_duplicates;
+use crate::broker::produce::pending_timers;
 use crate::broker::produce::push::checked;
 use crate::broker::rights;
 use crate::broker::storage::encryption::{self, Opener};
@@ -22,12 +23,13 @@ use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
 use crate::settings;
-use crate::tables::database::hold;
+use crate::tables::database::{compatible_release, hold};
 use crate::tables::flows::flow_wait;
 use crate::tables::produce::timer::{self, NewTimer, Share, Timer};
 use crate::tables::queues::queue;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition;
+use queen_core::defaults::Rule;
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::request::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
@@ -71,6 +73,23 @@ pub struct Scheduled {
     pub duplicate: bool,
 }
 
+/// When a timer with a key is written, and so locked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Writing {
+    Now,
+    AtCommit,
+}
+
+impl Writing {
+    pub fn of_push() -> Self {
+        if Rule::KeyedTimersWaitForCommit.holds_with(compatible_release::defaults()) {
+            Self::AtCommit
+        } else {
+            Self::Now
+        }
+    }
+}
+
 /// Schedules a message. Clients can replace or cancel a scheduled message by its `key`, which defaults to the message
 /// id. If `deliver_at` is in the past, the message is due now.
 ///
@@ -80,7 +99,13 @@ pub struct Scheduled {
 /// # Errors
 /// Returns `TimerHorizonExceeded` if `deliver_at` is too far in the future. Also returns an error if the queue's
 /// encryption key is missing, or if `key` is invalid.
-pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at: i64) -> Result<Scheduled> {
+pub fn schedule(
+    tables: &Tables,
+    push: &Push<'_>,
+    key: Option<&str>,
+    deliver_at: i64,
+    writing: Writing,
+) -> Result<Scheduled> {
     if let Some(key) = key {
         names::check_timer_key(key)?;
     }
@@ -108,7 +133,19 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
             return duplicate(message_id);
         }
     }
-    let replaced = timer::put(&new);
+    let replaced = match (key, writing) {
+        (None, _) => timer::put(&new),
+        (Some(key), Writing::Now) => {
+            pending_timers::write_for_key(push.tenant, &push.queue, key);
+            timer::put(&new)
+        }
+        (Some(key), Writing::AtCommit) => {
+            let exists = pending_timers::find(push.tenant, &push.queue, key).is_some()
+                || timer::exists_now(tables, push.tenant, &push.queue, key);
+            pending_timers::add(push, &new);
+            exists
+        }
+    };
     transaction::wake_worker_at(due_at);
     Ok(Scheduled { message_id: new.message_id, deliver_at: due_at, replaced, duplicate: false })
 }
@@ -271,7 +308,7 @@ fn apply_one(
             };
             let push = checked(tables, tenant, item, interface)?;
             let deliver_at = clock::now().saturating_add(message.delay);
-            let scheduled = schedule(tables, &push, Some(&key), deliver_at)?;
+            let scheduled = schedule(tables, &push, Some(&key), deliver_at, Writing::Now)?;
             applied.existed = scheduled.replaced;
             applied.scheduled = Some(scheduled);
         }
@@ -282,13 +319,24 @@ fn apply_one(
             if let Some(transaction_id) = &transaction_id {
                 names::check_transaction_id(transaction_id)?;
             }
-            if let Some(of_timer) = timer::delete(tenant, &queue, &key, None) {
+            if let Some(of_timer) = cancel(tenant, &queue, &key, None) {
                 applied.existed = true;
                 applied.transaction_id = Some(of_timer);
             }
         }
     }
     Ok(applied)
+}
+
+/// Cancels the timer with this key, like [`timer::delete`], even if it is not written yet.
+pub fn cancel(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
+    pending_timers::write_for_key(tenant, queue, key);
+    timer::delete(tenant, queue, key, only)
+}
+
+/// Returns the timer with this key, even if it is not written yet.
+pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
+    pending_timers::find(tenant, queue, key).or_else(|| timer::find(tenant, queue, key))
 }
 
 /// Appends a batch of due scheduled messages to their queues, in the caller's transaction. If `tenant` is `None`,
@@ -398,9 +446,12 @@ fn store(timers: &[Timer]) -> std::result::Result<(), String> {
 }
 
 /// Returns the payload of the timer with this key. Without its encryption key, it stays encrypted.
-pub fn plain_payload(tenant: u128, queue: &str, key: &str) -> Option<String> {
-    let timer = timer::find(tenant, queue, key)?;
-    Some(Opener::new().open_for_list(timer.payload.as_bytes(), timer.is_encrypted).0.into_owned())
+pub fn plain_payload(tables: &Tables, tenant: u128, queue: &str, key: &str) -> Option<String> {
+    let (payload, is_encrypted) = match pending_timers::find(tenant, queue, key) {
+        Some(timer) => (timer.payload, timer.is_encrypted),
+        None => timer::payload_now(tables, tenant, queue, key)?,
+    };
+    Some(Opener::new().open_for_list(payload.as_bytes(), is_encrypted).0.into_owned())
 }
 
 /// Appends the message with this id now, if a prepared transaction has put it off.

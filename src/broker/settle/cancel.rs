@@ -8,6 +8,7 @@ use crate::broker::position::parallel::{HeldReceived, taker_of, wait_for_switch}
 use crate::broker::position::progress::State;
 use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::pending;
+use crate::broker::produce::pending_timers;
 use crate::broker::produce::timer::store_if_put_off;
 use crate::broker::rights::{self, Right};
 use crate::broker::storage::{delivery_hints, find_message};
@@ -82,6 +83,7 @@ fn cancel_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128, 
         // Store the message instead of dropping it, because other groups must still get it.
         pending::append_all(TransactionPhase::Running)?;
     }
+    pending_timers::write_for_message(tenant, queue, message_id);
     store_if_put_off(tables, tenant, queue, message_id)?;
     let mut result = CancelResult::Unknown;
     // A flow's last job becomes a timer, so look for it first.

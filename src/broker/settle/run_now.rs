@@ -5,6 +5,7 @@ use crate::broker::inspect::received::Span;
 use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
+use crate::broker::produce::pending_timers;
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -65,6 +66,7 @@ fn run_message_now(
         let detail = json!({"consumerGroup": group, "messageId": id::format(message_id), "was": was});
         dlq_event::note("message_run_now", None, Some(queue), &detail);
     };
+    pending_timers::write_for_message(tenant, queue, message_id);
     // The id keeps its time in the future. An append notices that, and lists the message in `transaction_id`.
     match timer::make_due(tenant, queue, message_id, clock::now()) {
         Some(true) => {

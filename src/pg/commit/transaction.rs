@@ -381,6 +381,25 @@ pub fn run_at_end<T>(work: impl FnOnce() -> T) -> T {
     outcome
 }
 
+/// Runs the SQL statements of `write` as in READ COMMITTED, so that they replace a newer row instead of raising 40001.
+/// Serializable readers of that row still notice the conflict.
+///
+/// Only for use within [`run_at_end`], because the transaction keeps the newer snapshot.
+pub fn write_over_newest(write: impl FnOnce()) {
+    struct Isolation(i32);
+    impl Drop for Isolation {
+        fn drop(&mut self) {
+            // SAFETY: `XactIsoLevel` is a global variable of this process, which has only one thread.
+            unsafe { pg_sys::XactIsoLevel = self.0 };
+        }
+    }
+    // SAFETY: as above. `run_at_end` has made sure that the transaction has its first snapshot, which stays registered.
+    let _original = Isolation(unsafe { (&raw mut pg_sys::XactIsoLevel).replace(pg_sys::XACT_READ_COMMITTED as i32) });
+    write();
+    // The statements may have deferred triggers.
+    with(|s| s.has_triggers = true);
+}
+
 /// Lets the next appends begin. A serializable transaction that has written the application's data keeps its turns,
 /// because it often fails after this point, and would leave a hole.
 fn pass_on_turns() {

@@ -122,6 +122,7 @@ layouts! {
     subscriber_claim:
         [INT8, INT8, TIME, TIME, TIME, TIME, INT4, BOOL, TEXT, TEXT, TEXT],
         [c"subscriber_claim_owner_idx", c"subscriber_claim_seen_at_idx"];
+    timer: [UUID, TEXT, TEXT, TEXT, TIME, TIME, UUID, TEXT, TEXT, BOOL], [c"timer_pkey"];
     job_alias:
         [UUID, UUID, UUID, TIME, INT8, INT8, TEXT],
         [c"job_alias_id_idx", c"job_alias_series_idx", c"job_alias_check_at_idx"];

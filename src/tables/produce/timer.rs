@@ -4,7 +4,9 @@
 //! Schedules are rows of the same table (see [`super::cron`]). Functions that take a key or a message id ignore them.
 
 use crate::pg::calls::spi::{self, Prepared, uuid};
+use crate::pg::rows::index_scan::{Key, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
 use crate::tables::flows::flow_wait;
 use crate::tables::produce::job_alias::Alias;
 use pgrx::datum::{TimestampWithTimeZone, Uuid};
@@ -95,6 +97,44 @@ pub struct NewTimer<'a> {
     pub interface: Interface,
     pub is_unique: bool,
     pub now: i64,
+}
+
+impl NewTimer<'_> {
+    /// Returns what [`find`] will return once the row is written.
+    pub fn to_timer(&self) -> Timer {
+        Timer {
+            tenant: self.tenant,
+            queue: self.queue.to_owned(),
+            key: self.key.map_or_else(|| id::format(self.message_id), str::to_owned),
+            partition: self.partition.to_owned(),
+            deliver_at: self.deliver_at.max(self.now),
+            message_id: self.message_id,
+            transaction_id: self.transaction_id.map(str::to_owned),
+            payload: self.payload.to_owned(),
+            is_encrypted: self.is_encrypted,
+            headers: self.headers.map(str::to_owned),
+            trace_id: self.trace_id,
+            producer: self.producer.map(str::to_owned),
+            interface: self.interface,
+            is_unique: self.is_unique,
+            is_held_back: false,
+            tid: String::new(),
+        }
+    }
+}
+
+fn primary_key<'a>(tenant: u128, queue: &'a str, key: &'a str) -> [Key<'a>; 3] {
+    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Text(key))]
+}
+
+/// Reads the newest state without SQL, whose predicate locks would let serializable pushes fail each other.
+pub fn exists_now(tables: &Tables, tenant: u128, queue: &str, key: &str) -> bool {
+    tables.timer().borrow().find(0, &primary_key(tenant, queue, key), |_| ()).is_some()
+}
+
+/// Like [`exists_now`], and returns the payload and whether it is encrypted.
+pub fn payload_now(tables: &Tables, tenant: u128, queue: &str, key: &str) -> Option<(String, bool)> {
+    tables.timer().borrow().find(0, &primary_key(tenant, queue, key), |row| (row.text(8).to_owned(), row.bool(9)))
 }
 
 thread_local! {
@@ -238,6 +278,12 @@ pub fn has_message(tenant: u128, queue: &str, message_id: u128) -> bool {
           WHERE flow_id = $3::uuid AND (tenant, queue) IS NOT DISTINCT FROM ($1::uuid, $2) AND payload IS NOT NULL";
     let args = [&*id::format(tenant), queue, &id::format(message_id)];
     spi::first_row_now::<0>("looking for a timer", statement, &args).is_some()
+}
+
+pub fn key_of_message(tenant: u128, queue: &str, message_id: u128) -> Option<String> {
+    let statement = format!("SELECT timer_key FROM queen.timer WHERE {IS_MESSAGE}");
+    let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into()];
+    spi::query("looking for a timer", &statement, &values, |row| row[1].value()).pop()?
 }
 
 /// Returns whether a message of the queue is due, but not stored yet.

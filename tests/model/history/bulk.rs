@@ -128,6 +128,11 @@ impl History {
 
     pub(super) fn run_jobs_now(&mut self) {
         let Some(filter) = self.random_filter() else { return };
+        // The list lacks timers that are not written yet. A dry run writes them.
+        let dry_run = format!("SELECT queen.run_jobs_now('{}', true)", filter.json());
+        if !self.work().debounced.is_empty() && self.call(&dry_run).is_none() {
+            return;
+        }
         let (state, before) = (self.state(), self.later_jobs());
         let Some(result) = self.call(&format!("SELECT queen.run_jobs_now('{}')", filter.json())) else { return };
         let after = self.later_jobs();

@@ -133,7 +133,11 @@ impl History {
             coverage: Coverage::default(),
             wrong_view: None,
             seed,
-            defaults: random.once_in(3).then(|| random.pick(&["0.4", "0.5", "0.6"])),
+            defaults: if themes::of_seed(seed).name == "timers" && seed % 2 == 1 {
+                Some("0.6")
+            } else {
+                random.once_in(3).then(|| random.pick(&["0.4", "0.5", "0.6"]))
+            },
             random: Random::new(seed),
             phrase: "".split_whitespace(),
             sessions: Vec::new(),

@@ -98,6 +98,7 @@ const STEPS: &[Step] = &[
     ("dlq_delete", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::DeleteMessage)),
     ("dlq_purge", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::Purge)),
     // Only for phrases, whose calls must follow each other closely.
+    ("debounce", 0, AnyMode, History::debounce),
     ("fail_one", 0, AnyMode, History::fail_one),
     ("reject", 0, AnyMode, History::reject),
     ("rewind", 0, FreshSnapshots, History::rewind),

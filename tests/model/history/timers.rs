@@ -1,17 +1,34 @@
 //! Scheduled messages.
 
 use super::pushes::arguments;
+use super::transactions::Mode;
 use super::work::Hold;
 use super::{History, literal};
 use crate::connection::Json;
-use crate::reference::duplicates::Unique;
+use crate::reference::duplicates::{Push, Unique};
 use crate::reference::{Alias, Name, State, Timer};
 use crate::time::{Answer, MILLISECOND, Moment};
 
 impl History {
     pub(super) fn schedule(&mut self) {
-        let mut push = self.push_anywhere();
+        let push = self.push_anywhere();
         let key = self.random.pick(&[None, None, Some("t0"), Some("t1")]);
+        self.push_timer(push, key);
+    }
+
+    pub(super) fn debounce(&mut self) {
+        if self.debounces_at_commit() || self.session().mode != Mode::OldSnapshot {
+            let push = self.push_anywhere();
+            self.push_timer(push, Some("t0"));
+        }
+    }
+
+    fn debounces_at_commit(&self) -> bool {
+        self.defaults >= Some("0.6")
+    }
+
+    fn push_timer(&mut self, mut push: Push, key: Option<&str>) {
+        let is_unlocked = key.is_some() && self.debounces_at_commit();
         let until = key.and(self.random.pick(&[None, None, Some("settled"), Some("started")]));
         if let Some(word) = until {
             (push.key, push.unique) = (Some(word.to_owned()), Some(Unique::Due));
@@ -56,13 +73,23 @@ impl History {
         let key = (push.queue, key.map_or(id.clone(), str::to_owned));
         let expected = if state.timers.contains_key(&key) { "rescheduled" } else { "scheduled" };
         ensure_same!(status, expected, "the status of a timer");
-        if let Some(old) = state.timers.get(&key).and_then(|old| old.push.message_id.clone()).filter(|old| *old != id) {
-            self.note_alias(old, Alias { queue: push.queue, originals: vec![id.clone()], is_replaced: true });
+        if status == "rescheduled" {
+            self.coverage.aliases += 1;
         }
+        let alias = Alias { queue: push.queue, originals: vec![id.clone()], is_replaced: true };
         push.message_id = Some(id);
         let timer = Timer { push, due, may_be_postponed: false };
-        self.hold(Hold::Timer(key.0, key.1.clone()));
-        self.change(move |state| _ = state.timers.insert(key.clone(), timer.clone()));
+        if is_unlocked {
+            self.work().debounced.push(key.clone());
+        } else {
+            self.hold(Hold::Timer(key.0, key.1.clone()));
+        }
+        // It replaces whichever timer has the key at the commit.
+        self.change(move |state| {
+            if let Some(old) = state.timers.insert(key.clone(), timer.clone()).and_then(|old| old.push.message_id) {
+                state.aliases.insert(old, alias.clone());
+            }
+        });
     }
 
     pub(super) fn cancel_timer(&mut self) {
@@ -114,6 +141,7 @@ impl History {
             _ => None,
         });
         self.passed_timers.extend(held.collect::<Vec<_>>());
+        self.passed_timers.extend(self.sessions.iter().flat_map(|session| session.work.debounced.clone()));
         for (key, timer) in waiting.into_iter().filter(|(key, _)| !self.passed_timers.contains(key)).collect::<Vec<_>>()
         {
             let is_overtaken_by = |other: &Timer| {

@@ -39,6 +39,8 @@ pub enum Rule {
     FewLateKeysOnlyWarn,
     /// A group that an ordered subscriber creates has `blockOnDeadLetter`. The defaults of the database decide this.
     SubscribersBlockKeys,
+    /// A push with a `timer_key` writes its timer at the commit. The defaults of the database decide this.
+    KeyedTimersWaitForCommit,
     /// A subscriber's batch stays whole however often it is deferred.
     DeferredBatchesStayWhole,
     /// Under `maxDeliveries`, the batch of a parallel partition is repeated whole after its first expired lease.
@@ -168,6 +170,9 @@ pub(super) const V0_6: &[Setting] = &[
         .with(Rule::FewLateKeysOnlyWarn),
     setting(Worker, "stuckSlotsWarn", "true", "false",
         "the problem `worker_stuck` is a warning instead of info even while the worker has other slots"),
+    setting(Database, "a push with timer_key locks its timer", "only during the commit", "from the call on",
+        "transactions that debounce the same jobs do not deadlock; the last commit wins, and lists show the timer only after the commit")
+        .with(Rule::KeyedTimersWaitForCommit),
     setting(Worker, "retriesInherit", "true", "false",
         "a job's own retries take the attempts and the longest pause that they omit from these defaults"),
     setting(Worker, "timeoutsHoldKeys", "true", "false",

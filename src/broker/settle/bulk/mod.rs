@@ -9,6 +9,7 @@ use super::run_now::would_be_duplicate;
 use crate::broker::groups::subscribe;
 use crate::broker::inspect::live_jobs::{Place, Search};
 use crate::broker::position::Consumer;
+use crate::broker::produce::pending_timers;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
@@ -142,6 +143,7 @@ impl Bulk<'_> {
     }
 
     fn change_timers(&self, spares_groups: bool, tally: &mut Tally) -> Result<()> {
+        pending_timers::write_all();
         let (Search { tables, tenant, .. }, now, mut found) = (&self.search, clock::now(), Vec::new());
         self.search.each_timer(None, |timer, is_match| {
             match self.action {
