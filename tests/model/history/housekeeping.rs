@@ -199,6 +199,6 @@ fn check_is_needless(state: &State, queue: Name, partition: Name, id: &str) {
         let can_be_overtaken = !state.group_at(place).reads_all && readers.len() > 1;
         ensure!(!can_be_overtaken, "lost: retention has forgotten the reader of {place} with the empty partition");
     }
-    let is_referred_to = state.dead_letters.keys().any(|key| *key.0 == *id);
-    ensure!(!is_referred_to, "lost: the partition {queue}/{partition} is removed, although it has dead letters");
+    let is_referred_to = state.dead_letters.iter().any(|(key, one)| *key.0 == *id && one.status == "pending");
+    ensure!(!is_referred_to, "lost: the partition {queue}/{partition} is removed, although it has open dead letters");
 }

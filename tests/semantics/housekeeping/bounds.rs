@@ -4,7 +4,7 @@ use crate::support::Db;
 
 const ROUND: &str = "UPDATE queen.maintenance_progress SET due_at = '-infinity', tidied_at = NULL";
 
-async fn run_round(db: &Db) {
+pub async fn run_round(db: &Db) {
     db.run(ROUND).await;
     db.run("CALL queen.run_maintenance(600000)").await;
 }
