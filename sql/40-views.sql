@@ -582,7 +582,13 @@ SELECT d.id, c.waiting, c.blocked_by = d.id AS blocks_now
    AND (c.blocked_by = d.id AND s.gid = ANY (ARRAY(SELECT g.gid FROM queen.blocking_group g))
         OR EXISTS (SELECT FROM queen.substitute u
                     WHERE (u.qid, u.consumer_group, u.pid, u.place) = (d.qid, d.consumer_group, p.pid, d.at_offset)
-                      AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0));
+                      AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0)
+        -- A replay has reserved the place of its original.
+        OR EXISTS (SELECT FROM queen.substitute r
+                    CROSS JOIN LATERAL (SELECT FROM queen.substitute u
+                                         WHERE (u.qid, u.consumer_group, u.pid, u.place) = (r.qid, r.consumer_group, r.pid, r.place)
+                                           AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0) u
+                    WHERE (r.qid, r.consumer_group, r.pid, r.replay_at) = (d.qid, d.consumer_group, p.pid, d.at_offset) OFFSET 0));
 COMMENT ON VIEW queen.blocking_dead_letter IS 'Part of filters and plans: the open dead letters that block a key.';
 
 -- Inherits: dlq_depth since 0.5.0

@@ -4066,6 +4066,7 @@ REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUB
 --             - text: plain text in the payload, also in its keys, in any letter case.
 --             - from, to: stored at or after from, and before to. For a scheduled job, the time of its push counts.
 --             - flowId: the members of this flow.
+--             - upToOffset: the message at this offset, and those that its group gets before it. It needs queue and partition.
 --   after     The value of next from the previous page.
 --   max_rows  Return at most this many jobs, from 1 to 10000.
 --   max_ms    Stop searching after this many milliseconds.
@@ -5251,6 +5252,53 @@ COMMENT ON FUNCTION queen.erase(text, text, text, boolean, boolean) IS
 'Deletes all messages of a partition, such as those of one customer, with what queen has made of them.
 Example: SELECT queen.erase(queue, ''customer-17'', ''request 4711'', dry_run => true) FROM queen.queues;';
 REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBLIC;
+
+-- functions/admin/fail_jobs.sql
+
+-- Gives up on the jobs or events that match a filter: they become dead letters of one group, without further retries.
+--
+-- It takes retrying messages, and waiting ones only if the filter's state names waiting. In an ordered partition, it begins
+-- with the group's next message, and stops at the first one that does not match. With blockOnDeadLetter, the key then waits
+-- for each of the dead letters in turn, so their replays keep the order.
+--
+-- The dead letters have the reason and the code given_up, and the message's last error. They do not count towards
+-- autoPauseCount. The call warns if the queue redacts dead letters. A call that changes something writes one audit event,
+-- jobs_failed.
+--
+-- Arguments:
+--   filter    As in queen.list_jobs. It must name a queue, and a consumerGroup if the queue has several.
+--   dry_run   If true, only count what the call would change.
+--   reason    A note for the audit log.
+--   redacted  If true, search the payloads as queen.messages redacts them.
+-- Result: {"matched", "changed", "left", "dryRun"}. left counts the unchanged jobs by reason.
+--         - running, scheduled: the job has this state.
+--         - waiting: it waits, and the filter has no state.
+--         - leased: another message of its ordered partition is running. Call again.
+--         - ordered: an earlier message of its ordered partition stays.
+--         - ignored: the group will not get it, usually because of its event type.
+--         - limit: the call has made 10,000 dead letters. Call again.
+--         - busy, noGroup: as in queen.cancel_jobs.
+-- Errors: Those of cancel_jobs; 22023 (several groups and no consumerGroup, or a queue that keeps no dead letters); 40001
+--         (another transaction has just deleted one of the messages).
+-- Example: SELECT queen.fail_jobs('{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}', reason => 'bad price');
+-- Tables: Those of ack.
+-- Locks: Those of cancel_jobs, and the group's position in each changed ordered partition, until the transaction ends.
+-- Read-only: no
+-- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
+CREATE FUNCTION queen.fail_jobs(
+    filter jsonb,
+    dry_run boolean DEFAULT false,
+    reason text DEFAULT NULL,
+    redacted boolean DEFAULT false
+)
+    RETURNS json
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100000
+    AS 'MODULE_PATHNAME', 'queen_fail_jobs';
+
+COMMENT ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) IS
+'Gives up on the jobs or events that match a filter: they become dead letters of one group, without further retries.
+Example: SELECT queen.fail_jobs(''{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}'', reason => ''bad price'');';
+REVOKE ALL ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) FROM PUBLIC;
 
 -- functions/admin/grant.sql
 
@@ -8386,7 +8434,7 @@ BEGIN
         (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases process_once original_message pop_each'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
-        (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase run_jobs_now run_now'),
+        (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase fail_jobs run_jobs_now run_now'),
         (6, 'Handle dead letters', 'dlq_list dlq_list_v2 dlq_count dlq_failures dlq_failures_v2 dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export dlq_export_v2'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
         (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
@@ -13876,7 +13924,13 @@ SELECT d.id, c.waiting, c.blocked_by = d.id AS blocks_now
    AND (c.blocked_by = d.id AND s.gid = ANY (ARRAY(SELECT g.gid FROM queen.blocking_group g))
         OR EXISTS (SELECT FROM queen.substitute u
                     WHERE (u.qid, u.consumer_group, u.pid, u.place) = (d.qid, d.consumer_group, p.pid, d.at_offset)
-                      AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0));
+                      AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0)
+        -- A replay has reserved the place of its original.
+        OR EXISTS (SELECT FROM queen.substitute r
+                    CROSS JOIN LATERAL (SELECT FROM queen.substitute u
+                                         WHERE (u.qid, u.consumer_group, u.pid, u.place) = (r.qid, r.consumer_group, r.pid, r.place)
+                                           AND u.dlq_id = d.id AND NOT u.taken AND u.replay_at IS NULL OFFSET 0) u
+                    WHERE (r.qid, r.consumer_group, r.pid, r.replay_at) = (d.qid, d.consumer_group, p.pid, d.at_offset) OFFSET 0));
 COMMENT ON VIEW queen.blocking_dead_letter IS 'Part of filters and plans: the open dead letters that block a key.';
 
 -- Inherits: dlq_depth since 0.5.0
@@ -14319,6 +14373,7 @@ GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO quee
 GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.erase(text, text, text, boolean, boolean) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.grant(text, text, text, text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.has_privilege(text, text, text, text) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;

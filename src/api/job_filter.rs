@@ -1,4 +1,4 @@
-//! The SQL functions that list, count, cancel or run the jobs of a filter.
+//! The SQL functions that list, count, cancel, fail or run the jobs of a filter.
 
 use crate::api::{arguments, times};
 use crate::broker::inspect::live_jobs::Search;
@@ -105,6 +105,10 @@ arguments! {
 
 pub fn cancel_jobs(call: &Call, args: ActionArguments<'_>) -> Result<Datum> {
     act(call, &args, Action::Cancel)
+}
+
+pub fn fail_jobs(call: &Call, args: ActionArguments<'_>) -> Result<Datum> {
+    act(call, &args, Action::Fail)
 }
 
 pub fn run_jobs_now(call: &Call, args: ActionArguments<'_>) -> Result<Datum> {

@@ -179,7 +179,7 @@ async fn every_operation_has_a_successful_response_as_documented() {
         tour.run("getJob").await;
         assert_eq!(tour.run(action).await["result"], result);
     }
-    for id in ["runMatchingJobsNow", "cancelMatchingJobs"] {
+    for id in ["runMatchingJobsNow", "failMatchingJobs", "cancelMatchingJobs"] {
         tour.post(id, json!({ "filter": { "queue": "reports", "from": "2026-01-01T00:00:00Z" } })).await;
     }
     tour.http.sql().await.batch_execute("SELECT queen.open_flow('reports', '1')").await.expect("a flow");

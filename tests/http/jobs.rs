@@ -120,7 +120,15 @@ async fn one_filter_lists_counts_runs_and_cancels_jobs() {
         assert_eq!(post("/cancel", json!({"filter": filter, "dryRun": is_dry_run})).await.expect(200)["changed"], 4);
         assert_eq!(get(EVE, "/counts").await["total"], left);
     }
+    assert_eq!(get(EVE, "/counts?queue=matching&partition=Default&upToOffset=9").await["total"], 1);
+    // The cancel has created the queue's group.
+    let waiting = json!({"filter": {"queue": "matching", "state": "waiting"}});
+    call(EVE, Method::POST, "/fail", waiting.clone()).await.expect(403);
+    assert_eq!(post("/fail", waiting).await.expect(200)["changed"], 1);
     assert_eq!(post("/run", json!({"filter": {"queue": "matching"}})).await.expect(200)["changed"], 1);
     let audit = "SELECT string_agg(actor || ' ' || action, ', ') FROM queen.dlq_events() WHERE action LIKE 'jobs%'";
-    assert_eq!(sql.query_one(audit, &[]).await.unwrap().get::<_, &str>(0), "grace jobs_cancelled, grace jobs_run_now");
+    assert_eq!(
+        sql.query_one(audit, &[]).await.unwrap().get::<_, &str>(0),
+        "grace jobs_cancelled, grace jobs_failed, grace jobs_run_now"
+    );
 }

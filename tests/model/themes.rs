@@ -250,6 +250,7 @@ const BLOCKING: Theme = Theme {
         ("block_off", 6),
         ("reject", 12),
         ("reject_next", 70),
+        ("fail_jobs", 30),
         ("consume", 60),
         ("nack", 80),
         ("ack_lease", 80),

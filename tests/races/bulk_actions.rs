@@ -1,4 +1,4 @@
-//! `cancel_jobs` and `run_jobs_now` beside open transactions and workers.
+//! `cancel_jobs`, `fail_jobs` and `run_jobs_now` beside open transactions and workers.
 
 use crate::one_queue::*;
 use queen_tests::session::Session;
@@ -92,4 +92,53 @@ async fn beside_workers_each_job_is_either_cancelled_or_completed() {
         "SELECT (SELECT count(*) FROM done) + coalesce(sum((detail -> 'changed')::int), 0) FROM queen.dlq_event";
     assert_eq!(operator.one(ended).await, "2000");
     assert_eq!(operator.one("SELECT count(*) FROM done WHERE job >= '5'").await, "1000");
+}
+
+const UNFINISHED: &str = r#", "state": ["retrying", "waiting"]"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn giving_up_and_an_open_pop_or_ack_never_take_the_same_job() {
+    let [session, open, observer] = sessions().await;
+    let give_up = act("fail_jobs", UNFINISHED);
+    for engine in ENGINES {
+        create(&session, json!({"parallel": engine})).await;
+        push(&session, "a").await;
+        open.run("BEGIN; SELECT queen.pop('q', 'g')").await;
+        assert_eq!(without_waiting(&session, &observer, &give_up).await, r#"0 {"busy":1}"#);
+        open.run("ROLLBACK").await;
+        assert_eq!(open.one(&format!("BEGIN; {give_up}")).await, "1 {}");
+        assert_eq!(without_waiting(&session, &observer, &give_up).await, r#"0 {"busy":1}"#);
+        assert_eq!(ids(&pop(&session, "").await), "");
+        open.run("ROLLBACK").await;
+        open.run(&format!("BEGIN; {}", nack(&pop(&session, "").await[0], Some("1 hour")))).await;
+        assert_eq!(without_waiting(&session, &observer, &give_up).await, "0 {}");
+        open.run("COMMIT").await;
+        assert_eq!(open.one(&format!("BEGIN; {give_up}")).await, "1 {}");
+        push(&session, "b").await;
+        open.run("COMMIT").await;
+        assert_eq!(drain(&session).await, "b");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn giving_up_beside_the_closing_of_an_earlier_dead_letter_keeps_the_order() {
+    let [session, open, observer] = sessions().await;
+    let give_up = |last: i64| act("fail_jobs", &format!(r#"{UNFINISHED}, "partition": "k", "upToOffset": {last}"#));
+    let replay = "SELECT count(queen.dlq_move_v1(id)) FROM queen.dlq('q')".to_owned();
+    let next = "SELECT coalesce(max(payload_text), '-') FROM queen.pop('q', 'g', auto_ack => true)";
+    for [first, second] in [[&replay, &give_up(2)], [&give_up(2), &replay]] {
+        create(&session, json!({"parallel": "none"})).await;
+        session.run(r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": true}')"#).await;
+        session.run("SELECT queen.push_many('q', '{0,1,2,3}', 'k')").await;
+        assert_eq!(session.one(&give_up(1)).await, "2 {}");
+        // The second call turns the reservation of 1 into the block, while the replay closes its dead letter.
+        session.run("SELECT queen.dlq_discard(ARRAY[dlq_id], 'test', 'why') FROM queen.blocked_keys").await;
+        open.run(&format!("BEGIN; {first}")).await;
+        without_waiting(&session, &observer, second).await;
+        assert_eq!(session.one(next).await, "-");
+        open.run("COMMIT").await;
+        assert_eq!([session.one(next).await, session.one(next).await], ["1", "-"]);
+        session.run(&replay).await;
+        assert_eq!([session.one(next).await, session.one(next).await], ["2", "3"]);
+    }
 }

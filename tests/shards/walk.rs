@@ -154,7 +154,7 @@ impl Operation {
             "configure" => json!({ "queue": queue, "options": { "retryLimit": 1 } }),
             "applyTimers" => json!({ "operations": [{ "op": "cancel", "queue": queue, "timerKey": "k" }] }),
             "declareSchedule" => json!({ "cron": "0 0 29 2 *", "payload": 1 }),
-            "runMatchingJobsNow" | "cancelMatchingJobs" => json!({ "filter": { "queue": queue } }),
+            "failMatchingJobs" | "runMatchingJobsNow" | "cancelMatchingJobs" => json!({ "filter": { "queue": queue } }),
             "recordTrace" => json!({ "partitionId": partition, "transactionId": transaction, "data": { "a": 1 } }),
             "revealMessage" => json!({ "partitionId": partition, "offset": 0 }),
             "noteFailure" => json!({ "queue": queue, "group": "g", "fingerprint": values["fingerprint"], "note": "n" }),

@@ -248,6 +248,7 @@ export interface Api {
             job?: unknown
             text?: unknown
             flowId?: unknown
+            upToOffset?: unknown
             from?: unknown
             to?: unknown
             redacted?: unknown
@@ -262,6 +263,7 @@ export interface Api {
             job?: unknown
             text?: unknown
             flowId?: unknown
+            upToOffset?: unknown
             from?: unknown
             to?: unknown
             redacted?: unknown
@@ -496,6 +498,7 @@ export interface Api {
         runJobNow: JobGroup
         cancelJob: JobGroup
         cancelMatchingJobs: JobSelection
+        failMatchingJobs: JobSelection
         runMatchingJobsNow: JobSelection
         push: {
             /**
@@ -1011,6 +1014,7 @@ export interface Api {
             isComplete: boolean
         }
         cancelMatchingJobs: ChangedJobs
+        failMatchingJobs: ChangedJobs
         runMatchingJobsNow: ChangedJobs
         push: PushResult[]
         popQueue: Popped
@@ -1346,6 +1350,7 @@ export interface JobSelection {
         job?: string
         text?: string
         flowId?: string
+        upToOffset?: number
         from?: string
         to?: string
     }

@@ -1,4 +1,4 @@
-//! `/api/v1/jobs/matching…`: lists, counts, cancels and runs the unfinished jobs that match a filter.
+//! `/api/v1/jobs/matching…`: lists, counts, cancels, fails and runs the unfinished jobs that match a filter.
 
 use super::context::{Context, HandlerResult, ok};
 use crate::database::{CallKind, Statement};
@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 const LIST: Statement = "SELECT queen.list_jobs($1::text::jsonb, $2, $3, redacted => $4)::text";
 const COUNT: Statement = "SELECT queen.count_jobs($1::text::jsonb, 2000, $2)::text";
 const CANCEL: Statement = "SELECT queen.cancel_jobs($1::text::jsonb, $2, $3, $4)::text";
+const FAIL: Statement = "SELECT queen.fail_jobs($1::text::jsonb, $2, $3, $4)::text";
 const RUN: Statement = "SELECT queen.run_jobs_now($1::text::jsonb, $2, $3, $4)::text";
 
 pub async fn list(context: Context) -> HandlerResult {
@@ -26,12 +27,17 @@ pub async fn cancel(context: Context, body: Bytes) -> HandlerResult {
     change(&context, CANCEL, &body).await
 }
 
+pub async fn fail(context: Context, body: Bytes) -> HandlerResult {
+    change(&context, FAIL, &body).await
+}
+
 pub async fn run(context: Context, body: Bytes) -> HandlerResult {
     change(&context, RUN, &body).await
 }
 
 async fn filter_in_query(context: &Context) -> Result<String, Problem> {
-    let texts = ["queue", "consumerGroup", "partition", "job", "text", "flowId"].map(|name| (name, context.text(name)));
+    let texts = ["queue", "consumerGroup", "partition", "job", "text", "flowId", "upToOffset"]
+        .map(|name| (name, context.text(name)));
     let [from, to] = context.time_span().await?;
     let given = texts.into_iter().chain([("from", from), ("to", to)]);
     let mut filter: Map<String, Value> =

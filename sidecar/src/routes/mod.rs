@@ -128,6 +128,7 @@ fn administration() -> Router<Shared> {
         .route("/api/v1/jobs/matching", get(matching_jobs::list))
         .route("/api/v1/jobs/matching/counts", get(matching_jobs::count))
         .route("/api/v1/jobs/matching/cancel", post(matching_jobs::cancel))
+        .route("/api/v1/jobs/matching/fail", post(matching_jobs::fail))
         .route("/api/v1/jobs/matching/run", post(matching_jobs::run))
         .route("/api/v1/flows", get(flows::list))
         .route("/api/v1/flows/{flowId}", get(flows::one))

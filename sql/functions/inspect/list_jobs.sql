@@ -11,6 +11,7 @@
 --             - text: plain text in the payload, also in its keys, in any letter case.
 --             - from, to: stored at or after from, and before to. For a scheduled job, the time of its push counts.
 --             - flowId: the members of this flow.
+--             - upToOffset: the message at this offset, and those that its group gets before it. It needs queue and partition.
 --   after     The value of next from the previous page.
 --   max_rows  Return at most this many jobs, from 1 to 10000.
 --   max_ms    Stop searching after this many milliseconds.

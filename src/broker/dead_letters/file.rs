@@ -64,6 +64,8 @@ pub struct Failure<'a> {
     pub first_failed_at: i64,
     pub now: i64,
     pub followers: Followers,
+    /// Whether an operator has given the message up, which is no reason to pause its group.
+    pub is_by_operator: bool,
 }
 
 thread_local! {
@@ -144,7 +146,8 @@ pub fn file(
     let [error, reason] = [&failure.text, &failure.reason].map(|text| failure_text::error(&queue.options, text));
     let code = queen_core::failure::classify::clean_code(&mask::mask(&code));
     // No worker names the job of a dead letter that the broker makes. Take it from the payload, unless that is protected.
-    let is_by_broker_itself = matches!(&*failure.reason, "expired" | "max_deliveries") && !evidence.sealed;
+    let is_by_broker_itself =
+        (failure.is_by_operator || matches!(&*failure.reason, "expired" | "max_deliveries")) && !evidence.sealed;
     let of_payload = is_by_broker_itself.then(|| job_queue::job_type(&evidence.kept)).flatten();
     let job =
         failure.job.or(of_payload.as_deref().filter(|job| *job != mask::REDACTED)).and_then(names::clean_job_name);
@@ -208,7 +211,9 @@ pub fn file(
         forward(tables, queue, &record, &evidence, allow)?;
     }
     let blocking = blocks.then_some(record.id);
-    pause::add_failure(queue, group, record);
+    if !failure.is_by_operator {
+        pause::add_failure(queue, group, record);
+    }
     Ok(blocking)
 }
 

@@ -4,7 +4,7 @@
 //! **overtaken** if its group has handled a message with a later first place.
 
 use crate::broker::dead_letters::replay::Destination;
-use crate::broker::position::{Consumer, ConsumerRows, Position};
+use crate::broker::position::{Consumer, ConsumerRows, Position, blocked};
 use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
 use crate::pg::process::interrupts;
@@ -94,7 +94,7 @@ pub fn warning(record: &Record, to: Destination<'_>) -> Result<Option<&'static s
     let leased_upto = cursor.lease.as_ref().filter(|_| !cursor.is_held_up()).map(|lease| lease.batch_end);
     let is_ahead = || consumer.place_ahead(record.offset) > leased_upto;
     if cursor.blocked_by == Some(record.id)
-        || consumer.substitutes().reserved_for(record.offset) == Some(record.id)
+        || blocked::reserved_place(consumer.substitutes(), record.id, record.offset).is_some()
         || is_ahead()
     {
         return Ok(None);

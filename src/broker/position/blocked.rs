@@ -14,6 +14,7 @@ use crate::tables::storage::{delivery_hint, segment};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
+use std::ops::RangeInclusive;
 
 /// What a dead letter means for the later messages of its key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,16 +63,37 @@ impl<'a> Consumer<'a> {
 
     /// Returns the open dead letter that keeps pops from the key.
     pub fn blocking_dead_letter(&self, cursor: &Cursor) -> Option<u128> {
-        self.awaited_dead_letter(cursor).filter(|&id| dead_letter_state::is_open(self.tables, id))
+        cursor.blocked_by.filter(|&id| self.waits_for(id))
+    }
+
+    /// Returns whether a cursor that reaches the place of this dead letter must stay there.
+    pub fn waits_for(&self, id: u128) -> bool {
+        !self.is_freed() && dead_letter_state::is_open(self.tables, id)
     }
 
     /// Returns the dead letter that blocks the key, provided that it is still open.
     pub(super) fn awaited_dead_letter(&self, cursor: &Cursor) -> Option<u128> {
-        let id = cursor.blocked_by?;
+        cursor.blocked_by.filter(|_| !self.is_freed())
+    }
+
+    fn is_freed(&self) -> bool {
         let frees_keys =
             |group: &Subscription| !group.may_have_blocked_keys() || group.has_options_with(|own| own.frees_keys);
-        let is_freed = self.may_share() || self.is_still(frees_keys);
-        (!is_freed).then_some(id)
+        self.may_share() || self.is_still(frees_keys)
+    }
+
+    /// Returns the place in which the group gets the message at `offset`. Only that of a replay can be another offset.
+    pub fn place_of(&self, offset: i64) -> i64 {
+        let key = self.substitutes();
+        let will_reach = |place| match self.position() {
+            Position::Ordered(cursor) => {
+                place > cursor.committed || (place == cursor.committed && cursor.blocked_by.is_some())
+            }
+            Position::Unread => place > self.start(),
+            Position::Parallel(_) => false,
+        };
+        let replay = key.of_replay(offset).filter(|one| one.is_taken || (key.can_take(one) && will_reach(one.place)));
+        replay.map_or(offset, |one| one.place)
     }
 
     /// Returns the offset at which an ordered pop would begin, or `None` if the key is blocked.
@@ -96,7 +118,10 @@ impl<'a> Consumer<'a> {
         self.substitutes().of_replay(offset).filter(|one| one.is_taken)?;
         Some(if self.substitutes().in_place(place)?.replay_at != Some(offset) {
             ReplayState::Superseded
-        } else if reached < place && segment::trimmed(self.tables, self.partition.pid) < place {
+        } else if reached < place
+            && segment::trimmed(self.tables, self.partition.pid) < place
+            && self.substitutes().reserved_for(place).is_none()
+        {
             ReplayState::Ahead
         } else {
             ReplayState::Settled
@@ -150,11 +175,27 @@ pub fn lock_if_blocked(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
 /// Returns the place at which the key waits, or will wait, for the dead letter of the message at `offset`. Takes no lock.
 pub fn place_awaiting(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option<i64> {
     // In this order, because a pop turns a reservation into a block.
-    if key.reserved_for(offset) == Some(dlq_id) {
-        return Some(offset);
+    if let Some(place) = reserved_place(key, dlq_id, offset) {
+        return Some(place);
     }
     let cursor = cursor::newest(key.tables, key.group.gid, key.pid)?;
     (cursor.blocked_by == Some(dlq_id)).then_some(cursor.committed)
+}
+
+/// Returns the place that is reserved for the dead letter of the message at `offset`, which may be a replay.
+pub fn reserved_place(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option<i64> {
+    let is_reserved = |&place: &i64| key.reserved_for(place) == Some(dlq_id);
+    Some(offset).filter(is_reserved).or_else(|| key.of_replay(offset).map(|one| one.place).filter(is_reserved))
+}
+
+/// Returns the first place in `from..=trimmed` that has outlasted its original, because a dead letter or an unfinished replay
+/// belongs there.
+pub fn first_deleted_place(key: Substitutes<'_>, from: i64, trimmed: i64) -> Option<i64> {
+    let is_owed =
+        |one: &Substitute| one.reserved_for().is_some() || (one.replay_at > Some(trimmed) && key.can_take(one));
+    // Reservations follow each other, so this seldom reads all rows.
+    let first_upto = |last: i64| key.of_places(from..=last).into_iter().find(is_owed);
+    first_upto(from.min(trimmed)).or_else(|| first_upto(trimmed)).map(|one| one.place)
 }
 
 /// Lets the replays of a place stand in it from now on. The last decision supersedes the others.
@@ -199,20 +240,33 @@ pub fn before_restart(key: Substitutes<'_>, cursor: &Cursor, upto: i64) {
 
 /// A parallel position that begins behind `upto` gets each message at its own offset.
 pub fn untake_after(key: Substitutes<'_>, upto: i64) {
-    for replay in key.of_places(upto + 1..=i64::MAX).into_iter().filter(|one| one.is_taken && !one.is_empty()) {
+    untake_in(key, upto + 1..=i64::MAX);
+}
+
+fn untake_in(key: Substitutes<'_>, places: RangeInclusive<i64>) {
+    for replay in key.of_places(places).into_iter().filter(|one| one.is_taken && !one.is_empty()) {
         key.update(replay.untaken());
     }
 }
 
-/// Frees a locked cursor that a parallel position is about to replace.
-pub(super) fn before_conversion(key: Substitutes<'_>, cursor: &mut Cursor) {
+/// Frees a locked cursor that a parallel position is about to replace. Returns the reserved places that are still
+/// ahead of it, which that position must leave out.
+pub(super) fn before_conversion(key: Substitutes<'_>, cursor: &mut Cursor) -> Vec<i64> {
     let mut upto = cursor.committed;
     while key.reserved_for(upto + 1).is_some() {
         upto += 1;
     }
+    let ahead = key.of_places(upto + 1..=i64::MAX).into_iter();
+    let dead: Vec<i64> = ahead.filter(|one| one.reserved_for().is_some()).map(|one| one.place).collect();
     before_restart(key, cursor, upto);
-    untake_after(key, upto);
+    let mut after = upto;
+    for &place in &dead {
+        untake_in(key, after + 1..=place - 1);
+        after = place;
+    }
+    untake_after(key, after);
     if cursor.is_held_up() || upto > cursor.committed {
         *cursor = cursor.restarted_after(upto);
     }
+    dead
 }

@@ -89,12 +89,22 @@ impl<'a> HeldReceived<'a> {
         // A lease stays where it began, or its consumer could not acknowledge until this transaction commits.
         let is_leased = |cursor: &Cursor| cursor.live_lease(now).is_some();
         let mut held = HeldCursor::lock(&self.consumer, IfLocked::Skip, is_leased)?;
-        blocked::before_conversion(self.consumer.substitutes(), &mut held.cursor);
+        let dead = blocked::before_conversion(self.consumer.substitutes(), &mut held.cursor);
         self.received = Received::starting_after(held.cursor.committed);
         self.received.row = 1;
         for delivery in ordered::unsettled(&held.cursor, now) {
             self.received.take_upto(delivery.last);
             delivery::insert(self.consumer.tables, &delivery);
+        }
+        let (gid, pid) = self.consumer.ids();
+        for place in dead {
+            let first = self.received.upto + 1;
+            if first < place {
+                delivery::insert(self.consumer.tables, &Delivery::new(gid, pid, now, first, place - 1));
+            }
+            if first <= place {
+                self.received.take_upto(place);
+            }
         }
         self.first = Some(Box::new((held, allowed)));
         Some(())

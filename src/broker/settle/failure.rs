@@ -148,6 +148,7 @@ pub fn file(
         first_failed_at: failed.failing_since.unwrap_or(now),
         now,
         followers,
+        is_by_operator: false,
     };
     note_death(consumer, failed.first);
     let Consumer { tables, queue, partition, group } = *consumer;

@@ -15,7 +15,8 @@ use queen_tests::Cluster;
 use serde_json::{Value, json};
 
 /// The fixed seeds must reach each of these.
-pub const BLOCK_SITUATIONS: [&str; 7] = [
+pub const BLOCK_SITUATIONS: [&str; 8] = [
+    "fail_jobs blocks a key",
     "a replay comes before older messages",
     "a replay fails again",
     "maxDeliveries blocks a key",
@@ -38,7 +39,7 @@ impl History {
         if self.seed.is_multiple_of(SEEDS_BETWEEN_OUTAGES) { self.run_with_outages(cluster) } else { self.run(cluster) }
     }
 
-    fn reach(&mut self, situation: &'static str, is_reached: bool) {
+    pub(super) fn reach(&mut self, situation: &'static str, is_reached: bool) {
         self.coverage.block_situations.extend(is_reached.then_some(situation));
     }
 
@@ -128,7 +129,7 @@ impl History {
     }
 
     /// Stores what a position has taken or overruled in the place at which it stands.
-    fn keep_substitutes(&mut self, place: &Place, position: &Position) {
+    pub(super) fn keep_substitutes(&mut self, place: &Place, position: &Position) {
         let (before, after) = (self.state().position(place).substitutes, position.substitutes.clone());
         if before != after {
             self.change_substitutes(place, move |all| {
@@ -230,7 +231,7 @@ impl History {
         }
     }
 
-    fn note_move(&mut self, place: &Place, made: Move) {
+    pub(super) fn note_move(&mut self, place: &Place, made: Move) {
         match made {
             Move::SkipsOriginal(offset) => {
                 self.end_as(place, offset, [Outcome::Skipped]);

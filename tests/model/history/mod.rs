@@ -10,6 +10,7 @@ mod deliveries;
 mod due;
 mod erase;
 mod flows;
+mod give_up;
 mod group_options;
 mod groups;
 mod housekeeping;

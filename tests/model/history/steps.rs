@@ -65,6 +65,7 @@ const STEPS: &[Step] = &[
     ("cancel", 10, FreshSnapshots, History::cancel),
     ("run_now", 14, FreshSnapshots, History::run_now),
     ("cancel_jobs", 10, FreshSnapshots, History::cancel_jobs),
+    ("fail_jobs", 10, FreshSnapshots, History::fail_jobs),
     ("run_jobs_now", 8, FreshSnapshots, History::run_jobs_now),
     ("ack_with_result", 15, AnyMode, History::ack_with_result),
     ("set_progress", 8, FreshSnapshots, History::set_progress),

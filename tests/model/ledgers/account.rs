@@ -1,11 +1,14 @@
 //! What one group must get of one key: a list of places, in which a decision about a dead letter replaces the event.
 
+use std::collections::BTreeSet;
+
 #[derive(Clone, Debug)]
 pub struct Event {
     pub offset: i64,
     pub number: i64,
     /// False if its type is ignored, or its deadline has passed.
     pub is_handled: bool,
+    pub is_expired: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -23,6 +26,8 @@ pub struct Account {
     /// The places before this offset are done.
     pub next: i64,
     pub is_blocked: bool,
+    /// The later places whose events are open dead letters.
+    pub reserved: BTreeSet<i64>,
     /// The place and the number of each event that has had its effect, in the order of the effects.
     pub effects: Vec<(i64, i64)>,
     /// Whether an event was left behind or replayed without a block.
@@ -59,6 +64,17 @@ impl Account {
         self.is_blocked = true;
     }
 
+    fn is_next_reserved(&self) -> bool {
+        self.owed().next().is_some_and(|(place, _)| self.reserved.contains(&place))
+    }
+
+    pub fn reach_reservation(&mut self) {
+        if self.is_next_reserved() {
+            self.fail();
+            self.reserved.remove(&self.next);
+        }
+    }
+
     /// Goes on without a decision about the dead letter.
     pub fn leave_dead_letter(&mut self) {
         if std::mem::take(&mut self.is_blocked) {
@@ -80,6 +96,7 @@ impl Account {
         self.next = 0;
         self.is_blocked = false;
         self.effects.clear();
+        self.reserved.clear();
     }
 
     pub fn rebuild(&self) -> Self {

@@ -5,6 +5,7 @@
 //! handlers of batches, replays for one group, declarations and rebuilds.
 
 mod account;
+mod give_up;
 mod operator;
 mod subscriber;
 
@@ -33,7 +34,10 @@ const EARLY_REBUILD: Name = "early_rebuild";
 const REBUILD: Name = "rebuild";
 
 /// The fixed seeds must reach each of these.
-pub const SITUATIONS: [&str; 11] = [
+pub const SITUATIONS: [&str; 14] = [
+    "an event is given up without a block",
+    "an event is given up behind a block",
+    "a replay is given up behind a block",
     "a replay comes before events that have waited",
     "a replay fails again",
     "a batch fails",
@@ -110,6 +114,7 @@ impl Play {
                 4 | 5 => self.maintain(name),
                 6..=8 => self.roll_back_steps(name),
                 9 | 10 => self.fail_whole_batch(name),
+                11 | 12 => self.give_up_and_mend(name),
                 _ => self.step(name),
             }
             self.check_blocked_keys();
@@ -178,6 +183,10 @@ impl Play {
 
     fn push(&mut self) {
         let key = KEYS[self.random.weighted(&[4, 3, 1])];
+        self.push_to(key);
+    }
+
+    fn push_to(&mut self, key: Name) {
         let mut items = Vec::new();
         for _ in 0..=self.random.below(3) {
             let headers = self.random.once_in(12).then(|| json!({"x-deadline": "2020-01-01T00:00:00Z"}));
@@ -186,7 +195,8 @@ impl Play {
         let rows = self.rows(&format!(r#"SELECT "offset" FROM queen.push_batch('{}') ORDER BY index"#, json!(items)));
         for (item, row) in items.iter().zip(rows) {
             let mut event = event_of(&item["payload"], row["offset"].number());
-            event.is_handled &= item["headers"].is_null();
+            event.is_expired = !item["headers"].is_null();
+            event.is_handled &= !event.is_expired;
             self.accounts(key).for_each(|account| account.append(&event, false));
         }
     }
@@ -227,5 +237,5 @@ impl Play {
 }
 
 fn event_of(payload: &Value, offset: i64) -> Event {
-    Event { offset, number: payload["n"].number(), is_handled: payload["type"] != "ignored" }
+    Event { offset, number: payload["n"].number(), is_handled: payload["type"] != "ignored", is_expired: false }
 }

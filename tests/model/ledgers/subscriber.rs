@@ -53,6 +53,7 @@ impl Play {
         while let rows @ [_, ..] = &self.rows(&query)[..] {
             rows.iter().for_each(|row| self.judge_lease(name, row));
         }
+        self.group(name).accounts.values_mut().for_each(Account::reach_reservation);
         let group = &self.groups[name];
         for (key, account) in &group.accounts {
             ensure!(!group.is_due(key), "hidden: {name} does not get {:?} of {key}", account.owed().next());
@@ -72,6 +73,7 @@ impl Play {
             let account = self.account(name, key).clone();
             let mut owed = account.owed().skip(keys.iter().filter(|earlier| *earlier == key).count());
             let Some((place, event)) = owed.next() else { violation!("twice: {name} gets {payload}") };
+            ensure!(!account.reserved.contains(&place), "twice: {name} gets {payload}, which was given up");
             let is_next = payload["n"] == event.number && (!keys.is_empty() || row["offset"] == event.offset);
             ensure!(is_next, "order: {name} gets {payload} instead of {event:?}");
             self.reach("a replay comes before events that have waited", owed.any(|(later, _)| later < event.offset));

@@ -158,7 +158,7 @@ async fn an_unclear_call_changes_nothing() {
     calls.extend(["NULL", "'{}'", "'[]'", r#"'{"queue": "q"}', NULL"#].map(|call| (call.to_owned(), "22023")));
     calls.push((r#"'{"queue": "q", "from": "01/02/2020"}'"#.into(), "22007"));
     for (arguments, sqlstate) in calls {
-        for function in ["cancel_jobs", "run_jobs_now"] {
+        for function in ["cancel_jobs", "fail_jobs", "run_jobs_now"] {
             assert_eq!(db.sqlstate(&format!("SELECT queen.{function}({arguments})")).await, sqlstate, "{arguments}");
         }
     }

@@ -8,7 +8,8 @@ use crate::{id, input, names};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 
-const KEYS: [&str; 9] = ["queue", "consumerGroup", "partition", "state", "job", "text", "from", "to", "flowId"];
+const KEYS: [&str; 10] =
+    ["queue", "consumerGroup", "partition", "state", "job", "text", "from", "to", "flowId", "upToOffset"];
 const MAX_VALUE_CHARS: usize = 1000;
 const REDACTED: &str = "[REDACTED]";
 
@@ -51,6 +52,8 @@ pub struct JobFilter {
     pub partition: Option<String>,
     /// When the job was enqueued.
     pub times: std::ops::Range<i64>,
+    /// Only the message at this offset of the partition, and those that its group gets before it.
+    pub up_to_offset: Option<i64>,
     states: Vec<LiveState>,
     job: Option<String>,
     /// In lower case.
@@ -79,6 +82,7 @@ impl JobFilter {
             group: text("consumerGroup")?,
             partition: text("partition")?,
             times: time("from")?.unwrap_or(i64::MIN)..time("to")?.unwrap_or(i64::MAX),
+            up_to_offset: given.get("upToOffset").map(read_offset).transpose()?,
             states: given.get("state").map_or(Ok(LiveState::ALL.to_vec()), read_states)?,
             job: text("job")?,
             text: text("text")?.map(|text| lower_case(&text)),
@@ -88,12 +92,22 @@ impl JobFilter {
         filter.queue.as_deref().map(names::check_queue).transpose()?;
         filter.group.as_deref().map(names::check_group).transpose()?;
         filter.partition.as_deref().map(names::check_partition).transpose()?;
+        if filter.up_to_offset.is_some() && (filter.queue.is_none() || filter.partition.is_none()) {
+            return Err(invalid(
+                "the filter's upToOffset needs a queue and a partition, because each partition has its own offsets",
+            ));
+        }
         Ok(filter)
     }
 
     /// Returns whether jobs in this state can match.
     pub fn has_state(&self, state: LiveState) -> bool {
         self.states.contains(&state)
+    }
+
+    /// Returns whether the filter asks for this state by name.
+    pub fn names_state(&self, state: LiveState) -> bool {
+        self.given.contains_key("state") && self.has_state(state)
     }
 
     /// Returns whether [`Self::matches_payload`] can be false.
@@ -142,6 +156,14 @@ fn read_text(key: &str, value: &Value) -> Result<String, Error> {
         ))
         .with_hint("Leave the key out to select jobs with any value.")),
     }
+}
+
+/// Also reads digits in a text, as they come from a URL.
+fn read_offset(value: &Value) -> Result<i64, Error> {
+    let offset = value.as_i64().or_else(|| value.as_str()?.parse().ok());
+    offset
+        .filter(|&offset| offset >= 0)
+        .ok_or_else(|| invalid("the filter's upToOffset must be a whole number, 0 or more"))
 }
 
 fn read_states(value: &Value) -> Result<Vec<LiveState>, Error> {

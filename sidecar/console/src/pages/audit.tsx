@@ -49,7 +49,7 @@ function subjectOf({ action, detail }: AuditEvent): unknown[] {
     if (action.startsWith("schedule_")) return [detail?.name, detail?.from !== detail?.to && `${detail?.from} → ${detail?.to}`]
     if (action.startsWith("rights_")) return [detail?.role, [detail?.rights].flat().join(", ")]
     if (action === "defaults_chosen") return [`${detail?.from ?? "original"} → ${detail?.to ?? "original"}`]
-    if (action !== "jobs_cancelled" && action !== "jobs_run_now") return []
+    if (!action.startsWith("jobs_")) return []
     const conditions = Object.entries(detail?.filter ?? {}).filter(([name]) => name !== "queue" && name !== "consumerGroup")
     return [count(Number(detail?.changed), "job"), ...conditions.map(([name, value]) => `${name}: ${value}`)]
 }

@@ -69,17 +69,14 @@ impl Reader<'_> {
         true
     }
 
-    /// Moves the range to the first place up to `trimmed` that has outlasted its original, because a dead letter or an
-    /// unfinished replay belongs there. Returns whether there is one.
+    /// Moves the range to [`blocked::first_deleted_place`]. Returns whether there is one.
     pub(super) fn enter_deleted_place(&self, range: &mut Range<'_>, trimmed: i64) -> bool {
         if range.reading != Reading::InOrder {
             return false;
         }
         let key = self.consumer.substitutes();
-        let is_owed =
-            |one: &Substitute| one.reserved_for().is_some() || (one.replay_at > Some(trimmed) && key.can_take(one));
-        let Some(owed) = key.of_places(range.after + 1..=trimmed).into_iter().find(is_owed) else { return false };
-        self.enter(range, owed.place);
+        let Some(place) = blocked::first_deleted_place(key, range.after + 1, trimmed) else { return false };
+        self.enter(range, place);
         true
     }
 

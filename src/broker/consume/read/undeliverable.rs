@@ -140,6 +140,7 @@ impl Reader<'_> {
                 first_failed_at: range.failing_since.unwrap_or(now),
                 now,
                 followers,
+                is_by_operator: false,
             };
             range.detour = file::file(tables, queue, partition, group, &failure, None)?.map(Detour::Block);
         } else if followers == Followers::Wait {

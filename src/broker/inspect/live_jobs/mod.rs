@@ -156,6 +156,9 @@ impl<'a> Search<'a> {
         mut visit: impl FnMut(&StoredJob<'_>) -> bool,
     ) -> Result<bool> {
         let (pid, mut goes_on, mut jumps) = (place.partition.pid, true, true);
+        let consumer = place.consumer(self.tables);
+        let turn_of = |offset| consumer.map_or(offset, |consumer| consumer.place_of(offset));
+        let last_turn = self.filter.up_to_offset.map(turn_of);
         while let Some(next) = spans.first().map(|span| span.delivery.first).filter(|_| goes_on && jumps) {
             let holder = segment::at_or_before(self.tables, pid, next).filter(|head| head.end >= next);
             jumps = false;
@@ -172,8 +175,8 @@ impl<'a> Search<'a> {
                         let frame =
                             opened.as_ref().map(|(stored, opened)| stored.frame_of(opened, index)).transpose()?;
                         let frame = frame.as_ref();
-                        let is_match =
-                            frame.map_or(Ok(is_in_time), |one| self.matches_frame(place, span, offset, one))?;
+                        let is_match = last_turn.is_none_or(|last| turn_of(offset) <= last)
+                            && frame.map_or(Ok(is_in_time), |one| self.matches_frame(place, span, offset, one))?;
                         goes_on = visit(&StoredJob { span, offset, is_match, frame });
                         if !goes_on {
                             return Ok(false);
@@ -195,7 +198,7 @@ impl<'a> Search<'a> {
         mut visit: impl FnMut(&ListedTimer, bool) -> bool,
     ) -> Result<bool> {
         let (filter, mut limit) = (self.filter, 64);
-        while filter.has_state(LiveState::Scheduled) {
+        while filter.has_state(LiveState::Scheduled) && filter.up_to_offset.is_none() {
             let page = timer_selection::page(filter.queue.as_deref(), after, limit);
             let Some(last) = page.last() else { break };
             (after, limit) = (Some((last.due_at, last.pushed_at, last.message_id)), MAX_TIMERS_PER_PAGE.min(limit * 2));

@@ -1,8 +1,9 @@
-//! Cancels all jobs that match a filter, or makes them due.
+//! Cancels all jobs that match a filter, makes them due, or gives them up.
 //!
 //! An action searches each partition without a lock, and then changes the matches. It skips the rows that other
 //! transactions have locked, because workers lock them in any order.
 
+mod give_up;
 pub mod stored;
 
 use super::run_now::would_be_duplicate;
@@ -18,6 +19,7 @@ use crate::tables::dead_letters::dlq_event;
 use crate::tables::flows::flow_wait;
 use crate::tables::groups::subscription::{self, QUEUE_MODE};
 use crate::tables::produce::timer_selection;
+use give_up::GiveUp;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::names;
 use queen_core::options::DeadLetterPayload;
@@ -28,6 +30,7 @@ use std::collections::BTreeMap;
 pub enum Action {
     Cancel,
     RunNow,
+    Fail,
 }
 
 /// Why an action has not changed a job that matches.
@@ -43,6 +46,12 @@ pub enum Reason {
     AlreadyDue,
     Duplicate,
     Dead,
+    Scheduled,
+    Waiting,
+    /// Another message of its ordered partition runs.
+    Leased,
+    Ignored,
+    Limit,
 }
 
 #[derive(Default)]
@@ -81,10 +90,17 @@ impl Bulk<'_> {
             let message = format!("the queue has no consumer group \"{}\"", names::cut(name, 64));
             return Err(error(ErrorKind::InvalidArgument, message).with_hint("queen.consumer_groups lists the groups."));
         }
+        if self.action == Action::Fail {
+            give_up::check(search, &groups)?;
+        }
         let spares_groups = named.is_some_and(|name| groups.iter().any(|group| group.name != name));
         // Timers come first, so that one that fires meanwhile is found in its partition.
         self.change_timers(spares_groups, &mut tally)?;
         search.each_place((0, 0), |place, spans| {
+            if self.action == Action::Fail {
+                GiveUp { search, place, is_dry_run: self.is_dry_run }.run(&spans, &mut tally)?;
+                return Ok(true);
+            }
             let (mut offsets, now) = (Vec::new(), clock::now());
             search.each_job(place, &spans, |job| {
                 match (self.action, job.span.state) {
@@ -92,7 +108,7 @@ impl Bulk<'_> {
                     (Action::Cancel, _) => offsets.push(job.offset),
                     (Action::RunNow, LiveState::Running) => tally.leave(Reason::Running, 1),
                     (Action::RunNow, LiveState::Retrying) if job.span.delivery.due_at > now => offsets.push(job.offset),
-                    (Action::RunNow, _) => tally.leave(Reason::AlreadyDue, 1),
+                    _ => tally.leave(Reason::AlreadyDue, 1),
                 }
                 true
             })?;
@@ -139,6 +155,7 @@ impl Bulk<'_> {
         Ok(match self.action {
             Action::Cancel => stored::cancel(&consumer, offsets, |state| self.search.filter.has_state(state), actor),
             Action::RunNow => stored::end_pauses(&consumer, offsets),
+            Action::Fail => 0,
         })
     }
 
@@ -148,6 +165,7 @@ impl Bulk<'_> {
         self.search.each_timer(None, |timer, is_match| {
             match self.action {
                 _ if !is_match => {}
+                Action::Fail => tally.leave(Reason::Scheduled, 1),
                 _ if spares_groups => tally.leave(Reason::OtherGroups, 1),
                 Action::RunNow if timer.due_at <= now => tally.leave(Reason::AlreadyDue, 1),
                 action => found.push((timer.message_id, action == Action::RunNow && timer.transaction_id.is_some())),
@@ -166,6 +184,7 @@ impl Bulk<'_> {
                 Ok(match self.action {
                     Action::Cancel => timer_selection::cancel(self.queue, &ids),
                     Action::RunNow => timer_selection::make_due(self.queue, &ids),
+                    Action::Fail => 0,
                 })
             })?;
         }
@@ -182,7 +201,11 @@ impl Bulk<'_> {
             "consumerGroup": filter.group, "reason": self.reason,
             "matched": tally.matched(), "changed": tally.changed, "left": tally.left,
         });
-        let action = if self.action == Action::Cancel { "jobs_cancelled" } else { "jobs_run_now" };
+        let action = match self.action {
+            Action::Cancel => "jobs_cancelled",
+            Action::RunNow => "jobs_run_now",
+            Action::Fail => "jobs_failed",
+        };
         dlq_event::note(action, None, Some(self.queue), &detail);
     }
 }

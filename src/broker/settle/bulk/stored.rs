@@ -13,11 +13,23 @@ use crate::tables::position::delivery::{self, Delivery};
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::jobs::outcome::Outcome;
 
-/// Pops of the partition wait meanwhile, so no message begins to run between the check of its state and its cancel.
 pub fn cancel(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl Fn(LiveState) -> bool, actor: &str) -> usize {
-    let Some(mut held) = consumer.is_parallel().then(|| HeldReceived::lock(consumer, IfLocked::Skip)).flatten() else {
+    if !consumer.is_parallel() {
         return 0;
-    };
+    }
+    let mut changed = 0;
+    for Delivery { gid, pid, first, last, .. } in settle(consumer, offsets, is_wanted) {
+        outcome::record(consumer.tables, gid, pid, first, last, Outcome::Cancelled, Some(actor));
+        changed += (last - first + 1) as usize;
+    }
+    changed
+}
+
+/// Settles messages of a parallel partition, and returns them with their counts. The caller records their outcomes.
+///
+/// Pops of the partition wait meanwhile, so no message begins to run after the check of its state.
+pub(super) fn settle(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl Fn(LiveState) -> bool) -> Vec<Delivery> {
+    let Some(mut held) = HeldReceived::lock(consumer, IfLocked::Skip) else { return Vec::new() };
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let unreceived = if is_wanted(LiveState::Waiting) { take_unreceived(&mut held, offsets) } else { Vec::new() };
     delivery_hints::write_position(consumer, &held);
@@ -28,15 +40,14 @@ pub fn cancel(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl Fn(LiveS
         let part = |first| Delivery::new(gid, pid, clock::now(), first, last.min(first + size - 1));
         deliveries.extend((first..=last).step_by(size as usize).map(part));
     }
-    let mut changed = 0;
+    let mut settled = Vec::new();
     for delivery in &deliveries {
         for run in runs(take_out(consumer, delivery, offsets)) {
-            outcome::record(tables, gid, pid, run[0], run[run.len() - 1], Outcome::Cancelled, Some(actor));
-            changed += run.len();
+            settled.push(Delivery { first: run[0], last: run[run.len() - 1], ..*delivery });
         }
     }
     delivery_hints::add(tables, consumer.group, pid, clock::now());
-    changed
+    settled
 }
 
 /// Takes the offsets that no pop has, together with the unread ones before them. Returns the taken ranges.

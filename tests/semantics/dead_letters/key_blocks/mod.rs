@@ -3,6 +3,7 @@
 
 mod endings;
 mod failures;
+mod giving_up;
 mod options;
 mod rebuilds;
 mod replays;

@@ -1,0 +1,162 @@
+//! Makes dead letters of messages that no consumer has leased. `docs/internals/blocked-keys.md` has the rules for keys.
+
+mod messages;
+mod ordered;
+
+use super::{Reason, Tally, stored};
+use crate::broker::inspect::live_jobs::{Place, Search};
+use crate::broker::inspect::received::{self, Span};
+use crate::broker::position::blocked::Followers;
+use crate::broker::position::{Consumer, Locked, Position};
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::commit::transaction;
+use crate::pg::process::clock;
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::position::cursor::Cursor;
+use crate::tables::position::delivery;
+use messages::Messages;
+use ordered::Plan;
+use queen_core::jobs::job_filter::LiveState;
+use queen_core::options::DeadLetterPayload;
+use std::collections::BTreeSet;
+
+/// Of one call, which keeps its keys locked, and the copies for `deadLetterTo` in memory.
+const MAX_DEAD_LETTERS: usize = 10_000;
+
+/// Refuses a call that would lose messages, or would stop groups that the caller has not thought of.
+pub(super) fn check(search: &Search<'_>, groups: &[Subscription]) -> Result<()> {
+    let Some(queue) = search.queues.first() else { return Ok(()) };
+    if search.filter.group.is_none() && groups.windows(2).any(|pair| pair[0].name != pair[1].name) {
+        let message = "the queue has several consumer groups, so the filter must name one in consumerGroup";
+        return Err(error(ErrorKind::InvalidArgument, message).with_hint("queen.consumer_groups lists the groups."));
+    }
+    if !queue.options.dead_letter_enabled() {
+        return Err(error(ErrorKind::InvalidArgument, "the queue keeps no dead letters, so the jobs would be lost")
+            .with_hint("Turn the option deadLetterQueue on with queen.configure."));
+    }
+    if queue.options.dead_letter_payload == DeadLetterPayload::Redact {
+        pgrx::warning!(
+            "the queue redacts dead letters, so they can be replayed only until retention deletes their messages"
+        );
+    }
+    Ok(())
+}
+
+/// The work of one call in one partition.
+pub(super) struct GiveUp<'a> {
+    pub search: &'a Search<'a>,
+    pub place: Place<'a>,
+    pub is_dry_run: bool,
+}
+
+impl GiveUp<'_> {
+    pub fn run(&self, spans: &[Span], tally: &mut Tally) -> Result<()> {
+        let offsets = self.candidates(spans, tally)?;
+        let Some(consumer) = &self.place.consumer(self.search.tables).filter(|_| !offsets.is_empty()) else {
+            tally.leave(Reason::NoGroup, offsets.len());
+            return Ok(());
+        };
+        let (gid, pid) = consumer.ids();
+        let cursor = match consumer.position() {
+            Position::Ordered(cursor) if is_leased(&cursor) => {
+                tally.leave(Reason::Leased, offsets.len());
+                return Ok(());
+            }
+            _ if consumer.is_parallel() => return self.in_parallel(consumer, offsets, i64::MAX, tally),
+            // On its way back to order, a partition first drains.
+            Position::Parallel(received) if delivery::exists(consumer.tables, gid, pid) => {
+                return self.in_parallel(consumer, offsets, received.upto, tally);
+            }
+            Position::Parallel(received) => Cursor::initial(gid, pid, received.upto),
+            Position::Ordered(cursor) => cursor,
+            Position::Unread => Cursor::initial(gid, pid, consumer.start()),
+        };
+        self.in_order(consumer, &cursor, offsets, tally)
+    }
+
+    fn takes(&self, state: LiveState) -> bool {
+        match state {
+            LiveState::Retrying => self.search.filter.has_state(state),
+            LiveState::Waiting => self.search.filter.names_state(state),
+            LiveState::Running | LiveState::Scheduled => false,
+        }
+    }
+
+    /// Returns the offsets of the matches in a state that the call takes, and counts the other matches.
+    fn candidates(&self, spans: &[Span], tally: &mut Tally) -> Result<BTreeSet<i64>> {
+        let mut offsets = BTreeSet::new();
+        self.search.each_job(self.place, spans, |job| {
+            match job.span.state {
+                _ if !job.is_match => {}
+                state if self.takes(state) => _ = offsets.insert(job.offset),
+                LiveState::Running => tally.leave(Reason::Running, 1),
+                _ => tally.leave(Reason::Waiting, 1),
+            }
+            true
+        })?;
+        Ok(offsets)
+    }
+
+    fn in_parallel(&self, consumer: &Consumer<'_>, offsets: BTreeSet<i64>, upto: i64, tally: &mut Tally) -> Result<()> {
+        let mut messages = Messages::new(consumer);
+        let mut chosen = Vec::new();
+        for offset in offsets {
+            if offset > upto {
+                tally.leave(Reason::Ordered, 1);
+            } else if tally.changed + chosen.len() >= MAX_DEAD_LETTERS {
+                tally.leave(Reason::Limit, 1);
+            } else if messages.is_ignored(offset)? {
+                tally.leave(Reason::Ignored, 1);
+            } else {
+                chosen.push(offset);
+            }
+        }
+        if self.is_dry_run || chosen.is_empty() {
+            tally.changed += chosen.len();
+            return Ok(());
+        }
+        let mut filed = 0;
+        for run in stored::settle(consumer, &chosen, |state| self.takes(state)) {
+            for offset in run.first..=run.last {
+                messages.file(offset, &run, Followers::GoOn)?;
+                filed += 1;
+            }
+        }
+        transaction::wake_consumers(consumer.queue.qid);
+        tally.changed += filed;
+        tally.leave(Reason::Busy, chosen.len().saturating_sub(filed));
+        Ok(())
+    }
+
+    /// Locks only a key that will change, and then plans again, because a consumer may have come in between.
+    fn in_order(
+        &self,
+        consumer: &Consumer<'_>,
+        seen: &Cursor,
+        offsets: BTreeSet<i64>,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        let mut messages = Messages::new(consumer);
+        let room = MAX_DEAD_LETTERS.saturating_sub(tally.changed);
+        let mut plan = Plan::read(&mut messages, seen, offsets.clone(), room)?;
+        if !self.is_dry_run && plan.tally.changed > 0 {
+            let Some(Locked::Ordered(held)) = consumer.lock_for_pop(is_leased) else {
+                tally.leave(Reason::Busy, offsets.len());
+                return Ok(());
+            };
+            let spans = received::spans(consumer, consumer.progress(clock::now()));
+            let remaining = &offsets & &self.candidates(&spans, &mut Tally::default())?;
+            tally.leave(Reason::Busy, offsets.len() - remaining.len());
+            plan = Plan::read(&mut messages, &held.cursor, remaining, room)?;
+            plan.apply(&mut messages, &held.cursor, &spans)?;
+            transaction::wake_consumers(consumer.queue.qid);
+        }
+        tally.changed += plan.tally.changed;
+        plan.tally.left.into_iter().for_each(|(reason, jobs)| tally.leave(reason, jobs));
+        Ok(())
+    }
+}
+
+fn is_leased(cursor: &Cursor) -> bool {
+    cursor.live_lease(clock::now()).is_some()
+}
