@@ -6,6 +6,8 @@ use queen_tests::sidecar::{Sidecar, Value, json};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+const ALERTS: &str = include_str!("../../monitoring/alerts.yml");
+
 struct Prometheus {
     _server: Server,
     url: String,
@@ -13,10 +15,10 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    fn start(http: &Sidecar) -> Prometheus {
+    fn start(http: &Sidecar, rules: &str) -> Prometheus {
         let (folder, address) = (Folder::new("prometheus"), free_address(2));
-        let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../monitoring/alerts.yml");
-        let example = adapt(block_of_the_manual("yaml"), "/etc/prometheus/queen-alerts.yml", rules);
+        let rules = folder.write("alerts.yml", rules);
+        let example = adapt(block_of_the_manual("yaml"), "/etc/prometheus/queen-alerts.yml", &rules);
         let example = adapt(&example, "queen.internal:6632", http.url().trim_start_matches("http://"));
         let file = folder.write("prometheus.yml", example + "global: {scrape_interval: 2s, evaluation_interval: 1s}\n");
         let mut command = Command::new("prometheus");
@@ -81,7 +83,7 @@ async fn prometheus_scrapes_a_busy_sidecar_and_an_alert_fires() {
     http.configure("eu/orders", &json!({"owner": "payments", "runbook": "https://wiki.example/orders"})).await;
     http.push("eu/orders", &[json!(1)]).await;
     fail_next_order(&http).await;
-    let prometheus = Prometheus::start(&http);
+    let prometheus = Prometheus::start(&http, ALERTS);
     tokio::select! {
         () = keep_busy(&http) => {}
         () = fail_a_replay(&http, &prometheus) => {}
@@ -93,4 +95,51 @@ async fn prometheus_scrapes_a_busy_sidecar_and_an_alert_fires() {
     let alert = &rules.iter().find(|rule| rule["name"] == "ReplaysFailAgain").unwrap()["alerts"][0];
     assert_eq!((&alert["labels"]["severity"], &alert["labels"]["owner"]), (&json!("critical"), &json!("payments")));
     assert_eq!(alert["annotations"]["summary"], "Replayed messages of eu/orders (billing) fail again");
+}
+
+/// Sends 20 events to each of these customers. `webhooks` fails for three of them, and `broken` for all.
+async fn send_webhooks(sql: &queen_tests::Client, first: i32, last: i32) {
+    let push = format!(
+        "SELECT queen.push('orders', '1', 'shop-' || n) FROM generate_series({first}, {last}) n, generate_series(1, 20)"
+    );
+    sql.batch_execute(&push).await.unwrap();
+    for (shop, group) in (first..=last).flat_map(|shop| [(shop, "webhooks"), (shop, "broken")]) {
+        let answer = match (group, shop) {
+            ("broken", _) | (_, 1) => "queen.nack(lease_id, transaction_id, '503', delay => '1 hour')",
+            (_, 2) => "queen.ack(partition_id, transaction_id, 'dlq', 'webhooks', lease_id)",
+            (_, 3) => "queen.nack(lease_id, transaction_id, 'bad event', delay => '1 hour')",
+            _ => "queen.ack_lease(lease_id)",
+        };
+        let pop =
+            format!("SELECT {answer} FROM queen.pop('orders', '{group}', 20, partition => 'shop-{shop}') LIMIT 1");
+        sql.batch_execute(&pop).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn three_customers_in_trouble_are_not_a_group_that_is_behind() {
+    let cluster = queen_tests::shared_cluster();
+    let database = cluster.fresh_database().await;
+    let sql = cluster.client(&database).await;
+    let setup = r#"SELECT queen.use_defaults('0.6');
+        SELECT queen.configure_group('orders', g, '{"blockOnDeadLetter": true}'), queen.report_worker('w', g, '{orders}')
+          FROM unnest('{webhooks, broken, hanging}'::text[]) g;
+        UPDATE queen.worker_report SET seen_at = now() + '1 hour'"#;
+    sql.batch_execute(setup).await.unwrap();
+    send_webhooks(&sql, 1, 3).await;
+    send_webhooks(&sql, 4, 100).await;
+    let age = "UPDATE queen.segment SET created_at = created_at - interval '20 minutes';
+               UPDATE queen.dead_letter_record SET failed_at = failed_at - interval '20 minutes'";
+    sql.batch_execute(age).await.unwrap();
+    let http = Sidecar::start(cluster, &database);
+    let prometheus = Prometheus::start(&http, &ALERTS.replace("for: 5m", "for: 0s"));
+    for (alert, group) in
+        [("ConsumerGroupBehind", "broken"), ("ConsumerGroupBehind", "hanging"), ("KeysLate", "webhooks")]
+    {
+        prometheus.wait_for(&format!(r#"ALERTS{{alertname="{alert}", group="{group}", alertstate="firing"}}"#)).await;
+    }
+    prometheus.wait_for(r#"queen_group_late_keys{group="webhooks"} == 2 and queen_blocked_keys == 1"#).await;
+    let false_alarms = r#"ALERTS{alertname="ConsumerGroupBehind", group="webhooks"} or ALERTS{alertname="KeysLate", group!="webhooks"}"#;
+    assert_eq!(prometheus.get("query", false_alarms).await["result"], json!([]));
+    assert!(!http.get("/metrics/prometheus").await.text.contains("shop-"), "no metric has a key");
 }

@@ -14,6 +14,7 @@ mod limits;
 mod maintain;
 mod memory;
 mod message_lists;
+mod outage;
 mod outcomes;
 mod parallel;
 mod partitions;

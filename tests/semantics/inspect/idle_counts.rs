@@ -163,3 +163,45 @@ async fn verify_reports_work_that_the_counts_miss() {
     db.run("ROLLBACK").await;
     db.verify().await;
 }
+
+#[queen_tests::on_both_engines]
+async fn counts_of_neighbouring_keys_equal_the_sums_of_single_ones() {
+    let db = with_idle_keys().await;
+    let end = |status| {
+        format!("SELECT queen.ack(partition_id, transaction_id, '{status}', 'g', lease_id)
+                   FROM (SELECT DISTINCT ON (partition_id) * FROM queen.pop('q', 'g', 9, max_partitions => 0) ORDER BY partition_id, \"offset\") p")
+    };
+    let blocks = queen_tests::by_engine(true, false);
+    let same = [
+        [
+            "SELECT consumer_group, pending, processing, due, due_since, oldest_unsettled_at FROM queen.depths() WHERE consumer_group > '' ORDER BY 1",
+            "SELECT consumer_group, pending, processing, due, due_since, oldest_unsettled_at FROM queen.group_lag('q', NULL, 0) ORDER BY 1",
+        ],
+        [
+            "SELECT blocked_keys, blocked_waiting, blocked_since FROM queen.depths_with_keys() WHERE blocked_keys > 0",
+            "SELECT keys, waiting, blocked_since FROM queen.blocked_groups",
+        ],
+    ];
+    for step in [
+        &format!(
+            r#"SELECT queen.configure_group('q', 'g', '{{"blockOnDeadLetter": {blocks}}}', subscription_mode => 'all')"#
+        ),
+        "SELECT queen.pop('q', 'h', subscription_mode => 'all'), queen.pop('q', 'late', subscription_mode => 'new')",
+        &end("dlq"),
+        &end("failed"),
+        "SELECT queen.push('q', '1', 'k' || n % 30) FROM generate_series(0, 59) n",
+        "SELECT queen.dlq_move_v1(id) FROM queen.dlq('q', max_rows => 2)",
+        "SELECT queen.dlq_discard(ARRAY(SELECT id FROM queen.dlq('q', max_rows => 1)), 'test', 'n')",
+        ERASE,
+        "SELECT queen.pop('q', 'g', 999, max_partitions => 0)",
+        "SELECT pg_sleep(1000)",
+        &drain("g"),
+    ] {
+        for statement in [step, SUMMARIZE] {
+            db.run(statement).await;
+            for [together, singly] in same {
+                assert_eq!(db.rows(together).await, db.rows(singly).await, "{step}");
+            }
+        }
+    }
+}

@@ -7,6 +7,7 @@ mod history;
 mod idle_counts;
 pub mod job_lists;
 mod key_history;
+mod late_keys;
 mod message_life;
 mod message_search;
 mod messages_of_idle_keys;
