@@ -5148,6 +5148,7 @@ REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLI
 --
 -- The call warns if workers of the group are running, because they handle the stored messages again. For a subscriber, it
 -- also warns that queen.process_once remembers the group's name, so a rebuild needs another name.
+-- A further warning counts the messages that the group has not handled, unless it has a rebuild.
 --
 -- Arguments:
 --   consumer_group   Name of the consumer group.
@@ -5222,8 +5223,8 @@ REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
 --   reason       For the audit log. Must not be blank.
 --   dry_run      If true, return the same answer, and delete nothing. It takes as long, and the same locks.
 --   whole_queue  If true, erase all partitions. The queue keeps its options and groups.
--- Result: {"messages", "scheduled", "deadLetters", "copies", "traces", "stays"}. stays lists the places that may still
---         have a payload:
+-- Result: {"messages", "scheduled", "deadLetters", "copies", "traces", "stays"}, and "warnings" with a text for each group that
+--         has not handled all of the messages. stays lists the places that may still have a payload:
 --         - {"what": "replays", "queue", "partition"}: dead letters were replayed to there.
 --         - {"what": "copies", "queue", "partition"}: copies of dead letters are there among other messages.
 --         - {"what": "schedule", "name"}: it goes on pushing to the partition, until queen.unschedule.
@@ -5527,6 +5528,9 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
 -- to_timestamp.
 --
+-- A warning counts the unhandled messages that an existing group skips, also in a seek to a past time. Others count those that
+-- are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
+--
 -- Arguments:
 --   queue           Queue name.
 --   consumer_group  Name of the consumer group. If the group does not exist, the call creates it.
@@ -5565,6 +5569,8 @@ REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM P
 -- functions/admin/seek_preview.sql
 
 -- Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
+--
+-- It sends the same warnings as that call.
 --
 -- Arguments: The same as in queen.seek.
 -- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
@@ -5794,7 +5800,7 @@ BEGIN
                reasons || jsonb_build_object('originalMessageId', d.message_id)
           FROM discarded d)
     SELECT count(*), array_agg(d.id) INTO done, closed FROM discarded d;
-    PERFORM queen.unblock_keys(closed, request.cause);
+    PERFORM queen.unblock_keys(closed, request.cause), queen.warn_of_discard(closed, request.cause);
     INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
     VALUES (me, queen.actor(), 'discard_approved', request.queue, reasons || jsonb_build_object('records', done));
     RETURN done;
@@ -5910,6 +5916,7 @@ REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
 -- - unlawful: it must not be processed, for legal reasons.
 --
 -- A key that one of them has blocked goes on. A rebuild of its group skips the message, unless the cause is satisfied.
+-- The call and its dry run warn if a rebuild has begun already, or if retention has deleted messages that waited in the key.
 --
 -- Arguments:
 --   ids      The dead letters to discard. The call ignores ids of dead letters that do not exist, or are already
@@ -5968,7 +5975,13 @@ BEGIN
          WHERE t.tenant = me AND t.status = 'pending'
            AND filter <@ jsonb_build_object('queue', t.queue, 'consumerGroup', t.consumer_group, 'class', t.failure_class,
                                             'code', t.error_code, 'fingerprint', t.fingerprint);
-        IF done <= max_records THEN
+        -- Only a rebuild, or a blocking group that has lost messages, can get a warning, which needs the dead letters.
+        IF done <= max_records AND NOT EXISTS (
+            SELECT FROM queen.queue q JOIN queen.subscription s ON s.qid = q.qid
+             WHERE q.tenant = me AND q.name = coalesce(filter ->> 'queue', q.name)
+               AND (s.options::jsonb ? 'rebuildOf' OR s.options::jsonb ? 'blockOnDeadLetter'
+                    AND EXISTS (SELECT FROM queen.missed_count m WHERE m.gid = s.gid AND m.cause = 'deleted_unread')))
+        THEN
             PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
             RETURN done;
         END IF;
@@ -5986,6 +5999,8 @@ BEGIN
     END IF;
     PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
     IF dry_run THEN
+        PERFORM queen.warn_of_discard(ARRAY(SELECT r.id FROM queen.dead_letter_record r
+                                             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)), cause);
         RETURN done;
     END IF;
     PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND r.tenant = me ORDER BY r.id FOR UPDATE;
@@ -6017,7 +6032,7 @@ BEGIN
                audit_note || jsonb_build_object('originalMessageId', d.message_id)
           FROM discarded d)
     SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
-    PERFORM queen.unblock_keys(ids, cause);
+    PERFORM queen.unblock_keys(ids, cause), queen.warn_of_discard(ids, cause);
     RETURN done;
 END
 $$;
@@ -6664,6 +6679,7 @@ REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, tim
 --                   {"partition": "shop-4"} for one key.
 -- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
 --         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
+--         It can also have "warnings", as in that function.
 -- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.
 -- Example: SELECT queen.dlq_move_all('orders');
 -- Tables: Those of queen.dlq_move_v1.
@@ -6701,7 +6717,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
 --   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
 --   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
 -- Result: {"result", "queue", "partition", "consumerGroup", "dlqId", "originalTransactionId", "messageId",
---         "transactionId", "offset"}. The values of result are:
+--         "transactionId", "offset"}, and "warnings" if a group will repeat or lack messages. The values of result are:
 --         - moved: the message was pushed.
 --         - duplicate: the destination has a message with this transaction id, so the dead letter stays. A queue with
 --           dedupWindowSeconds 0 does not check this.
@@ -7203,6 +7219,7 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --         - blockedKeys: how many of the dead letters block their key. waitingEvents counts the messages behind them, which
 --           rate does not limit.
 --         - warnings: texts, if groups that rely on order get another group's replay, or a blocked key's replay goes elsewhere.
+--           They also say what a group will repeat or lack (docs/reference/gaps.md).
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
@@ -7433,6 +7450,8 @@ BEGIN
     plan.next_n := 0; plan.moved := 0; plan.duplicate := 0; plan.failed := 0; plan.gone := 0; plan.refused := 0;
     plan.recent_at := '{}'; plan.recent_n := '{}';
     blocks := queen.replay_blocks(plan, chosen);
+    blocks := jsonb_set(blocks, '{warnings}', (blocks -> 'warnings') || queen.replay_gaps(
+        chosen, plan.to_queue, plan.to_partition, queen.replay_group_queues(plan.sources), repair));
     FOR warning IN SELECT jsonb_array_elements_text(blocks -> 'warnings') LOOP
         RAISE WARNING '%', warning;
     END LOOP;
@@ -8790,7 +8809,7 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 
 -- Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
 --
--- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
+-- - A new group gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
 -- - The handlers' types are added to those of the group, and the ignored ones are removed. A note says how many events of a new
 --   type the group has ignored already, among the newest 5000 of the queue, or its newest 16 MB.
@@ -8818,8 +8837,12 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --                     keeps its value. false stops new blocks, and frees no key.
 --                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
+--                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
+--                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
+--                   - refuseGap (false): such a rebuild fails instead, and creates no group.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
--- Errors: QN001 (invalid name); QN006 (invalid settings).
+--         For a new group, changes says how many events are stored and deleted.
+-- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused rebuild).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
 -- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.
@@ -12883,6 +12906,30 @@ CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_reco
     REFERENCING OLD TABLE AS before
     FOR EACH STATEMENT EXECUTE FUNCTION queen.replay_failed_again();
 
+-- functions/internal/replay_gaps.sql
+
+-- Part of dlq_plan: says what groups will repeat or lack if these dead letters are replayed.
+--
+-- Arguments:
+--   ids           The dead letters.
+--   to_queue      The plan's destination, or NULL.
+--   to_partition  The same for the partition.
+--   group_queues  The queues in which only the group that has failed gets a replay.
+--   repair        The corrected payload, or NULL.
+-- Result: A list of warnings.
+-- Example: SELECT queen.replay_gaps('{}', NULL, NULL, NULL, NULL);
+-- Tables: queen.dead_letter_record, queen.subscription, queen.cursor, queen.trimmed, queen.event_type (read).
+-- Locks: None.
+CREATE FUNCTION queen.replay_gaps(ids uuid[], to_queue text, to_partition text, group_queues text[], repair json)
+    RETURNS jsonb
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_replay_gaps';
+
+COMMENT ON FUNCTION queen.replay_gaps(uuid[], text, text, text[], json) IS
+'Part of dlq_plan: says what groups will repeat or lack if these dead letters are replayed.
+Example: SELECT queen.replay_gaps(''{}'', NULL, NULL, NULL, NULL);';
+REVOKE ALL ON FUNCTION queen.replay_gaps(uuid[], text, text, text[], json) FROM PUBLIC;
+
 -- functions/internal/replay_group_queues.sql
 
 -- Part of other functions: returns the queues in which a plan replays only to the groups that have failed.
@@ -13300,6 +13347,27 @@ COMMENT ON FUNCTION queen.verify_tables(uuid, text) IS
 'Part of verify: compares the tables with their indexes and with each other.
 Example: SELECT * FROM queen.verify_tables(queen.current_tenant(), NULL);';
 REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
+
+-- functions/internal/warn_of_discard.sql
+
+-- Part of dlq_discard and dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
+--
+-- Arguments:
+--   ids    The dead letters.
+--   cause  The cause of the discard.
+-- Result: The number of warnings.
+-- Example: SELECT queen.warn_of_discard('{}', 'test');
+-- Tables: queen.dead_letter_record, queen.subscription, queen.cursor, queen.trimmed (read).
+-- Locks: None.
+CREATE FUNCTION queen.warn_of_discard(ids uuid[], cause text)
+    RETURNS bigint
+    LANGUAGE c VOLATILE STRICT PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_warn_of_discard';
+
+COMMENT ON FUNCTION queen.warn_of_discard(uuid[], text) IS
+'Part of dlq_discard and dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
+Example: SELECT queen.warn_of_discard(''{}'', ''test'');';
+REVOKE ALL ON FUNCTION queen.warn_of_discard(uuid[], text) FROM PUBLIC;
 
 -- functions/internal/wide_services.sql
 

@@ -2,6 +2,7 @@
 
 use crate::api::arguments;
 use crate::broker::groups::drop::{self, Remains};
+use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::pause;
 use crate::broker::groups::seek::{self, Target};
 use crate::error::{ErrorKind, Result, error};
@@ -60,14 +61,17 @@ fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>>
 pub fn seek(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
     let Seek { queue, group, partition, target } = check_seek(&tables, &args)?;
+    let warnings = moves::of_seek(&tables, &queue, group, partition.as_ref(), target);
     let moved = seek::seek(&tables, &queue, group, partition.as_ref(), target)?;
+    gaps::tell(&warnings);
     Ok(call.value(Value::Int8(moved)))
 }
 
 pub fn seek_preview(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
     let Seek { queue, group, partition, target } = check_seek(&tables, &args)?;
-    let effect = seek::preview(&tables, &queue, group, partition.as_ref(), target);
+    let effect = moves::preview(&tables, &queue, group, partition.as_ref(), target);
+    gaps::tell(&effect.warnings);
     Ok(call.row(&[effect.partitions, effect.again, effect.skipped].map(Value::Int8)))
 }
 

@@ -18,6 +18,7 @@ pub mod dlq_json;
 pub mod dlq_move;
 pub mod events;
 pub mod flows;
+pub mod gaps;
 pub mod group;
 pub mod job_filter;
 pub mod job_state;

@@ -274,6 +274,24 @@ async fn repaired_message_has_the_new_payload_and_refers_to_the_original() {
 }
 
 #[tokio::test]
+async fn answers_say_what_a_group_skips_or_lacks() {
+    let http = crate::sidecar().await;
+    file_dead_letters_in_sql(&http, "q", 1).await;
+    let setup = r#"SELECT queen.push('q', '{}', 'k'), queen.declare_events('q', 'r', '{"handlers": [{"types": ["t"]}], "rebuildOf": "g"}')"#;
+    http.sql().await.batch_execute(setup).await.unwrap();
+    let warned = async |path: &str, body: Value| http.post(path, &body).await.expect(200)["warnings"].to_string();
+    let seek = "/api/v1/consumer-groups/g/queues/q/seek";
+    for is_dry in [true, false] {
+        assert!(warned(seek, json!({"toEnd": true, "dryRun": is_dry})).await.contains("skips 1 message(s)"));
+        let discard = json!({"filter": {"queue": "q"}, "cause": "test", "note": "n", "dryRun": is_dry});
+        assert!(warned("/api/v1/dlq/discard", discard).await.contains("is a rebuild"));
+    }
+    assert_eq!(warned(seek, json!({"toEnd": true})).await, "null");
+    let dropped = http.delete("/api/v1/consumer-groups/r").await.expect(200);
+    assert!(dropped["warnings"].to_string().contains("abandons 2 message(s)"), "{dropped}");
+}
+
+#[tokio::test]
 async fn repair_needs_the_payload_that_was_approved() {
     let http = sidecar_with(&AUTHENTICATION).await;
     file_dead_letters_in_sql(&http, "q", 1).await;

@@ -72,5 +72,7 @@ fn psql(setup: &Setup, script: String) -> String {
 fn words(text: &str) -> Vec<String> {
     let masked = compare::mask_uuids(text);
     let lines = masked.lines().filter(|line| !line.chars().all(|c| matches!(c, '-' | '+' | ' ')));
+    // A router puts the function and the shard before a warning.
+    let lines = lines.map(|line| line.rfind("WARNING:").map_or(line, |start| &line[start..]));
     lines.flat_map(|line| mask_times(line).split_whitespace().map(str::to_owned).collect::<Vec<_>>()).collect()
 }

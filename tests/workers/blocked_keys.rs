@@ -81,6 +81,29 @@ pub async fn the_recommended_defaults_block_keys_unless_the_subscriber_declines(
     assert_eq!(scene.calls("done"), ["b2", "a2"]);
 }
 
+pub async fn a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accident(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.use_defaults().await;
+    scene.publish("gone", "a1").await;
+    scene.publish("one", "a2").await;
+    scene.session.run(&format!("SELECT queen.erase('{QUEUE}', 'gone', 'test')")).await;
+    let run_quietly = async |settings| {
+        let mut subscriber = scene.subscriber(with(settings, json!({"until_empty": true})));
+        assert!(subscriber.exit().await.success() && subscriber.warnings().is_empty(), "{}", subscriber.log());
+    };
+    run_quietly(json!({"start": "now"})).await;
+    scene.publish("one", "a3").await;
+    run_quietly(json!({"start": "now"})).await;
+    assert_eq!(scene.handled(), "a3");
+
+    let rebuild = json!({"group": "rebuild", "rebuild_of": "service"});
+    let mut refused = scene.subscriber(rebuild.clone());
+    assert!(!refused.exit().await.success() && refused.log().contains("deleted 1 event(s)"), "{}", refused.log());
+    assert_eq!(scene.session.one("SELECT string_agg(name, ' ') FROM queen.subscription").await, "service");
+    run_quietly(with(rebuild, json!({"start": "oldest"}))).await;
+    assert_eq!(scene.handled(), "a3 a2 a3");
+}
+
 pub async fn a_database_that_cannot_count_blocked_keys_causes_no_warning(language: Language) {
     let scene = Scene::new(language).await;
     scene.session.run("ALTER FUNCTION queen.count_blocked_keys RENAME TO hidden").await;
@@ -93,6 +116,7 @@ pub async fn a_database_that_cannot_count_blocked_keys_causes_no_warning(languag
     scene.subscribe_until_empty(json!({})).await;
     let sent = &scene.cluster.log()[from..];
     assert!(sent.contains("handlers") && !sent.contains("blockOnDeadLetter") && !sent.contains("rebuildOf"));
+    assert!(!sent.contains("refuseGap") && !sent.contains("\"start\""));
 }
 
 pub async fn an_event_that_commits_early_blocks_its_key(language: Language) {

@@ -76,8 +76,9 @@ def test_captured_changes_lead_to_the_rows_of_the_table(change: str, recommended
     prices = {}
     events = "SELECT payload FROM queen.pop('products', 'search', 500, max_partitions => 64) ORDER BY \"offset\""
     for [event] in recommended.execute(events):
-        prices[event["row"]["id"]] = event["row"]["price"]
+        prices[event["row"]["id"]] = event["row"].get("price")
         if event["type"] == "ProductDeleted":
+            assert event["row"].keys() == {"id"}
             del prices[event["row"]["id"]]
     assert prices == dict(recommended.execute("SELECT id, price FROM product").fetchall())
 

@@ -132,6 +132,7 @@ def take_list(events: list[Paid]):
         (lambda subscriber: subscriber.run(URL), "has no handler"),
         (lambda _: Subscriber("q", "g", block_on_dead_letter="no"), "True, False or None"),
         (lambda subscriber: Subscriber("q", "h", rebuild_of=subscriber), "name of a consumer group"),
+        (lambda _: Subscriber("q", "g", start="latest"), '"oldest" or "now"'),
         (lambda _: Subscriber("q", "g", keep_finished=1), "no option `keep_finished`"),
         (lambda _: publish(testing.Jobs.connection, "q", '{"type": "a"}'), "json.loads"),
     ],

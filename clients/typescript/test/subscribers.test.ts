@@ -35,6 +35,7 @@ test("limits are stored with the group, and mistakes are named", async () => {
   await assert.rejects(new Subscriber(options).on("a", console.log).declare(url), /needs ordered to be false/);
   assert.throws(() => new Subscriber(options).on(["a", "a"], console.log), /`a` already/);
   assert.throws(() => new Subscriber({ ...options, blockOnDeadLetter: "no" as never }), /one of true, false/);
+  assert.throws(() => new Subscriber({ ...options, start: "latest" as "now" }), /`start` must be/);
   assert.throws(() => new Subscriber({ ...options, rebuildOf: "" }), /`rebuildOf` must be a string/);
   await new Subscriber({ ...options, ordered: false }).on("a", console.log).declare(url);
   const limits = { parallel: "all", partitionConcurrency: 2, rateLimit: 3, ratePeriodSeconds: 60 };

@@ -42,6 +42,7 @@ const subscriber = new Subscriber({
   queue: "analytics",
   group: settings.group ?? "service",
   blockOnDeadLetter: settings.block_on_dead_letter,
+  start: settings.start,
   rebuildOf: settings.rebuild_of,
   lease: seconds(settings.lease),
   grace: seconds(settings.grace),

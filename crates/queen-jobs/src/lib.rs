@@ -49,7 +49,7 @@ pub use producer::flow::{
 };
 pub use producer::result::{JobResult, JobState, KeepResult, ResultOf, ResultState, job_state};
 pub use retry::Retry;
-pub use subscriber::{EventTypes, Subscriber};
+pub use subscriber::{EventTypes, StartAt, Subscriber};
 pub use testing::memory::{AttemptLog, MemoryBackend};
 #[cfg(feature = "tokio-postgres")]
 pub use tokio_postgres::Client;

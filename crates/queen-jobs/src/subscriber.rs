@@ -33,8 +33,18 @@ impl<const N: usize> EventTypes for [&'static str; N] {
     }
 }
 
+/// Where a new consumer group [starts](Subscriber::start).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum StartAt {
+    /// With the oldest stored event.
+    Oldest,
+    /// With the events that are published after its first start.
+    Now,
+}
+
 /// Handles the events of a queue for one consumer group, and ignores those of other types. The events of a key come one after
-/// the other. A new group starts with the oldest event, and no option changes what other groups get.
+/// the other. The group's position is stored under its name, so keep that name. No option changes what other groups get.
 ///
 /// ```no_run
 /// use queen_jobs::{JobError, Subscriber};
@@ -117,6 +127,16 @@ impl Subscriber {
     /// Reads the type at this path of the payload, such as `["meta", "kind"]`.
     pub fn type_at(self, path: &[&str]) -> Self {
         self.set("typeAt", json!(path))
+    }
+
+    /// Sets where a new group starts, by default with the oldest event. With `queen.use_defaults('0.6')`, a
+    /// [rebuild](Self::rebuild_of) needs [`StartAt::Oldest`] if events are deleted. A group that exists goes on.
+    pub fn start(self, at: StartAt) -> Self {
+        let name = match at {
+            StartAt::Oldest => "oldest",
+            StartAt::Now => "now",
+        };
+        self.set("start", json!(name))
     }
 
     /// Handles the events of a key in any order, and at once.

@@ -1,11 +1,11 @@
-//! A dead letter blocks its key in memory as in a database.
+//! A dead letter blocks its key, and a group starts, in memory as in a database.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod log;
 
 use queen_jobs::testing::Harness;
-use queen_jobs::{JobError, MemoryBackend, Subscriber, Worker, publish};
+use queen_jobs::{JobError, MemoryBackend, StartAt, Subscriber, Worker, publish};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -52,4 +52,17 @@ async fn a_running_subscriber_logs_each_number_of_blocked_keys_once() {
     assert_eq!(harness.backend.acked("shop").len(), 3);
     let lines = log::lines_with("blocked key");
     assert!(matches!(&lines[..], [one, two] if one.contains("has 1 ") && two.contains("has 2 ")), "{lines:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_start_skips_stored_events() {
+    for (start, done) in [(StartAt::Now, 1), (StartAt::Oldest, 2)] {
+        let backend = MemoryBackend::new();
+        for _ in 0..2 {
+            publish_all(&backend, &[("7", "good")]).await;
+            let worker = worker(Subscriber::new("shop", "g").start(start)).until_empty();
+            worker.run_until(backend.clone(), std::future::pending::<()>()).await.unwrap();
+        }
+        assert_eq!(backend.acked("shop").len(), done);
+    }
 }

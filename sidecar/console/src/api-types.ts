@@ -16,6 +16,7 @@ export type TimerOperations = {
 export type Headers = {
     [k: string]: unknown
 } | null
+export type GapWarnings = string[]
 
 export interface Api {
     queries: {
@@ -830,6 +831,7 @@ export interface Api {
             success: true
             partitionId: string
             transactionId: string
+            warnings?: GapWarnings
             message: string
         }
         retryMessage: Replayed
@@ -840,6 +842,7 @@ export interface Api {
         }
         purgeDeadLetters: {
             success: true
+            warnings?: GapWarnings
             deleted: number
             queue: string
             consumerGroup: string | null
@@ -883,6 +886,7 @@ export interface Api {
         }
         repairDeadLetter: Repaired
         discardDeadLetters: {
+            warnings?: GapWarnings
             discarded?: number
             matching?: number
             timeSpan?: TimeSpan
@@ -908,12 +912,14 @@ export interface Api {
         }
         requestDiscard: {
             requestId: string
+            warnings?: GapWarnings
             records: number
             expiresAt: string
             timeSpan?: TimeSpan
         }
         approveDiscard: {
             discarded: number
+            warnings?: GapWarnings
         }
         rejectDiscard: {
             kept: number
@@ -1872,6 +1878,7 @@ export interface Replayed {
     consumerGroup: string
     dlqId: string
     originalTransactionId: string
+    warnings?: GapWarnings
     warning?: string
     replayedAs: PushResult
     dlqRowRemoved: boolean
@@ -2045,6 +2052,7 @@ export interface Repaired {
     consumerGroup: string
     offset: number
     originalTransactionId: string
+    warnings?: GapWarnings
     warning?: string
     partitionId: string
 }
@@ -2128,6 +2136,7 @@ export interface GroupDeleted {
     success: true
     consumerGroup: string
     queueName?: string
+    warnings?: GapWarnings
     deletedPartitions: number
     metadataDeleted: boolean
 }
@@ -2138,6 +2147,7 @@ export interface Sought {
     partitionName?: string
     seekToEnd: boolean
     targetTimestamp: string | null
+    warnings?: GapWarnings
     partitionsUpdated?: number
     updated?: boolean
     understoodAs?: string
@@ -2145,6 +2155,7 @@ export interface Sought {
 export interface SeekPreview {
     dryRun: true
     partitions: number
+    warnings?: GapWarnings
     again: number
     skipped: number
     understoodAs?: string
@@ -2292,6 +2303,7 @@ export interface AckResult {
     noop: boolean
     dropped?: boolean
     conflated?: number
+    warnings?: GapWarnings
     warning?: string
 }
 export interface LeaseExtended {

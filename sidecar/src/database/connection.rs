@@ -7,7 +7,7 @@
 
 use super::server_session::ServerSession;
 use super::shards::MissingShards;
-use super::{Param, Target, typed};
+use super::{Param, Target, gaps, typed};
 use crate::error::CallError;
 use deadpool_postgres::ClientWrapper;
 use parking_lot::Mutex;
@@ -53,6 +53,7 @@ pub struct Connection {
     /// The text of the last message of level `INFO`.
     info: Arc<Mutex<Option<String>>>,
     missing_shards: Arc<Mutex<MissingShards>>,
+    gaps: Arc<Mutex<Vec<String>>>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -94,6 +95,8 @@ impl Connection {
         let received = info.clone();
         let missing_shards = Arc::<Mutex<MissingShards>>::default();
         let missing = missing_shards.clone();
+        let gaps = Arc::<Mutex<Vec<String>>>::default();
+        let received_gaps = gaps.clone();
         let io_wakeups = Arc::<AtomicU64>::default();
         let wakeups = io_wakeups.clone();
         let task = tokio::spawn(async move {
@@ -106,7 +109,10 @@ impl Connection {
                     Ok(AsyncMessage::Notice(notice)) if notice.parsed_severity() == Some(Severity::Info) => {
                         *received.lock() = Some(notice.message().to_owned());
                     }
-                    Ok(AsyncMessage::Notice(notice)) => missing.lock().read_notice(&notice),
+                    Ok(AsyncMessage::Notice(notice)) => {
+                        missing.lock().read_notice(&notice);
+                        received_gaps.lock().extend(gaps::read_notice(&notice));
+                    }
                     Ok(_) => {}
                     Err(error) => {
                         tracing::debug!(error = queen_connect::describe(&error), "a database connection has ended");
@@ -127,6 +133,7 @@ impl Connection {
             defaults: Mutex::default(),
             info,
             missing_shards,
+            gaps,
         }
     }
 
@@ -151,6 +158,11 @@ impl Connection {
     /// Returns the shards that a router has left out of results since the last call.
     pub fn take_missing_shards(&self) -> MissingShards {
         std::mem::take(&mut self.missing_shards.lock())
+    }
+
+    /// Returns the warnings of [`gaps`] since the last call.
+    pub fn take_gaps(&self) -> Vec<String> {
+        std::mem::take(&mut self.gaps.lock())
     }
 
     /// Limits the views of a router to what `sql` reads, until the transaction ends. They cannot see its conditions, so

@@ -11,6 +11,7 @@ pub mod dead_letter_export;
 pub mod dead_letters;
 mod deadline;
 pub mod errors;
+pub mod gaps;
 mod health;
 pub mod lock_waits;
 mod param;
@@ -260,6 +261,7 @@ impl Database {
         let work = Box::pin(async {
             let result = self.execute(connection, &call).await;
             connection.take_missing_shards().report();
+            gaps::report(connection.take_gaps());
             let Some(error) = refusal(&result) else { return (result, None) };
             // Wait for the rollback: PostgreSQL reports an error before it releases the transaction's locks, so an
             // immediate retry of a failed pop could find the messages still locked.

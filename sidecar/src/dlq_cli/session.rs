@@ -2,7 +2,7 @@
 
 use crate::database::dead_letters::KEY_PROBLEM;
 use crate::database::shards::MissingShards;
-use crate::database::{Connection, Param, Statement, Target};
+use crate::database::{Connection, Param, Statement, Target, gaps};
 use crate::dead_letter_json;
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::terminal::visible;
@@ -40,6 +40,7 @@ impl Session {
 
     pub async fn call_for_text(&self, statement: Statement, params: &[Param<'_>]) -> Result<Option<String>, Failure> {
         let row = self.client.query_row(statement, params).await;
+        gaps::report(self.client.take_gaps()).into_iter().for_each(|warning| Failure::failed(warning).warn());
         let missing = self.client.take_missing_shards();
         // The keys of other shards are no part of a command's result.
         if statement != KEY_PROBLEM {

@@ -1,6 +1,7 @@
 //! Identifies the caller of each request, logs the request, and adds headers to its response.
 
 use crate::auth::{Identity, check_service_route};
+use crate::database::gaps;
 use crate::database::shards::MissingShards;
 use crate::error::{ErrorText, Problem};
 use crate::http::caller::Caller;
@@ -30,7 +31,7 @@ pub async fn handle(State(app): State<Shared>, request: Request, next: Next) -> 
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let remarks = Remarks::default();
     let response = match admit(&app, request, remarks.clone()).await {
-        Ok(request) => mark_partial(MissingShards::collect(next.run(request)).await),
+        Ok(request) => mark_partial(MissingShards::collect(gaps::collect(next.run(request))).await),
         Err(problem) => problem.into_response(),
     };
     let mut response = hold_memory(&app, &method, response).await;

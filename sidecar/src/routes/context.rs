@@ -1,5 +1,6 @@
 //! Gives HTTP handlers access to the caller, the query parameters and PostgreSQL.
 
+use crate::database::gaps;
 use crate::database::{Call, CallKind, Param, Statement};
 use crate::dead_letter_json;
 use crate::error::{CallError, Problem};
@@ -123,6 +124,11 @@ pub fn json(status: StatusCode, body: impl Into<String>) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], body.into()).into_response()
 }
 
+/// Adds the member `warnings` if the request has caused [`gaps`].
 pub fn ok(body: &Value) -> Response {
-    json(StatusCode::OK, body.to_string())
+    let warnings = gaps::reported();
+    if warnings.is_empty() {
+        return json(StatusCode::OK, body.to_string());
+    }
+    json(StatusCode::OK, crate::json::merge(body.clone(), serde_json::json!({ "warnings": warnings })).to_string())
 }

@@ -1,6 +1,6 @@
 //! `/api/v1/dlq/discard-requests…`: discards that need a second person.
 
-use super::context::{Context, HandlerResult, json, ok};
+use super::context::{Context, HandlerResult, ok};
 use crate::database::dead_letters::{APPROVE_DISCARD, DISCARD_REQUESTS, REJECT_DISCARD, REQUEST_DISCARD};
 use crate::database::{CallKind, Statement};
 use crate::error::Problem;
@@ -20,7 +20,9 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
     let (cause, note) = (json_body::any_text(cause, "cause")?, json_body::any_text(note, "note")?);
     let mut request = context.call(CallKind::Expensive, REQUEST_DISCARD, &[&ids, &cause, &note, &filter.json]).await?;
     filter.repeat_time_span(&mut request);
-    Ok(json(StatusCode::CREATED, request.to_string()))
+    let mut response = ok(&request);
+    *response.status_mut() = StatusCode::CREATED;
+    Ok(response)
 }
 
 pub async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {

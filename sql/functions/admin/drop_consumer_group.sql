@@ -6,6 +6,7 @@
 --
 -- The call warns if workers of the group are running, because they handle the stored messages again. For a subscriber, it
 -- also warns that queen.process_once remembers the group's name, so a rebuild needs another name.
+-- A further warning counts the messages that the group has not handled, unless it has a rebuild.
 --
 -- Arguments:
 --   consumer_group   Name of the consumer group.

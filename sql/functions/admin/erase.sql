@@ -13,8 +13,8 @@
 --   reason       For the audit log. Must not be blank.
 --   dry_run      If true, return the same answer, and delete nothing. It takes as long, and the same locks.
 --   whole_queue  If true, erase all partitions. The queue keeps its options and groups.
--- Result: {"messages", "scheduled", "deadLetters", "copies", "traces", "stays"}. stays lists the places that may still
---         have a payload:
+-- Result: {"messages", "scheduled", "deadLetters", "copies", "traces", "stays"}, and "warnings" with a text for each group that
+--         has not handled all of the messages. stays lists the places that may still have a payload:
 --         - {"what": "replays", "queue", "partition"}: dead letters were replayed to there.
 --         - {"what": "copies", "queue", "partition"}: copies of dead letters are there among other messages.
 --         - {"what": "schedule", "name"}: it goes on pushing to the partition, until queen.unschedule.

@@ -4,6 +4,9 @@
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
 -- to_timestamp.
 --
+-- A warning counts the unhandled messages that an existing group skips, also in a seek to a past time. Others count those that
+-- are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
+--
 -- Arguments:
 --   queue           Queue name.
 --   consumer_group  Name of the consumer group. If the group does not exist, the call creates it.

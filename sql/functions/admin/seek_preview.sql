@@ -1,5 +1,7 @@
 -- Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
 --
+-- It sends the same warnings as that call.
+--
 -- Arguments: The same as in queen.seek.
 -- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
 --         the number of messages that the group has settled, and would get again. skipped is the number of messages that

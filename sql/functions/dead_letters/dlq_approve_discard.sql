@@ -42,7 +42,7 @@ BEGIN
                reasons || jsonb_build_object('originalMessageId', d.message_id)
           FROM discarded d)
     SELECT count(*), array_agg(d.id) INTO done, closed FROM discarded d;
-    PERFORM queen.unblock_keys(closed, request.cause);
+    PERFORM queen.unblock_keys(closed, request.cause), queen.warn_of_discard(closed, request.cause);
     INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
     VALUES (me, queen.actor(), 'discard_approved', request.queue, reasons || jsonb_build_object('records', done));
     RETURN done;

@@ -10,6 +10,7 @@
 -- - unlawful: it must not be processed, for legal reasons.
 --
 -- A key that one of them has blocked goes on. A rebuild of its group skips the message, unless the cause is satisfied.
+-- The call and its dry run warn if a rebuild has begun already, or if retention has deleted messages that waited in the key.
 --
 -- Arguments:
 --   ids      The dead letters to discard. The call ignores ids of dead letters that do not exist, or are already
@@ -68,7 +69,13 @@ BEGIN
          WHERE t.tenant = me AND t.status = 'pending'
            AND filter <@ jsonb_build_object('queue', t.queue, 'consumerGroup', t.consumer_group, 'class', t.failure_class,
                                             'code', t.error_code, 'fingerprint', t.fingerprint);
-        IF done <= max_records THEN
+        -- Only a rebuild, or a blocking group that has lost messages, can get a warning, which needs the dead letters.
+        IF done <= max_records AND NOT EXISTS (
+            SELECT FROM queen.queue q JOIN queen.subscription s ON s.qid = q.qid
+             WHERE q.tenant = me AND q.name = coalesce(filter ->> 'queue', q.name)
+               AND (s.options::jsonb ? 'rebuildOf' OR s.options::jsonb ? 'blockOnDeadLetter'
+                    AND EXISTS (SELECT FROM queen.missed_count m WHERE m.gid = s.gid AND m.cause = 'deleted_unread')))
+        THEN
             PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
             RETURN done;
         END IF;
@@ -86,6 +93,8 @@ BEGIN
     END IF;
     PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
     IF dry_run THEN
+        PERFORM queen.warn_of_discard(ARRAY(SELECT r.id FROM queen.dead_letter_record r
+                                             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)), cause);
         RETURN done;
     END IF;
     PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND r.tenant = me ORDER BY r.id FOR UPDATE;
@@ -117,7 +126,7 @@ BEGIN
                audit_note || jsonb_build_object('originalMessageId', d.message_id)
           FROM discarded d)
     SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
-    PERFORM queen.unblock_keys(ids, cause);
+    PERFORM queen.unblock_keys(ids, cause), queen.warn_of_discard(ids, cause);
     RETURN done;
 END
 $$;

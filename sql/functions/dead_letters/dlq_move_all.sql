@@ -10,6 +10,7 @@
 --                   {"partition": "shop-4"} for one key.
 -- Result: {"moved", "duplicate", "gone", "redacted", "overtaken"}. The first four count the results of queen.dlq_move_v1.
 --         overtaken counts the moved ones whose group had already handled newer messages of their key; the call warns of them.
+--         It can also have "warnings", as in that function.
 -- Errors: 22023 (invalid filter); those of queen.dlq_move_v1. After an error, nothing is moved.
 -- Example: SELECT queen.dlq_move_all('orders');
 -- Tables: Those of queen.dlq_move_v1.

@@ -16,7 +16,7 @@
 --   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
 --   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
 -- Result: {"result", "queue", "partition", "consumerGroup", "dlqId", "originalTransactionId", "messageId",
---         "transactionId", "offset"}. The values of result are:
+--         "transactionId", "offset"}, and "warnings" if a group will repeat or lack messages. The values of result are:
 --         - moved: the message was pushed.
 --         - duplicate: the destination has a message with this transaction id, so the dead letter stays. A queue with
 --           dedupWindowSeconds 0 does not check this.

@@ -1,6 +1,6 @@
 -- Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
 --
--- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
+-- - A new group gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
 -- - The handlers' types are added to those of the group, and the ignored ones are removed. A note says how many events of a new
 --   type the group has ignored already, among the newest 5000 of the queue, or its newest 16 MB.
@@ -28,8 +28,12 @@
 --                     keeps its value. false stops new blocks, and frees no key.
 --                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
+--                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
+--                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
+--                   - refuseGap (false): such a rebuild fails instead, and creates no group.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
--- Errors: QN001 (invalid name); QN006 (invalid settings).
+--         For a new group, changes says how many events are stored and deleted.
+-- Errors: QN001 (invalid name); QN006 (invalid settings, or a refused rebuild).
 -- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
 -- Tables: queen.queue, queen.subscription, queen.event_type, queen.subscriber_claim, queen.dlq_event, queen.ready (written).
 -- Locks: Those of queen.configure_group.

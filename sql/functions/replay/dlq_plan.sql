@@ -60,6 +60,7 @@
 --         - blockedKeys: how many of the dead letters block their key. waitingEvents counts the messages behind them, which
 --           rate does not limit.
 --         - warnings: texts, if groups that rely on order get another group's replay, or a blocked key's replay goes elsewhere.
+--           They also say what a group will repeat or lack (docs/reference/gaps.md).
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of

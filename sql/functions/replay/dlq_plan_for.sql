@@ -182,6 +182,8 @@ BEGIN
     plan.next_n := 0; plan.moved := 0; plan.duplicate := 0; plan.failed := 0; plan.gone := 0; plan.refused := 0;
     plan.recent_at := '{}'; plan.recent_n := '{}';
     blocks := queen.replay_blocks(plan, chosen);
+    blocks := jsonb_set(blocks, '{warnings}', (blocks -> 'warnings') || queen.replay_gaps(
+        chosen, plan.to_queue, plan.to_partition, queen.replay_group_queues(plan.sources), repair));
     FOR warning IN SELECT jsonb_array_elements_text(blocks -> 'warnings') LOOP
         RAISE WARNING '%', warning;
     END LOOP;

@@ -1,6 +1,8 @@
 //! Deletes dead letters. Each deletion of dead letters is recorded in the audit log.
 
 use crate::broker::dead_letters::unblock::{self, Closing};
+use crate::broker::groups::gaps;
+use crate::broker::groups::gaps::decisions::{Decisions, InPlace};
 use crate::error::Result;
 use crate::pg::process::interrupts;
 use crate::pg::rows::reserve;
@@ -26,8 +28,10 @@ fn deletable_in(tenant: u128, name: &str) -> Result<Deletable> {
 fn free_keys(deleted: &Deleted) -> i64 {
     let tables = Tables::default();
     let mut keys = HashSet::new();
+    let mut decisions = Decisions::default();
     for letter in &deleted.maybe_blocking {
         interrupts::check();
+        decisions.add_closing(&tables, letter, InPlace::Other);
         if unblock::after_closing(&tables, letter, Closing::Skipped) {
             keys.insert((letter.partition_id, &letter.group));
         }
@@ -35,6 +39,7 @@ fn free_keys(deleted: &Deleted) -> i64 {
     if !keys.is_empty() {
         pgrx::warning!("{} blocked key(s) go on without the messages of the deleted dead letters", keys.len());
     }
+    gaps::tell(&decisions.warnings());
     deleted.count
 }
 

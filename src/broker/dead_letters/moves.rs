@@ -2,6 +2,8 @@
 
 use crate::broker::dead_letters::order;
 use crate::broker::dead_letters::replay::{Destination, Replayed, replay};
+use crate::broker::groups::gaps;
+use crate::broker::groups::gaps::decisions::Decisions;
 use crate::error::Result;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
@@ -21,6 +23,7 @@ pub fn move_one(tenant: u128, dlq_id: u128, to: Destination<'_>) -> Result<Value
     }
     let mut answer = replayed.json(&record, "moved");
     order::report(warning, &mut answer);
+    gaps::tell_in(&mut answer, replayed.warnings(&record, None));
     Ok(answer)
 }
 
@@ -32,6 +35,8 @@ pub struct Counts {
     gone: i64,
     redacted: i64,
     overtaken: i64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// Moves the pending dead letters that match a plan's filter back into their partitions.
@@ -40,6 +45,7 @@ pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
     let overtaken: HashMap<u128, i64> = order::overtaken(tenant, &ids)?.into_iter().collect();
     let to = Destination { queue: None, partition: None, group_queues: None };
     let mut counts = Counts::default();
+    let mut decisions = Decisions::default();
     for id in ids {
         let Some(record) = dead_letter::lock(tenant, id) else {
             counts.gone += 1;
@@ -48,7 +54,8 @@ pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
         match move_locked(&record, to)? {
             None => counts.redacted += 1,
             Some(replayed) if replayed.duplicate => counts.duplicate += 1,
-            Some(_) => {
+            Some(replayed) => {
+                replayed.add_to(&mut decisions, &record, None);
                 counts.moved += 1;
                 counts.overtaken += i64::from(overtaken.contains_key(&id));
             }
@@ -60,6 +67,8 @@ pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
             "{count} replay(s) are out of order: their group has already handled newer messages of the same key"
         );
     }
+    counts.warnings = decisions.warnings();
+    gaps::tell(&counts.warnings);
     Ok(counts)
 }
 

@@ -5,6 +5,7 @@ use crate::broker::dead_letters::order;
 use crate::broker::dead_letters::plan::no_such_plan;
 use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
 use crate::broker::dead_letters::view::{PayloadReader, Redaction};
+use crate::broker::groups::gaps;
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::clock;
@@ -103,6 +104,7 @@ fn push(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>, plan: Op
     let mut result = replayed.json(&record, "repaired");
     result["partitionId"] = id::format(replayed.partition_id).into();
     order::report(warning, &mut result);
+    gaps::tell_in(&mut result, replayed.warnings(&record, Some(payload)));
     Ok(result)
 }
 

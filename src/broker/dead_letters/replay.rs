@@ -14,6 +14,7 @@
 
 use crate::broker::dead_letters::file::{Replayable, replayable_payload};
 use crate::broker::dead_letters::unblock::{self, Closing};
+use crate::broker::groups::gaps::decisions::{Decisions, Replay};
 use crate::broker::produce::message::Push;
 use crate::broker::produce::pending::append_behind;
 use crate::broker::storage::find_message;
@@ -21,7 +22,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
 use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::dead_letter_record::Record;
-use crate::tables::dead_letters::dead_letter_state::Address;
+use crate::tables::dead_letters::dead_letter_state::{Address, Source};
 use crate::tables::dead_letters::{dead_letter, group_replay, planned_repair, replay_plan};
 use crate::tables::flows::flow;
 use crate::tables::flows::flow_member::{self, Listed};
@@ -83,6 +84,20 @@ pub struct Replayed {
 }
 
 impl Replayed {
+    /// Counts what the groups repeat or lack because of this replay.
+    pub fn add_to(&self, decisions: &mut Decisions, record: &Record, repaired: Option<&str>) {
+        let audience = if self.only_for.is_some() { ReplayTo::Group } else { ReplayTo::All };
+        let repair = repaired.map(|payload| (record, payload));
+        let replay = Replay { queue: &self.queue, partition: &self.partition, audience, repair };
+        decisions.add_replay(&Tables::default(), &Source::of(record), replay);
+    }
+
+    pub fn warnings(&self, record: &Record, repaired: Option<&str>) -> Vec<String> {
+        let mut decisions = Decisions::default();
+        self.add_to(&mut decisions, record, repaired);
+        decisions.warnings()
+    }
+
     pub fn json(&self, record: &Record, result: &str) -> serde_json::Value {
         serde_json::json!({
             "result": result,

@@ -1,4 +1,4 @@
-//! Applies an administrator's change of `blockOnDeadLetter` to the keys of a group.
+//! Gives `blockOnDeadLetter` its default, and applies an administrator's change to the keys of a group.
 
 use crate::broker::position::blocked;
 use crate::broker::storage::delivery_hints::{self, sweeps};
@@ -6,12 +6,46 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
+use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::position::cursor;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint;
+use queen_core::defaults::Rule;
+use queen_core::events::Subscriber;
 use queen_core::names;
-use queen_core::options::{GroupOptions, QueueOptions};
+use queen_core::options::{GroupOptions, Parallel, QueueOptions};
+
+/// Turns blocking on for a group's first subscriber. `before` is the group as it was, unless the subscriber has created it.
+/// Returns a warning, once, if the group stays without blocking although a new one would have it.
+pub(super) fn apply_default(
+    queue: &Queue,
+    before: Option<&Subscription>,
+    own: &mut GroupOptions,
+    subscriber: &Subscriber,
+) -> Option<String> {
+    let holds = |rule: Rule| rule.holds_with(compatible_release::defaults());
+    let is_undecided = own.block_on_dead_letter.or(subscriber.block_on_dead_letter).is_none();
+    let would_block = is_undecided
+        && subscriber.is_ordered()
+        && own.over(&queue.options).parallel != Parallel::All
+        && holds(Rule::SubscribersBlockKeys);
+    let cause = match before {
+        _ if !would_block => return None,
+        Some(group) if group.has_options_with(GroupOptions::is_of_subscriber) => {
+            (group.options(queue).parallel == Parallel::All).then_some("has had no order")?
+        }
+        Some(_) if !holds(Rule::PreparedGroupsBlockKeys) => "existed before its first subscriber",
+        _ => {
+            own.declare_blocking(would_block);
+            return None;
+        }
+    };
+    Some(format!(
+        "the group {cause}, so a dead letter does not hold back the later events of its key; to choose, set the \
+         subscriber's option block_on_dead_letter (blockOnDeadLetter)"
+    ))
+}
 
 /// `group` is locked, and has the options from before the change.
 pub(super) fn apply(tables: &Tables, queue: &Queue, group: &Subscription, own: &GroupOptions) -> Result<()> {

@@ -1,5 +1,7 @@
 //! Drops consumer groups.
 
+use crate::broker::groups::gaps::{self, moves};
+use crate::broker::groups::seek::Target;
 use crate::broker::groups::start;
 use crate::broker::outcomes::watch;
 use crate::broker::position;
@@ -53,7 +55,7 @@ pub fn drop_group(
         queues.push(queue);
         groups.push(group);
     }
-    warn_of_surprises(tables, tenant, &queues, &groups);
+    gaps::tell(&warnings(tables, tenant, &queues, &groups, remains));
     watch::before_group_drop(tables, &queues, &groups, IfLocked::Wait);
     let removed = drop_locked(tables, &groups, remains);
     match (remains, only_queue) {
@@ -66,24 +68,41 @@ pub fn drop_group(
     Ok(removed)
 }
 
-/// Says what a drop does not do: it stops no worker, and forgets no processed message.
-fn warn_of_surprises(tables: &Tables, tenant: u128, queues: &[queue::Queue], groups: &[Subscription]) {
+/// Says what the groups lose, and what a drop does not do: it stops no worker, and forgets no processed message.
+fn warnings(
+    tables: &Tables,
+    tenant: u128,
+    queues: &[queue::Queue],
+    groups: &[Subscription],
+    remains: Remains,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
     let living = worker_report::living(tables, tenant);
     for (queue, group) in queues.iter().zip(groups) {
+        let is_replaced = remains == Remains::Nothing
+            && subscription::of_queue(tables, queue.qid).iter().any(|other| other.is_rebuild_of(&group.name));
+        match remains {
+            Remains::Nothing if is_replaced => {}
+            Remains::Nothing => warnings.extend(moves::of_drop(tables, queue, group)),
+            Remains::Subscription => {
+                warnings.extend(moves::of_seek(tables, queue, &group.name, None, Target::Time(group.start_at)))
+            }
+        }
         let (queue, name) = (&queue.name, &group.name);
         if let Some(workers) = living.get(&(queue.clone(), name.clone())) {
-            pgrx::warning!(
+            warnings.push(format!(
                 "{workers} running worker(s) will set up the group \"{name}\" again, and handle the stored messages of the \
                  queue \"{queue}\" once more; to remove a group for good, stop its workers first"
-            );
+            ));
         }
-        if group.has_options_with(|own| own.is_of_subscriber()) {
-            pgrx::warning!(
+        if !is_replaced && group.has_options_with(|own| own.is_of_subscriber()) {
+            warnings.push(format!(
                 "once and first_time still skip the events of the queue \"{queue}\" that the group \"{name}\" has processed; \
                  to rebuild from them, use a group with another name"
-            );
+            ));
         }
     }
+    warnings
 }
 
 /// Deletes the cursors, leases and other delivery state of `groups`, which have the same name but belong to different

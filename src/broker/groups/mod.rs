@@ -3,6 +3,7 @@
 pub mod activity;
 pub mod blocking;
 pub mod drop;
+pub mod gaps;
 pub mod holders;
 pub mod idle;
 pub mod mark_lifetime;

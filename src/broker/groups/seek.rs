@@ -172,7 +172,7 @@ fn wait_if_ahead(tables: &Tables, queue: &Queue, group: &Subscription, pid: i64)
 }
 
 /// Adds the idle partitions in which the group may not stand at the target. In all others, both are at the end.
-fn visit_affected(survey: &mut Survey<'_>, group: Option<&Subscription>, target: Target) {
+pub(super) fn visit_affected(survey: &mut Survey<'_>, group: Option<&Subscription>, target: Target) {
     match group {
         Some(group) if group.registered => survey.also_visit_unsettled(group),
         Some(_) => survey.also_visit_after(0),
@@ -209,69 +209,8 @@ fn keep_committed(tables: &Tables, group: &Subscription, partitions: impl Iterat
     committed
 }
 
-/// The predicted effect of a [`seek`].
-#[derive(Default)]
-pub struct Effect {
-    /// Number of partitions in which [`seek`] would change which messages the group gets.
-    pub partitions: i64,
-    /// Number of messages that the group is done with, but would get again after [`seek`].
-    pub again: i64,
-    /// Number of messages that the group still has to process, but would skip after [`seek`].
-    pub skipped: i64,
-}
-
-/// Returns what a call of [`seek`] with the same arguments would do.
-pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> Effect {
-    let group = subscription::find(tables, queue.qid, group_name);
-    let mut effect = Effect::default();
-    let mut add = |partition: &Partition| {
-        let stored = &StoredRange::read(tables, partition.pid);
-        let upto = committed_after(tables, partition.pid, target, stored);
-        let mut ahead = stored.last - upto;
-        let unsettled = match &group {
-            Some(group) => {
-                let consumer = Consumer { tables, queue, partition, group };
-                let (progress, foreign) = (consumer.progress(clock::now()), consumer.foreign_replays());
-                ahead -= foreign.count(upto + 1..=stored.last);
-                // An unfinished replay comes in its place if that lies ahead, and otherwise at its own offset.
-                let replay = progress.ordered.as_ref().and_then(|cursor| {
-                    cursor.replay_at.map(|offset| if cursor.committed > upto { cursor.committed } else { offset })
-                });
-                ahead += i64::from(replay.is_some_and(|offset| offset > upto && foreign.contains(offset)));
-                let received = progress.unsettled.iter().map(|delivery| (delivery.first, delivery.last));
-                received
-                    .chain([(progress.upto + 1, stored.last)])
-                    .flat_map(|(first, last)| foreign.cut_out(first, last))
-                    .chain(replay.map(|offset| (offset, offset)))
-                    .collect()
-            }
-            None => vec![(stored.first, stored.last)],
-        };
-        let count = |from: i64, to: i64| {
-            unsettled.iter().map(|&(first, last)| (last.min(to) - first.max(from) + 1).max(0)).sum::<i64>()
-        };
-        let (again, skipped) = (ahead - count(upto + 1, stored.last), count(stored.first, upto));
-        effect.partitions += i64::from(again + skipped > 0);
-        effect.again += again;
-        effect.skipped += skipped;
-    };
-    if let Some(partition) = only {
-        add(partition);
-        return effect;
-    }
-    let mut survey = Survey::of(tables, queue.qid);
-    visit_affected(&mut survey, group.as_ref(), target);
-    survey.active().for_each(|partition| add(&partition));
-    if group.is_none() {
-        let idle = survey.idle_totals();
-        effect.partitions += idle.partitions_with_messages;
-        effect.skipped += idle.messages;
-    }
-    effect
-}
-
 /// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
-fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRange) -> i64 {
+pub(super) fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRange) -> i64 {
     match target {
         Target::End => overlap::settled_tail(tables, pid).offset,
         Target::Time(time) => overlap::offset_before(tables, pid, time).max(stored.first - 1),

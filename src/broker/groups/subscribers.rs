@@ -1,20 +1,19 @@
 //! Gives a group what its living subscribers claim. [`queen_core::events`] has the rules.
 
-use crate::broker::groups::{options, rebuild};
+use crate::broker::groups::gaps::new_group::{self, Line};
+use crate::broker::groups::{blocking, options, rebuild};
 use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::{clock, guc};
 use crate::pg::rows::table::Tables;
-use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::dlq_event;
 use crate::tables::groups::event_type;
 use crate::tables::groups::subscription::{self, Start, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::workers::{subscriber_claim, worker_report};
-use queen_core::defaults::Rule;
 use queen_core::delivery::behind::SILENCE;
-use queen_core::events::Subscriber;
 use queen_core::events::roster::{Report, Roster};
+use queen_core::events::{StartAt, Subscriber};
 use queen_core::jobs::job_queue::Answer;
 use queen_core::jobs::worker_report::Details;
 use queen_core::options::GroupOptions;
@@ -164,7 +163,15 @@ impl<'a> Caller<'a> {
         subscriber.rebuild_of.iter().try_for_each(|source| rights::require_consume(self.queue, source))?;
         queue::lock_name(self.tables, self.tenant, self.queue);
         let is_new = self.find()?.is_none();
-        let (queue, row) = options::lock(self.tables, self.tenant, self.queue, self.group, Start::All)?;
+        // A pop has no session here, and nobody would read its answer.
+        let history = match queue::find(self.tables, self.tenant, self.queue)? {
+            Some(queue) if is_new && session.is_some() => {
+                new_group::of_subscriber(self.tables, &queue, self.group, subscriber)?
+            }
+            _ => None,
+        };
+        let start = if subscriber.start == Some(StartAt::Now) { Start::New } else { Start::All };
+        let (queue, row) = options::lock(self.tables, self.tenant, self.queue, self.group, start)?;
         if row.conflation {
             let message = "the group has conflation, so an event of another type would replace those of a subscriber";
             return Err(error(ErrorKind::InvalidOption, message).with_hint("Use a new group."));
@@ -177,17 +184,19 @@ impl<'a> Caller<'a> {
         let (mut own, mut types) = (group.row.own_options(), group.types.clone());
         let agreement = roster.agreement(&own);
         agreement.apply(&mut own, &mut types);
-        let blocks_by_default =
-            is_new && subscriber.is_ordered() && Rule::SubscribersBlockKeys.holds_with(compatible_release::defaults());
-        if blocks_by_default {
-            own.declare_blocking(blocks_by_default);
-        }
+        let blocking_note =
+            blocking::apply_default(&group.queue, (!is_new).then_some(&group.row), &mut own, subscriber);
         let rebuild_note = subscriber.rebuild_of.as_deref().and_then(|source| match is_new {
             true => rebuild::begin(self.tables, &group.row, &mut own, source),
             false => rebuild::check_existing(&own, source),
         });
         let mut answer = subscriber.declare(&mut own, &group.queue.options, &group.queue.setup, &agreement);
-        answer.notes.extend(rebuild_note);
+        answer.notes.extend(rebuild_note.into_iter().chain(blocking_note));
+        match history {
+            Some(Line::Info(line)) => answer.changes = Some(line),
+            Some(Line::Warning(line)) => answer.notes.push(line),
+            None => {}
+        }
         if is_new {
             self.store(&mut group, &own, types);
         } else {

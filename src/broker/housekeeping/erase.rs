@@ -2,6 +2,7 @@
 
 use crate::broker::dead_letters::delete::deletable_with;
 use crate::broker::dead_letters::file::COPY_PREFIX;
+use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::seek::{self, Target};
 use crate::broker::housekeeping::{losses, retention};
 use crate::broker::position;
@@ -41,7 +42,12 @@ pub enum Run {
 
 enum Undone {
     Failed(Error),
-    Dry(Value),
+    Dry(Report),
+}
+
+struct Report {
+    answer: Value,
+    warnings: Vec<String>,
 }
 
 /// Returns what was deleted, and what stays.
@@ -54,11 +60,15 @@ pub fn erase(scope: Scope<'_>, reason: &str, run: Run) -> Result<Value> {
     pending::append_all(TransactionPhase::Running)?;
     // Workers lock leases, timers and partitions in any order.
     let result = yielding(|| match Erasure::new(reason).run(scope) {
-        Ok(answer) if run == Run::Dry => Err(Undone::Dry(answer)),
+        Ok(report) if run == Run::Dry => Err(Undone::Dry(report)),
         result => result.map_err(Undone::Failed),
     });
     match result {
-        Ok(answer) | Err(Undone::Dry(answer)) => Ok(answer),
+        Ok(report) | Err(Undone::Dry(report)) => {
+            let Report { mut answer, warnings } = report;
+            gaps::tell_in(&mut answer, warnings);
+            Ok(answer)
+        }
         Err(Undone::Failed(error)) => Err(error),
     }
 }
@@ -70,6 +80,7 @@ struct Erasure<'a> {
     dead_letters: i64,
     traces: i64,
     stays: Vec<Value>,
+    warnings: Vec<String>,
 }
 
 impl<'a> Erasure<'a> {
@@ -77,7 +88,7 @@ impl<'a> Erasure<'a> {
         Self { reason, ..Self::default() }
     }
 
-    fn run(mut self, scope: Scope<'_>) -> Result<Value> {
+    fn run(mut self, scope: Scope<'_>) -> Result<Report> {
         lock(Resource::Housekeeping, IfLocked::Wait);
         let scheduled = scope.cancel_scheduled();
         self.stays.extend(scope.schedules().into_iter().map(|name| json!({"what": "schedule", "name": name})));
@@ -104,7 +115,7 @@ impl<'a> Erasure<'a> {
         dlq_event::note("messages_erased", None, Some(scope.queue), &detail);
         answer["stays"] = self.stays.into();
         transaction::require_durable();
-        Ok(answer)
+        Ok(Report { answer, warnings: self.warnings })
     }
 
     /// Waits for open appends, and keeps new ones and new groups out.
@@ -128,17 +139,23 @@ impl<'a> Erasure<'a> {
         let (tables, actor) = (&self.tables, settings::actor()?);
         for group in subscription::of_queue(tables, queue.qid) {
             let (mut pids, mut unread) = (Vec::new(), 0);
+            let mut blocking = 0;
             for partition in partitions {
                 let first_pop = position::lock_one(tables, &group, partition.pid);
                 // A position would make a group that pops by name a reader. The locks of a whole queue may not fit into the lock table.
                 first_pop.filter(|_| !group.registered && scope.partition.is_some()).into_iter().for_each(Guard::keep);
                 let reader = Consumer { tables, queue, partition, group: &group };
-                if reader.progress(clock::now()).is_read {
+                let progress = reader.progress(clock::now());
+                if progress.is_read {
+                    blocking += i64::from(
+                        progress.ordered.is_some_and(|cursor| reader.blocking_dead_letter(&cursor).is_some()),
+                    );
                     pids.push(partition.pid);
                     unread += count_unread(&reader)?;
                 }
             }
             seek::move_to(tables, queue, &group, &pids, Target::End, (Outcome::Cancelled, &actor));
+            self.warnings.extend(moves::of_erasure(queue, &group, unread + blocking));
             if unread > 0 {
                 missed_count::add(tables, group.gid, Cause::Erased, unread);
             }

@@ -178,6 +178,11 @@ pub fn place_awaiting(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option
     if let Some(place) = reserved_place(key, dlq_id, offset) {
         return Some(place);
     }
+    place_blocked_by(key, dlq_id)
+}
+
+/// Returns the place at which the key waits for this dead letter now.
+pub fn place_blocked_by(key: Substitutes<'_>, dlq_id: u128) -> Option<i64> {
     let cursor = cursor::newest(key.tables, key.group.gid, key.pid)?;
     (cursor.blocked_by == Some(dlq_id)).then_some(cursor.committed)
 }

@@ -25,12 +25,33 @@ fn c_string(text: &str) -> CString {
     CString::new(text.replace('\0', " ")).unwrap_or_default()
 }
 
+fn pack_sqlstate(sqlstate: &str) -> c_int {
+    sqlstate.bytes().rev().fold(0, |n, c| (n << 6) | (i32::from(c) - 48) & 0x3f)
+}
+
+/// Sends a WARNING with an SQLSTATE that pgrx does not know.
+pub fn warn(sqlstate: &str, message: &str) {
+    let state = pack_sqlstate(sqlstate);
+    let message = c_string(message);
+    // SAFETY: the format has its argument. `errfinish` checks for interrupts, and the guard turns such a jump into an
+    // unwind. The closure owns nothing that needs a drop.
+    unsafe {
+        pg_sys::ffi::pg_guard_ffi_boundary(|| {
+            if errstart(pg_sys::WARNING as c_int, std::ptr::null()) {
+                errcode(state);
+                errmsg(c"%s".as_ptr(), message.as_ptr());
+                errfinish(c"queen".as_ptr(), 0, std::ptr::null());
+            }
+        });
+    }
+}
+
 /// Raises `error` as a PostgreSQL ERROR with its SQLSTATE. Call `raise` only when no Rust function on the stack has
 /// values left to drop, because PostgreSQL's `longjmp` skips destructors.
 pub fn raise(error: Error) -> ! {
     // Declare PostgreSQL's error functions here, because pgrx's error reports support only the standard SQLSTATEs.
     const S: &CStr = c"%s";
-    let state = error.kind.sqlstate().bytes().rev().fold(0, |n, c| (n << 6) | (i32::from(c) - 48) & 0x3f);
+    let state = pack_sqlstate(error.kind.sqlstate());
     // SAFETY: `pstrdup` copies the texts of `error`, and `error` is dropped before `errfinish` jumps out of this
     // function, so no memory leaks.
     unsafe {

@@ -98,6 +98,36 @@ pub fn find(tables: &Tables, id: u128) -> Option<State> {
     table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::LatestSnapshot).forward().map(|row| from_row(&row))
 }
 
+/// Where and when the message of a dead letter was stored.
+pub struct Source {
+    pub address: Address,
+    pub queue: String,
+    pub partition: String,
+    pub enqueued_at: i64,
+}
+
+impl Source {
+    pub fn of(record: &Record) -> Self {
+        let Record { queue, partition, enqueued_at, .. } = record;
+        Self {
+            address: Address::of(record),
+            queue: queue.clone(),
+            partition: partition.clone(),
+            enqueued_at: *enqueued_at,
+        }
+    }
+
+    pub fn find(tables: &Tables, id: u128) -> Option<Self> {
+        let table = tables.dead_letter_record().borrow();
+        table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::LatestSnapshot).forward().map(|row| Self {
+            address: from_row(&row).address,
+            queue: row.text(3).to_owned(),
+            partition: row.text(4).to_owned(),
+            enqueued_at: row.int8(17),
+        })
+    }
+}
+
 pub fn is_open(tables: &Tables, id: u128) -> bool {
     find(tables, id).is_some_and(|state| state.status == Status::Open)
 }

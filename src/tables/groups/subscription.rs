@@ -103,6 +103,10 @@ impl Subscription {
         self.has_options_with(|own| own.block_on_dead_letter.is_some())
     }
 
+    pub fn is_rebuild_of(&self, source: &str) -> bool {
+        self.has_options_with(|own| own.rebuild_of.as_deref() == Some(source))
+    }
+
     pub fn returns_to_order(&self) -> bool {
         self.has_options_with(|own| own.returns_to_order)
     }

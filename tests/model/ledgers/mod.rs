@@ -120,6 +120,7 @@ impl Play {
             self.check_blocked_keys();
         }
         self.check_rebuild();
+        self.check_starts();
     }
 
     fn step(&mut self, name: Name) {

@@ -1,7 +1,7 @@
 //! The calls of an operator, and what each changes in the accounts.
 
 use super::account::{Account, Event};
-use super::{AUDIT, KEYS, LEDGER, NO_KEY, Play, event_of};
+use super::{AUDIT, EARLY_REBUILD, KEYS, LEDGER, NO_KEY, Play, event_of};
 use crate::connection::Json;
 use crate::reference::Name;
 use serde_json::{Value, json};
@@ -85,7 +85,12 @@ impl Play {
             }
             3..=6 => {
                 let payload = self.new_payload(key);
-                self.call(&format!("dlq_repair('{id}', '{payload}', 'corrected')"));
+                let answer = self.call(&format!("dlq_repair('{id}', '{payload}', 'corrected')"));
+                let has_rebuild = name == LEDGER && self.groups.contains_key(EARLY_REBUILD);
+                ensure!(
+                    answer["warnings"].to_string().contains("is a rebuild") == has_rebuild,
+                    "view: a repair says {answer}"
+                );
                 self.add_replay(name, &dead, false);
                 self.reach("a repair frees a key", is_blocking);
             }
@@ -167,7 +172,10 @@ impl Play {
     pub(super) fn erase(&mut self) {
         let key = self.random.pick(&KEYS);
         Vec::from_iter(self.groups.keys().copied()).into_iter().for_each(|name| self.complete_all(name));
-        self.call(&format!("erase('q', '{key}', 'a request')"));
+        let answer = self.call(&format!("erase('q', '{key}', 'a request')"));
+        for (name, _) in self.groups.iter().filter(|(_, group)| group.accounts[key].owed().next().is_some()) {
+            ensure!(answer["warnings"].to_string().contains(name), "lost: erase does not name {name}: {answer}");
+        }
         self.accounts(key).for_each(|account| *account = Account::default());
     }
 

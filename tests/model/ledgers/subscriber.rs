@@ -35,11 +35,29 @@ impl Play {
             settings["rebuildOf"] = source.into();
             settings["blockOnDeadLetter"] = true.into();
         }
-        self.call(&format!("declare_events('q', '{name}', '{settings}')"));
+        let notes = self.call(&format!("declare_events('q', '{name}', '{settings}') -> 'notes'")).to_string();
+        let has_gap = |account: &Account| account.places.is_empty() && account.next > 0;
+        let lacks_events = source.is_some_and(|of| self.groups[of].accounts.values().any(has_gap));
+        ensure!(!lacks_events || notes.contains("cannot be a complete rebuild"), "lost: {name} is told only {notes}");
         self.call(&format!(r#"configure_group('q', '{name}', '{{"maxDeliveries": 0, "deadlines": true}}')"#));
         let account = |key: Name| source.map_or_else(Account::default, |of| self.groups[of].accounts[key].rebuild());
         let accounts = KEYS.map(|key| (key, account(key))).into();
         self.groups.insert(name, Group { settings, blocks: true, accounts, leases: Vec::new() });
+    }
+
+    /// After any history, a group that starts now gets exactly the later events, also if it is declared again.
+    pub(super) fn check_starts(&mut self) {
+        const LATE: Name = "late";
+        let settings = json!({"handlers": [{"types": ["a", "b"]}], "start": "now"});
+        let declaration = format!("declare_events('q', '{LATE}', '{settings}') -> 'notes'");
+        let accounts = KEYS.map(|key| (key, Account::default())).into();
+        self.groups.insert(LATE, Group { settings, blocks: true, accounts, leases: Vec::new() });
+        for _ in 0..2 {
+            ensure_same!(self.call(&declaration), json!([]), "view: the notes of a group that starts now");
+            self.call(&format!(r#"configure_group('q', '{LATE}', '{{"deadlines": true}}')"#));
+            self.push();
+        }
+        self.catch_up(LATE);
     }
 
     /// Pops until nothing comes.

@@ -45,7 +45,11 @@ async fn no_row_has_an_erased_payload_and_other_partitions_keep_all() {
     for table in "dead_letter_record failed_attempt flow job_value replay_plan segment timer trace".split(' ') {
         assert!(before.contains(table), "{table} is not among {before}");
     }
-    let answer = json!({"messages": 5, "scheduled": 2, "deadLetters": 1, "copies": 1, "traces": 1, "stays": []});
+    let mut answer = json!({"messages": 5, "scheduled": 2, "deadLetters": 1, "copies": 1, "traces": 1, "stays": []});
+    answer["warnings"] = json!([
+        "the group \"__QUEUE_MODE__\" of the queue \"q\" loses 3 message(s) that it has not handled; if one of them asks \
+         it to delete data, that data stays"
+    ]);
     for (is_dry, left) in [(true, before.as_str()), (false, "")] {
         assert_eq!(query_json(&db, &format!("SELECT queen.erase('q', 'ada', 'request 7', {is_dry})")).await, answer);
         assert_eq!([tables_with(&db, "secret").await, tables_with(&db, "public").await], [left, &before]);

@@ -14,7 +14,7 @@ from queen_jobs import Deferred, Retry, Subscriber, current_job, publish
 SETTINGS = json.loads(os.environ["WORKER_SETTINGS"])
 GATE = f"{SETTINGS['folder']}/gate"
 OPTIONS = ("lease", "grace", "concurrency", "ordered", "ignore", "unknown_jobs_wait", "until_empty", "health_file")
-OPTIONS += ("block_on_dead_letter", "rebuild_of")
+OPTIONS += ("block_on_dead_letter", "rebuild_of", "start")
 
 
 @dataclass

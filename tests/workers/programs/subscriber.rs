@@ -68,6 +68,10 @@ pub async fn main() {
     if let Some(blocks) = SETTINGS["block_on_dead_letter"].as_bool() {
         subscriber = subscriber.block_on_dead_letter(blocks);
     }
+    if let Some(start) = SETTINGS["start"].as_str() {
+        subscriber =
+            subscriber.start(if start == "now" { queen_jobs::StartAt::Now } else { queen_jobs::StartAt::Oldest });
+    }
     if let Some(source) = SETTINGS["rebuild_of"].as_str() {
         subscriber = subscriber.rebuild_of(source);
     }

@@ -4,7 +4,7 @@ import inspect
 import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Any, TypedDict, TypeVar, Unpack
+from typing import Any, Literal, TypedDict, TypeVar, Unpack
 
 from ._common.input import UNSET, Unset, read_timeout
 from ._events.subscriber import EventWorker, Handler, subscribed_functions
@@ -37,8 +37,10 @@ class WorkerOptions(TypedDict, total=False):
 class Subscriber:
     """Handles the events of `queue` for the consumer group `group`, and ignores those of other types.
 
-    A new group starts with the oldest event. No option changes what other groups get.
+    The group's position is stored under its name, so keep that name. No option changes what other groups get.
 
+    - `start`: a new group starts with the `"oldest"` stored event, as by default, or `"now"`. With
+      `queen.use_defaults('0.6')`, a rebuild needs `"oldest"` if events are deleted. A group that exists goes on.
     - `ordered`: the events of a key come one after the other, also through retries.
     - `block_on_dead_letter`: the later events of a key wait until its dead letter is replayed, repaired or discarded.
       `None` keeps what the group has. With `queen.use_defaults('0.5')`, a new ordered group has it on.
@@ -56,6 +58,7 @@ class Subscriber:
         queue: str,
         group: str,
         *,
+        start: Literal["oldest", "now"] | None = None,
         ordered: bool = True,
         block_on_dead_letter: bool | None = None,
         rebuild_of: str | None = None,
@@ -71,7 +74,7 @@ class Subscriber:
         self._declared: list[dict[str, object]] = []
         self._limits = {"ordered": ordered, "keyConcurrency": key_concurrency}
         self._rate = None if rate is None else read_rate(rate)
-        self._blocking = _blocking_settings(block_on_dead_letter, rebuild_of)
+        self._optional = _optional_settings(block_on_dead_letter, rebuild_of, start)
 
     def on(
         self,
@@ -114,7 +117,7 @@ class Subscriber:
         chosen: WorkerOptions = {"convert": True, **self.options, **_checked(options)}
         worker = EventWorker(*self.handlers.values(), group=self.group, **chosen)
         types = {"handlers": list(self._declared), "ignore": self.ignored, "typeAt": self.type_at}
-        worker.declaration = {**types, **self._limits, **self._blocking, "rate": self._rate}
+        worker.declaration = {**types, **self._limits, **self._optional, "rate": self._rate}
         return worker
 
     def run(self, database: str, **options: Unpack[WorkerOptions]) -> None:
@@ -126,13 +129,15 @@ class Subscriber:
         await self.worker(**options).run_until(database, stop)
 
 
-def _blocking_settings(block_on_dead_letter: object, rebuild_of: object) -> dict[str, object]:
-    """Leave out what is not set, because queen 0.4 refuses these names."""
+def _optional_settings(block_on_dead_letter: object, rebuild_of: object, start: object) -> dict[str, object]:
+    """Leave out what is not set, because an older queen refuses these names."""
     if not isinstance(block_on_dead_letter, bool | None):
         raise TypeError(f"`block_on_dead_letter` must be True, False or None, but got {block_on_dead_letter!r}")
     if not isinstance(rebuild_of, str | None) or rebuild_of == "":
         raise TypeError(f"`rebuild_of` must be the name of a consumer group, but got {rebuild_of!r}")
-    settings = {"blockOnDeadLetter": block_on_dead_letter, "rebuildOf": rebuild_of}
+    if start not in (None, "oldest", "now"):
+        raise ValueError(f'`start` must be "oldest" or "now", but got {start!r}')
+    settings = {"blockOnDeadLetter": block_on_dead_letter, "rebuildOf": rebuild_of, "start": start}
     return {name: value for name, value in settings.items() if value is not None}
 
 

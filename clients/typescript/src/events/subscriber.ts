@@ -21,8 +21,13 @@ const WORKER_OPTIONS = [
 /** No option changes what other groups get. */
 export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OPTIONS)[number]> {
   queue: string;
-  /** The consumer group, which is mostly the name of the service. A new one starts with the oldest event. */
+  /** The consumer group, which is mostly the name of the service. Keep it: the position is stored under it. */
   group: string;
+  /**
+   * A new group starts with the oldest stored event, as by default, or now. With `queen.use_defaults('0.6')`, a rebuild
+   * needs `"oldest"` if events are deleted. A group that exists goes on.
+   */
+  start?: "oldest" | "now" | undefined;
   /** The events of a key come one after the other, also through retries. Default: true. */
   ordered?: boolean | undefined;
   /**
@@ -76,8 +81,8 @@ export class Subscriber {
 
   constructor(options: SubscriberOptions) {
     const own = ["queue", "group", "ordered", "keyConcurrency", "rate", "ignore", "typeAt"] as const;
-    knownOptions("a subscriber", options, [...own, "blockOnDeadLetter", "rebuildOf", ...WORKER_OPTIONS]);
-    const { blockOnDeadLetter, rebuildOf, ...others } = options;
+    knownOptions("a subscriber", options, [...own, "blockOnDeadLetter", "rebuildOf", "start", ...WORKER_OPTIONS]);
+    const { blockOnDeadLetter, rebuildOf, start, ...others } = options;
     const { queue, ordered = true, keyConcurrency, rate, ignore = [], typeAt = [], ...rest } = others;
     const limit = readRate(rate);
     this.queue = text("queue", queue);
@@ -89,9 +94,10 @@ export class Subscriber {
       ordered: oneOf("ordered", ordered, [true, false]),
       keyConcurrency: optional("keyConcurrency", keyConcurrency, count),
       rate: limit && [limit.limit, limit.seconds],
-      // JSON leaves these out unless they are set. queen 0.4 refuses their names.
+      // JSON leaves these out unless they are set. An older queen refuses their names.
       blockOnDeadLetter: optional("blockOnDeadLetter", blockOnDeadLetter, (name, on) => oneOf(name, on, [true, false])),
       rebuildOf: optional("rebuildOf", rebuildOf, text),
+      start: optional("start", start, (name, at) => oneOf(name, at, ["oldest", "now"])),
     };
   }
 

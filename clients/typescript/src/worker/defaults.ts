@@ -15,6 +15,7 @@ export interface Defaults {
   readonly lostLeasesFailProbe?: boolean;
   readonly bigIntegersAsStrings?: boolean;
   readonly timeoutsHoldKeys?: boolean;
+  readonly rebuildsRefuseGaps?: boolean;
   readonly onceLeavesConnection?: boolean;
   readonly stallsFailProbe?: boolean;
   readonly gatherEvents?: boolean;

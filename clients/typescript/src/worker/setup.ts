@@ -29,8 +29,9 @@ export interface Declared {
 function queueOptionsOf(settings: Settings): object {
   const { ordered, events } = settings;
   const attempts = Math.max(...[...settings.jobs.values()].map((job) => retryOf(job, settings.defaults).attempts));
+  const isRebuild = events && "rebuildOf" in events && events.rebuildOf !== undefined;
   return events
-    ? { ...events, attempts }
+    ? { ...events, attempts, refuseGap: isRebuild ? settings.defaults.rebuildsRefuseGaps : undefined }
     : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
 }
 

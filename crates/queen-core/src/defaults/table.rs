@@ -39,6 +39,8 @@ pub enum Rule {
     FewLateKeysOnlyWarn,
     /// A group that an ordered subscriber creates has `blockOnDeadLetter`. The defaults of the database decide this.
     SubscribersBlockKeys,
+    /// So has a group that existed before its first subscriber. The defaults of the database decide this.
+    PreparedGroupsBlockKeys,
     /// A push with a `timer_key` writes its timer at the commit. The defaults of the database decide this.
     KeyedTimersWaitForCommit,
     /// A subscriber's batch stays whole however often it is deferred.
@@ -184,6 +186,11 @@ pub(super) const V0_6: &[Setting] = &[
         "the handlers of `once` leave one connection of their pool free, so that they can also read through that pool"),
     setting(Worker, "stallsFailProbe", "true", "false",
         "the probe fails if ended attempts hold a whole pool, or if the login has been refused for a minute and no job runs"),
+    setting(Database, "blockOnDeadLetter of a group that exists before its first ordered subscriber", "true", "false",
+        "a group that you have prepared, as with `seek`, blocks its keys like a new one, unless you have chosen a value")
+        .with(Rule::PreparedGroupsBlockKeys),
+    setting(Worker, "rebuildsRefuseGaps", "true", "false",
+        "if events of its queue are deleted, a new rebuild starts only with the option `start` set to `oldest`"),
     setting(Worker, "forksDropConnections", "true", "false",
         "in Python, a forked process cannot use the connections of `once`, so it keeps no transaction open after its worker is killed"),
     setting(Worker, "secondCommitIsFatal", "true", "false",

@@ -33,6 +33,20 @@ pub struct Subscriber {
     pub block_on_dead_letter: Option<bool>,
     /// The group whose repairs and discards a new group gets.
     pub rebuild_of: Option<String>,
+    /// `None` starts like `Oldest`, but nobody has confirmed that.
+    pub start: Option<StartAt>,
+    /// Whether a new rebuild without `start` fails if events are deleted.
+    pub refuse_gap: bool,
+}
+
+/// Where a group starts that a subscriber creates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StartAt {
+    /// With the oldest stored event.
+    Oldest,
+    /// Behind all stored events.
+    Now,
 }
 
 /// What becomes of an event.
@@ -92,6 +106,7 @@ impl Subscriber {
                 "a concurrency for each key needs ordered to be false",
             ),
             (self.rebuild_of.is_some() && !self.is_ordered(), "rebuildOf needs ordered to be true"),
+            (self.rebuild_of.is_some() && self.start == Some(StartAt::Now), "with rebuildOf, start cannot be now"),
             (
                 self.rebuild_of.as_deref().is_some_and(|name| check_group(name).is_err()),
                 "rebuildOf must be the name of a group",

@@ -19,6 +19,7 @@ pub(crate) struct Defaults {
     pub undone_completion_fails: bool,
     pub lost_leases_fail_probe: bool,
     pub gather_events: bool,
+    pub rebuilds_refuse_gaps: bool,
     pub once_leaves_connection: bool,
     pub stalls_fail_probe: bool,
     pub log_keys: bool,

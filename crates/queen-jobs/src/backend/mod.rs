@@ -206,6 +206,7 @@ pub(crate) struct QueueSetup<'a> {
     pub rate: Option<Rate>,
     /// The settings of a subscriber, which replace all others but `attempts`.
     pub events: Option<&'a serde_json::Value>,
+    pub rebuilds_refuse_gaps: bool,
 }
 
 impl QueueSetup<'_> {
@@ -214,6 +215,9 @@ impl QueueSetup<'_> {
         let positive = |number: u64| number.clamp(1, i32::MAX as u64);
         if let Some(mut settings) = self.events.cloned() {
             settings["attempts"] = positive(self.attempts.into()).into();
+            if self.rebuilds_refuse_gaps && settings.get("rebuildOf").is_some() {
+                settings["refuseGap"] = true.into();
+            }
             return settings;
         }
         let mut settings = serde_json::json!({"attempts": positive(self.attempts.into()), "ordered": self.is_ordered});

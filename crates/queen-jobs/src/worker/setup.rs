@@ -75,6 +75,7 @@ fn wanted<'a>(
         keep_finished: worker.keep_finished,
         rate: rates.get(queue).copied(),
         events: worker.events.as_ref(),
+        rebuilds_refuse_gaps: defaults.rebuilds_refuse_gaps,
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod endings;
 mod failures;
+mod gaps;
 mod giving_up;
 mod options;
 mod rebuilds;

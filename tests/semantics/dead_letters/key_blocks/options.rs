@@ -31,6 +31,7 @@ async fn the_new_defaults_apply_only_to_groups_that_an_ordered_subscriber_create
     db.run("SELECT queen.use_defaults('0.4')").await;
     declare(&db, "old", json!({})).await;
     db.run("SELECT queen.use_defaults('0.5'); SELECT queen.pop('q', 'sql')").await;
+    assert!(declare(&db, "sql", json!({})).await.contains("existed before its first subscriber"));
     for (group, settings, expected) in [
         ("new", json!({}), "true"),
         ("old", json!({}), "~"),

@@ -65,4 +65,7 @@ class EventWorker(Worker):
         return self.jobs.get(name) or self.jobs.get(ALL_TYPES)
 
     def settings_for(self, queue: str) -> dict[str, object]:
-        return {**self.declaration, "attempts": self.attempts}
+        settings = {**self.declaration, "attempts": self.attempts}
+        if self.defaults.rebuilds_refuse_gaps and "rebuildOf" in settings:
+            settings["refuseGap"] = True
+        return settings

@@ -32,6 +32,7 @@ class Defaults:
     timeouts_hold_keys: bool = False
     once_leaves_connection: bool = False
     stalls_fail_probe: bool = False
+    rebuilds_refuse_gaps: bool = False
     forks_drop_connections: bool = False
     second_commit_is_fatal: bool = False
     logs_keys: bool = False
@@ -73,6 +74,7 @@ async def read_defaults(connection: WorkerConnection) -> Defaults:
         timeouts_hold_keys=found.get("timeoutsHoldKeys", False),
         once_leaves_connection=found.get("onceLeavesConnection", False),
         stalls_fail_probe=found.get("stallsFailProbe", False),
+        rebuilds_refuse_gaps=found.get("rebuildsRefuseGaps", False),
         forks_drop_connections=found.get("forksDropConnections", False),
         second_commit_is_fatal=found.get("secondCommitIsFatal", False),
         logs_keys=found.get("logKeys", False),

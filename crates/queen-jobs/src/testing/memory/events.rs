@@ -22,6 +22,7 @@ struct Settings {
     type_at: Vec<String>,
     ordered: Option<bool>,
     block_on_dead_letter: Option<bool>,
+    start: Option<String>,
     rate: Option<(u32, u64)>,
 }
 
@@ -77,6 +78,11 @@ fn decode_http_header(value: &str) -> Option<String> {
 impl Queues {
     pub(super) fn subscribe(&mut self, setup: &QueueSetup<'_>, settings: &Value) -> Result<(), Error> {
         let settings = Settings::deserialize(settings).map_err(broken)?;
+        if settings.start.as_deref() == Some("now") && !self.subscribers.contains_key(setup.queue) {
+            let now = Instant::now();
+            let skipped = self.waiting.extract_if(.., |event| event.queue == setup.queue && event.due <= now);
+            self.ignored.extend(skipped.map(|event| event.envelope()));
+        }
         if self.subscribers.entry(setup.queue.to_owned()).or_insert_with(|| setup.group.to_owned()) != setup.group {
             let problem = "a queue in memory has only one subscriber; test several with testing::run_all";
             return Err(Error::Configuration(problem.to_owned()));

@@ -42,6 +42,7 @@ const DECLARE_INTERVAL: f64 = 3600.0;
 ///
 /// A queue can have one [`Subscriber`](crate::Subscriber), whose `key_concurrency` and `rebuild_of` have no effect. A dead
 /// letter blocks its key only if the subscriber calls `block_on_dead_letter(true)`, and then until the test ends.
+/// With [`StartAt::Now`](crate::StartAt::Now), the events from before its first start count as ignored.
 ///
 /// With a paused clock (`#[tokio::test(start_paused = true)]`), pauses between attempts take no time.
 ///

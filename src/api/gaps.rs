@@ -1,0 +1,62 @@
+//! The SQL functions with which plans and discards ask what groups will repeat or lack.
+
+use crate::broker::groups::gaps;
+use crate::broker::groups::gaps::decisions::{Decisions, InPlace, Replay};
+use crate::error::Result;
+use crate::pg::calls::function_arguments::{Json, arguments};
+use crate::pg::calls::function_call::Call;
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use crate::settings;
+use crate::tables::dead_letters::dead_letter;
+use crate::tables::dead_letters::dead_letter_state::{self, Source};
+use pgrx::pg_sys::Datum;
+use queen_core::options::ReplayTo;
+use serde_json::json;
+
+arguments! {
+    pub struct ReplayArguments<'a> {
+        ids: Vec<u128>,
+        to_queue: Option<&'a str>,
+        to_partition: Option<&'a str>,
+        group_queues: Option<Vec<Option<&'a str>>>,
+        repair: Option<Json<'a>>,
+    }
+}
+
+pub fn replay_gaps(call: &Call, args: ReplayArguments<'_>) -> Result<Datum> {
+    let (tables, tenant) = (Tables::default(), settings::tenant()?);
+    let group_queues = args.group_queues.unwrap_or_default();
+    let payload = args.repair.map(|Json(text)| text);
+    let mut decisions = Decisions::default();
+    for letter in args.ids.iter().filter_map(|&id| Source::find(&tables, id)) {
+        let record = payload.and_then(|_| dead_letter::find(tenant, letter.address.id));
+        let replay = Replay {
+            queue: args.to_queue.unwrap_or(&letter.queue),
+            partition: args.to_partition.unwrap_or(&letter.partition),
+            audience: if group_queues.contains(&Some(letter.queue.as_str())) { ReplayTo::Group } else { ReplayTo::All },
+            repair: record.as_ref().zip(payload),
+        };
+        decisions.add_replay(&tables, &letter, replay);
+    }
+    Ok(call.value(Value::Jsonb(&json!(decisions.warnings()).to_string())))
+}
+
+arguments! {
+    pub struct DiscardArguments<'a> {
+        ids: Vec<u128>,
+        cause: &'a str,
+    }
+}
+
+pub fn warn_of_discard(call: &Call, args: DiscardArguments<'_>) -> Result<Datum> {
+    let tables = Tables::default();
+    let in_place = if args.cause == "satisfied" { InPlace::Original } else { InPlace::Other };
+    let mut decisions = Decisions::default();
+    for letter in args.ids.iter().filter_map(|&id| dead_letter_state::find(&tables, id)) {
+        decisions.add_closing(&tables, &letter.address, in_place);
+    }
+    let warnings = decisions.warnings();
+    gaps::tell(&warnings);
+    Ok(call.value(Value::Int8(warnings.len() as i64)))
+}

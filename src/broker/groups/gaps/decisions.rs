@@ -1,0 +1,168 @@
+//! What groups repeat or lack when dead letters are replayed, repaired, discarded or deleted.
+
+use super::{marks, the_group};
+use crate::broker::position::blocked;
+use crate::pg::process::interrupts;
+use crate::pg::rows::table::Tables;
+use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::dead_letter_state::{Address, Source};
+use crate::tables::dead_letters::substitute::Substitutes;
+use crate::tables::groups::event_type;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::{partition, segment};
+use queen_core::events::{ALL_TYPES, type_of};
+use queen_core::options::ReplayTo;
+use std::collections::BTreeMap;
+
+/// What a group has in the place of its dead message after a decision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum InPlace {
+    /// That message, or its effect.
+    Original,
+    /// A repair, or nothing.
+    Other,
+}
+
+/// Where a replay goes, and for whom.
+#[derive(Clone, Copy)]
+pub struct Replay<'a> {
+    pub queue: &'a str,
+    pub partition: &'a str,
+    pub audience: ReplayTo,
+    /// The dead letter with its corrected payload.
+    pub repair: Option<(&'a Record, &'a str)>,
+}
+
+/// Adds up the decisions of one call, so that each group gets one warning of each kind.
+#[derive(Default)]
+pub struct Decisions {
+    /// By id. `None` if the queue is gone or damaged.
+    queues: BTreeMap<i64, Option<(Queue, Vec<Tally>)>>,
+}
+
+struct Tally {
+    group: Subscription,
+    marks_since: Option<i64>,
+    deleted_followers: i64,
+    keys_with_gap: i64,
+    /// The decisions for its source that a rebuild does not follow.
+    unfollowed: i64,
+    /// The replays of other groups that are older than its marks.
+    forgotten: i64,
+    ignores_repair: bool,
+}
+
+impl Tally {
+    fn new(group: Subscription) -> Self {
+        Tally {
+            group,
+            marks_since: None,
+            deleted_followers: 0,
+            keys_with_gap: 0,
+            unfollowed: 0,
+            forgotten: 0,
+            ignores_repair: false,
+        }
+    }
+
+    fn warnings(&self, queue: &Queue) -> [Option<String>; 4] {
+        let Tally { deleted_followers, keys_with_gap, unfollowed, forgotten, .. } = *self;
+        let subject = the_group(&queue.name, &self.group.name);
+        [
+            (keys_with_gap > 0).then(|| {
+                format!(
+                    "{subject} goes on without {deleted_followers} message(s) that retention has deleted while they waited \
+                     in {keys_with_gap} blocked key(s)"
+                )
+            }),
+            (unfollowed > 0).then(|| {
+                format!(
+                    "{subject} is a rebuild that has begun already, so it gets the originals of these {unfollowed} dead \
+                     letter(s); decide the same there if they fail, or else rebuild again under a new name"
+                )
+            }),
+            (forgotten > 0).then(|| marks::warning(&subject, forgotten)),
+            // The type is a part of the payload, and so must stay out of logs.
+            self.ignores_repair.then(|| {
+                format!("{subject} has no handler for the type of the repaired event, so it ignores the repair and goes on")
+            }),
+        ]
+    }
+}
+
+impl Decisions {
+    fn of_queue(&mut self, tables: &Tables, qid: i64) -> Option<&mut (Queue, Vec<Tally>)> {
+        let read = || {
+            let queue = queue::by_qid(tables, qid).ok()??;
+            Some((queue, subscription::one_per_name(tables, qid).into_iter().map(Tally::new).collect()))
+        };
+        self.queues.entry(qid).or_insert_with(read).as_mut()
+    }
+
+    /// Counts any decision. Ask before it commits, because a pop then frees the key.
+    pub fn add_closing(&mut self, tables: &Tables, letter: &Address, in_place: InPlace) {
+        interrupts::check();
+        let Some((_, tallies)) = self.of_queue(tables, letter.qid) else { return };
+        for tally in tallies {
+            tally.unfollowed += i64::from(in_place == InPlace::Other && tally.group.is_rebuild_of(&letter.group));
+            if tally.group.name == letter.group
+                && let Some(deleted @ 1..) = deleted_followers(tables, &tally.group, letter)
+            {
+                tally.deleted_followers += deleted;
+                tally.keys_with_gap += 1;
+            }
+        }
+    }
+
+    /// Counts a replay or a repair, with its closing.
+    pub fn add_replay(&mut self, tables: &Tables, letter: &Source, replay: Replay<'_>) {
+        let stays = replay.queue == letter.queue;
+        let is_same = stays && replay.partition == letter.partition && replay.repair.is_none();
+        self.add_closing(tables, &letter.address, if is_same { InPlace::Original } else { InPlace::Other });
+        if stays && replay.audience == ReplayTo::All {
+            self.add_replay_to_all(tables, &letter.address, letter.enqueued_at);
+        }
+        if let Some((record, payload)) = replay.repair.filter(|_| stays) {
+            self.add_repair(tables, record, payload);
+        }
+    }
+
+    /// Counts a replay that also reaches the other groups of its queue, which have had the original since `stored_at`.
+    fn add_replay_to_all(&mut self, tables: &Tables, letter: &Address, stored_at: i64) {
+        let Some((queue, tallies)) = self.of_queue(tables, letter.qid) else { return };
+        for tally in tallies.iter_mut().filter(|one| one.group.name != letter.group && one.group.start_at <= stored_at)
+        {
+            let since = *tally.marks_since.get_or_insert_with(|| marks::kept_since(tables, queue, &tally.group.name));
+            tally.forgotten += i64::from(stored_at < since);
+        }
+    }
+
+    /// Checks the type of a repair that stays in its queue.
+    fn add_repair(&mut self, tables: &Tables, record: &Record, payload: &str) {
+        let Some((_, tallies)) = self.of_queue(tables, record.qid) else { return };
+        let Some(tally) = tallies.iter_mut().find(|one| one.group.name == record.group) else { return };
+        let types = event_type::of_group(tables, tally.group.gid);
+        let own = tally.group.own_options();
+        let headers = record.headers.as_deref().and_then(|raw| str::from_utf8(raw).ok());
+        let is_ignored =
+            |name: String| own.ignored_types.contains(&name) || !(types.contains(&name) || types.contains(ALL_TYPES));
+        tally.ignores_repair |= !types.is_empty()
+            && type_of(payload, headers, &own.type_at, |name| types.contains(name)).is_some_and(is_ignored);
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        let queues = self.queues.values().flatten();
+        queues.flat_map(|(queue, tallies)| tallies.iter().flat_map(|tally| tally.warnings(queue))).flatten().collect()
+    }
+}
+
+/// Returns `None` unless the dead letter blocks its key. Retention leaves such a cursor at the dead message.
+fn deleted_followers(tables: &Tables, group: &Subscription, letter: &Address) -> Option<i64> {
+    let pid = group.may_have_blocked_keys().then(|| partition::by_id(tables, letter.partition_id))??.pid;
+    let trimmed = Some(segment::trimmed(tables, pid)).filter(|&offset| offset > 0)?;
+    let place = blocked::place_blocked_by(Substitutes { tables, group, pid }, letter.id)?;
+    // If a replay has failed, it lies among the followers.
+    let own = (place + 1..=trimmed).contains(&letter.offset);
+    Some(trimmed - place - i64::from(own))
+}

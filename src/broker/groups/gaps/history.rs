@@ -1,0 +1,40 @@
+//! Counts what a queue still has of its messages, without a visit to idle partitions.
+
+use crate::broker::position::progress::StoredRange;
+use crate::broker::storage::survey::Survey;
+use crate::pg::process::interrupts;
+use crate::pg::rows::table::Tables;
+use crate::tables::storage::removed_messages;
+
+pub(super) struct History {
+    pub stored: i64,
+    /// By retention or `erase`, also in partitions that are removed.
+    pub deleted: i64,
+}
+
+impl History {
+    pub fn of(tables: &Tables, qid: i64) -> Self {
+        let survey = Survey::of(tables, qid);
+        let idle = survey.idle_totals();
+        let mut history = History { stored: idle.messages, deleted: idle.appended - idle.messages };
+        for partition in survey.active() {
+            interrupts::check();
+            let range = StoredRange::read(tables, partition.pid);
+            history.stored += (range.last + 1 - range.first).max(0);
+            history.deleted += range.first;
+        }
+        // Read last, so that a partition which is removed meanwhile cannot hide a gap.
+        history.deleted += removed_messages::of_queue(tables, qid);
+        history
+    }
+}
+
+pub(super) fn has_message_before(tables: &Tables, qid: i64, time: i64) -> bool {
+    let survey = Survey::of(tables, qid);
+    let oldest_idle = survey.idle_oldest_first((i64::MIN, i64::MAX)).next();
+    oldest_idle.is_some_and(|summary| summary.oldest_at < time)
+        || survey.active().any(|partition| {
+            let mut range = StoredRange::read(tables, partition.pid);
+            range.stored_at(tables, range.first).is_some_and(|at| at < time)
+        })
+}

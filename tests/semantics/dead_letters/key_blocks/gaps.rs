@@ -1,0 +1,195 @@
+//! A call tells what groups will repeat, skip or lack, and is silent if there is nothing.
+
+use super::*;
+
+const MOVE: &str = "SELECT queen.dlq_move_v1(id) -> 'warnings' FROM queen.dlq('q', 'g')";
+
+async fn pass_days(db: &Db, days: i32) {
+    db.run(&format!("SELECT pg_sleep({days} * 86400)")).await;
+    db.run("SELECT queen.maintain()").await;
+}
+
+/// Undoes the call. An empty text demands silence, and any other exactly one warning.
+#[track_caller]
+fn assert_warns(db: &Db, sql: &str, text: &str) {
+    let said = db.notices(&format!("BEGIN; {sql}; ROLLBACK"));
+    let is_right = said.contains(text) && said.matches("WARNING").count() == usize::from(!text.is_empty());
+    assert!(is_right && !said.contains("ERROR"), "{sql}: {said}");
+}
+
+#[track_caller]
+fn assert_seek_warns(db: &Db, target: &str, text: &str) {
+    for function in ["seek", "seek_preview"] {
+        assert_warns(db, &format!("SELECT queen.{function}('q', 'g', {target})"), text);
+    }
+}
+
+fn plan(arguments: &str) -> String {
+    format!("SELECT queen.dlq_plan('why', 'how', ARRAY[id], dry_run => true {arguments}) FROM queen.dlq('q', 'g')")
+}
+
+fn discards(cause: &str) -> [String; 3] {
+    let dry =
+        |selection| format!("SELECT queen.dlq_discard({selection}, cause => '{cause}', note => 'n', dry_run => true)");
+    [discard(cause), dry("ARRAY(SELECT id FROM queen.dlq('q'))"), dry(r#"filter => '{"queue": "q"}'"#)]
+}
+
+fn declaration(group: &str, settings: Value) -> String {
+    format!("SELECT queen.declare_events('q', '{group}', '{}')", subscriber(settings))
+}
+
+#[tokio::test]
+async fn a_rebuild_counts_deleted_events_also_in_idle_and_removed_keys() {
+    let db = Db::new().await;
+    db.run("SET queen.summary_min_partitions = 1").await;
+    start(&db, r#"{"completedRetentionSeconds": 604800}"#).await;
+    publish(&db, "removed", "x").await;
+    let strict = json!({"rebuildOf": "g", "refuseGap": true});
+    assert_eq!(declare(&db, "early", strict.clone()).await, "[]");
+    drain(&db, "early").await;
+    drain(&db, "g").await;
+    publish(&db, "k", "d").await;
+    for days in [8, 40, 40] {
+        pass_days(&db, days).await;
+        db.run("CALL queen.run_maintenance()").await;
+        let (state, text) = db.error(&declaration("r", strict.clone())).await;
+        assert!(state == "QN006" && text.contains("deleted 4 event(s), and 1 are stored"), "{text}");
+    }
+    assert_eq!(db.rows("SELECT name FROM queen.partition").await, "k");
+    assert!(declare(&db, "r", json!({"rebuildOf": "g"})).await.contains("deleted 4 event(s)"));
+    assert_eq!(declare(&db, "r", strict).await, "[]", "a restart");
+    let answer = db.rows(&declaration("s", json!({"rebuildOf": "g", "refuseGap": true, "start": "oldest"}))).await;
+    assert!(answer.contains(r#""notes": []"#) && answer.contains("it lacks 4"), "{answer}");
+    assert_seek_warns(&db, "to_timestamp => '-infinity'", "deleted at least 4 ");
+}
+
+#[tokio::test]
+async fn start_counts_only_for_a_new_group_and_a_renamed_one_is_warned() {
+    let db = Db::new().await;
+    publish(&db, "k", "a b").await;
+    assert!(db.rows(&declaration("g", json!({}))).await.contains("starts with 2 stored"));
+    assert_eq!(declare(&db, "same deployment", json!({})).await, "[]");
+    pass_days(&db, 1).await;
+    assert!(declare(&db, "renamed", json!({})).await.contains("2 stored event(s). Another group"));
+    for (group, start) in [("g", "now"), ("mail", "now"), ("mail", "oldest"), ("search", "oldest")] {
+        assert_eq!(declare(&db, group, json!({"start": start})).await, "[]");
+    }
+    pass_days(&db, 1).await;
+    publish(&db, "k", "c").await;
+    assert_eq!([drain(&db, "g").await, drain(&db, "mail").await, drain(&db, "search").await], ["a b c", "c", "a b c"]);
+    for settings in [json!({"start": "latest"}), json!({"start": "now", "rebuildOf": "g"})] {
+        assert_eq!(db.sqlstate(&declaration("bad", settings)).await, "QN006");
+    }
+}
+
+#[tokio::test]
+async fn a_prepared_group_blocks_or_is_warned_once_unless_somebody_has_chosen() {
+    let db = Db::new().await;
+    let seek = "SELECT queen.seek('q', 'g', to_end => true)";
+    for (defaults, preparation, warns, followers) in [
+        ("0.4", seek, false, "b"),
+        ("0.5", seek, true, "b"),
+        ("0.6", seek, false, ""),
+        ("0.6", "SELECT queen.pop('q', 'g')", false, ""),
+        ("0.6", &set_blocking("false"), false, "b"),
+        ("0.6", &declaration("g", json!({"ordered": false})), true, "b"),
+    ] {
+        db.run(&format!("SELECT queen.drop_queue('q'); SELECT queen.use_defaults('{defaults}')")).await;
+        db.configure("q", "{}").await;
+        db.run(preparation).await;
+        assert_eq!(declare(&db, "g", json!({})).await.contains("does not hold back"), warns, "{preparation}");
+        db.run("SELECT queen.use_defaults('0.6'), pg_sleep(1)").await;
+        assert_eq!(declare(&db, "g", json!({})).await, "[]");
+        publish(&db, "k", "a b").await;
+        assert_eq!([fail_next(&db, "g").await, drain(&db, "g").await], ["a", followers], "{defaults}: {preparation}");
+    }
+}
+
+#[tokio::test]
+async fn a_seek_a_drop_and_an_erasure_count_unhandled_events() {
+    let db = Db::new().await;
+    start_blocked(&db, "{}").await;
+    pass_days(&db, 2).await;
+    publish(&db, "k", "d").await;
+    let yesterday = "to_timestamp => now() - interval '1 day'";
+    let drop = "SELECT queen.drop_consumer_group('g')";
+    let erase = |is_dry| format!("SELECT queen.erase('q', 'k', 'request', {is_dry}) -> 'warnings'");
+    assert_seek_warns(&db, yesterday, "skips 2 message(s)");
+    assert_warns(&db, drop, "abandons 3 message(s) that it has not handled, and the dead letters of 1 blocked");
+    assert_warns(&db, &erase(false), "loses 4 message(s)");
+    assert!(db.rows(&erase(true)).await.contains("loses 4 message(s)"));
+    assert_warns(&db, "SELECT queen.seek('q', 'new', to_end => true)", "");
+    assert_warns(&db, &format!("{}; {drop}", declaration("r", json!({"rebuildOf": "g"}))), "");
+
+    assert_eq!([db.rows(MOVE).await, drain(&db, "g").await], ["~", "a b c d"]);
+    for target in [yesterday, "to_end => true", "to_timestamp => '-infinity'"] {
+        assert_seek_warns(&db, target, "");
+    }
+    assert_warns(&db, &erase(false), "");
+    assert_warns(&db, drop, "");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_seek_or_a_replay_counts_what_is_older_than_the_marks() {
+    let db = Db::new().await;
+    publish(&db, "k", "a b").await;
+    drain(&db, "g").await;
+    db.run("SELECT queen.seek('q', 'failing', to_timestamp => '-infinity')").await;
+    db.run("SELECT queen.configure_group('q', 'failing', '{\"parallel\": \"all\"}')").await;
+    fail_next(&db, "failing").await;
+    publish(&db, "k", "unhandled").await;
+    let replay = "SELECT queen.dlq_move_all('q')";
+    let planned = |to| format!("SELECT queen.dlq_plan_for('{to}', 'why', 'how', ARRAY[id]) FROM queen.dlq('q')");
+    let check = |of_seek, of_replay| {
+        assert_seek_warns(&db, "to_timestamp => '-infinity'", of_seek);
+        assert_warns(&db, "SELECT queen.drop_consumer_group('g', 'q', false)", of_seek);
+        assert_warns(&db, replay, of_replay);
+        assert_warns(&db, &planned("all"), of_replay);
+        assert_warns(&db, &planned("group"), "");
+    };
+    pass_days(&db, 29).await;
+    check("", "");
+    pass_days(&db, 2).await;
+    check("gets 2 message(s) again", r#""g" of the queue "q" gets 1 message(s) again"#);
+}
+
+#[tokio::test]
+async fn a_late_rewind_is_silent_if_the_marks_follow_the_retention() {
+    let db = Db::new().await;
+    db.run("SELECT queen.use_defaults('0.6')").await;
+    start(&db, r#"{"completedRetentionSeconds": 0}"#).await;
+    drain(&db, "g").await;
+    pass_days(&db, 40).await;
+    assert_seek_warns(&db, "to_timestamp => '-infinity'", "");
+}
+
+#[tokio::test]
+async fn whatever_frees_a_key_counts_its_deleted_followers() {
+    let db = Db::new().await;
+    start_blocked(&db, r#"{"retentionSeconds": 2592000}"#).await;
+    let replays = [MOVE.to_owned(), "SELECT queen.dlq_move_all('q')".to_owned(), repair("A"), plan("")];
+    let gap = "without 2 message(s) that retention has deleted while they waited in 1 blocked";
+    for (days, text) in [(29, ""), (4, gap)] {
+        pass_days(&db, days).await;
+        replays.iter().chain(&discards("test")).for_each(|sql| assert_warns(&db, sql, text));
+    }
+    assert!(db.notices("BEGIN; SELECT queen.dlq_purge('q'); ROLLBACK").contains(gap));
+    assert!(db.rows(MOVE).await.contains(gap));
+}
+
+#[tokio::test]
+async fn a_decision_warns_of_an_ignored_repair_and_of_a_rebuild_that_has_begun() {
+    let db = Db::new().await;
+    start_blocked(&db, "{}").await;
+    declare(&db, "g", json!({})).await;
+    let repairs = [repair("A"), plan(r#", repair => '{"type": "t"}'"#)];
+    for sql in &repairs {
+        assert_warns(&db, sql, "");
+        assert_warns(&db, &sql.replace(r#""t""#, r#""typo""#), "ignores the repair");
+    }
+    declare(&db, "r", json!({"rebuildOf": "g"})).await;
+    for sql in repairs.iter().chain(&discards("test")) {
+        assert_warns(&db, sql, r#""r" of the queue "q" is a rebuild"#);
+    }
+    [MOVE.to_owned(), plan("")].iter().chain(&discards("satisfied")).for_each(|sql| assert_warns(&db, sql, ""));
+}
