@@ -8,10 +8,9 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
-use crate::pg::values::row::IfLocked;
 use crate::tables::dead_letters::group_replay;
 use crate::tables::groups::subscription::{self, Subscription};
-use crate::tables::position::cursor::{self, Cursor, LockedCursor};
+use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::{self, Hint};
 use crate::tables::storage::{partition, segment};
@@ -51,10 +50,7 @@ fn pass_for_group(tables: &Tables, queue: &Queue, group: &Subscription, until: i
 
 /// Returns whether it has removed the hint.
 fn pass_in(consumer: &Consumer<'_>, hint: &Hint) -> bool {
-    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    if consumer.may_share() || !cursor::exists(tables, gid, pid) {
-        return false;
-    }
+    let (tables, pid) = (consumer.tables, consumer.partition.pid);
     let read_end = || segment::tail(tables, pid, Visibility::IncludingUncommitted).offset;
     let end = read_end();
     let has_work = |cursor: &Cursor| {
@@ -62,9 +58,7 @@ fn pass_in(consumer: &Consumer<'_>, hint: &Hint) -> bool {
             || cursor.is_held_up()
             || consumer.foreign_replays().pass(cursor.committed, end) != end
     };
-    let LockedCursor::Held(mut cursor) = cursor::lock_unless(tables, gid, pid, IfLocked::Skip, has_work) else {
-        return false;
-    };
+    let Some(mut cursor) = consumer.lock_ordered_unless(has_work) else { return false };
     cursor.skip_to(end);
     cursor::replace(tables, &cursor);
     // An append that has read the old cursor relies on this hint.

@@ -46,6 +46,15 @@ impl Consumer<'_> {
         held.cursor.is_stored().then_some(held.cursor)
     }
 
+    /// Locks the cursor if it is stored, and the partition cannot be parallel. Never waits.
+    pub fn lock_ordered_unless(&self, skips: impl Fn(&Cursor) -> bool) -> Option<Cursor> {
+        let (gid, pid) = self.ids();
+        if self.may_share() || !cursor::exists(self.tables, gid, pid) {
+            return None;
+        }
+        HeldCursor::lock(self, IfLocked::Skip, skips).map(|held| held.cursor).filter(Cursor::is_stored)
+    }
+
     /// Locks the cursor if it pauses for a message at `offset` or before. Never waits.
     pub fn lock_pause_up_to(&self, offset: i64) -> Option<Cursor> {
         let (gid, pid) = self.ids();
