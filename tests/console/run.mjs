@@ -22,6 +22,7 @@ import { incidentScenarios } from "./incidents.mjs"
 import { jobScenarios } from "./jobs.mjs"
 import { lateAnswerScenarios } from "./late-answers.mjs"
 import { outcomeScenarios } from "./outcomes.mjs"
+import { webhookScenarios } from "./webhooks.mjs"
 
 const require = createRequire(new URL("../../sidecar/console/package.json", import.meta.url))
 const { chromium } = require("playwright-core")
@@ -207,6 +208,8 @@ const scenarios = {
     ...incidentScenarios({ address, assert, person, until }),
 
     ...blockedKeyScenarios({ PHONE, address, assert, person }),
+
+    ...webhookScenarios({ address, assert, person, until }),
 
     async "T1 find and stop a failure"(browser) {
         const queue = await failedMessages(7)

@@ -1,7 +1,7 @@
 // The same action as text for a terminal, for curl and for SQL.
 import { api, groupPath, jobPath, queuePath } from "./address.ts"
 import type { JobAddress, PlanRequest, Position, Push, QueueOptions, Selection } from "./api.ts"
-import type { BulkAction, JobFilter } from "./job-api.ts"
+import type { BulkAction, JobSelection } from "./job-api.ts"
 import { pushBody } from "./json.ts"
 
 export type Commands = [name: string, text: string][]
@@ -83,8 +83,10 @@ export const jobCommands = ({ queue, messageId, group }: JobAddress, action: "ru
     ["curl", curl(`${jobPath(queue, messageId)}/${action}`, { group })],
 ]
 
-export const bulkCommands = (action: BulkAction, filter: JobFilter, reason: string): Commands => [
-    ["SQL", `SELECT queen.${action === "run" ? "run_jobs_now" : "cancel_jobs"}(${sql(JSON.stringify(filter))}${reason && `, reason => ${sql(reason)}`}, redacted => true);`],
+const BULK_FUNCTIONS = { run: "run_jobs_now", fail: "fail_jobs", cancel: "cancel_jobs" }
+
+export const bulkCommands = (action: BulkAction, filter: JobSelection, reason: string): Commands => [
+    ["SQL", `SELECT queen.${BULK_FUNCTIONS[action]}(${sql(JSON.stringify(filter))}${reason && `, reason => ${sql(reason)}`}, redacted => true);`],
     ["curl", curl(`api/v1/jobs/matching/${action}`, { filter, reason: reason || undefined, redacted: true })],
 ]
 

@@ -80,6 +80,7 @@ export const words = (name: string) => name.replaceAll("_", " ")
 const EVENTS: Record<string, string> = {
     plan_created: "replay planned", plan_canary_done: "first messages replayed", plan_widened: "replay continued", replay_moved: "replayed",
     queue_configured: "options changed", group_repositioned: "group moved", message_run_now: "job run now", message_cancelled: "job cancelled",
+    jobs_failed: "jobs given up",
 }
 
 /** Returns the name of an event in the audit log. */

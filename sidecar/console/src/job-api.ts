@@ -6,7 +6,10 @@ import { parseKeeping } from "./json.ts"
 
 type Responses = Api["responses"]
 export type JobFilter = { [Name in "queue" | "consumerGroup" | "partition" | "state" | "job" | "text" | "from" | "to" | "flowId"]?: string }
-export type BulkAction = "cancel" | "run"
+/** A filter in the body of a request. */
+export type JobSelection = Omit<JobFilter, "state"> & { state?: string | string[]; upToOffset?: number }
+export type KeyInGroup = { queue: string; consumerGroup: string; partition: string }
+export type BulkAction = "cancel" | "fail" | "run"
 export type ChangedJobs = Responses["cancelMatchingJobs"]
 /** The result and the progress stay JSON text, because parsing would round large numbers. */
 export type JobResult = Omit<Responses["getJobResult"], "jobResult" | "progress"> & { jobResult?: string; progress: string }
@@ -30,6 +33,10 @@ export const getJobs = (filter: JobFilter, after?: string) =>
         if (!needsPlainList(error, filter) || !filter.state || filter.state === "waiting") throw error
         return get<"listJobs">("api/v1/jobs", { state: filter.state, group: filter.consumerGroup, after, limit: JOBS, redacted: true })
     })
+const NEXT_EVENTS = 500
+/** Returns the first stored events of a key that a group has not finished. */
+export const getNextEvents = async (key: KeyInGroup) =>
+    (await get<"listMatchingJobs">("api/v1/jobs/matching", { ...key, limit: NEXT_EVENTS, redacted: true })).jobs.filter(job => job.offset !== null)
 export const getJobCounts = (filter: JobFilter): Promise<Partial<Responses["countMatchingJobs"]>> =>
     get<"countMatchingJobs">("api/v1/jobs/matching/counts", { ...filter, redacted: true }).catch(async error => {
         if (!needsPlainList(error, filter)) throw error
@@ -37,7 +44,7 @@ export const getJobCounts = (filter: JobFilter): Promise<Partial<Responses["coun
         return { ...counts, isComplete: counts.scheduled < counts.countedUpTo }
     })
 /** Compares with redacted payloads like the list, otherwise it could change jobs that the list has not shown. */
-export const changeJobs = (action: BulkAction, filter: JobFilter, options: { dryRun?: boolean; reason?: string }) =>
+export const changeJobs = (action: BulkAction, filter: JobSelection, options: { dryRun?: boolean; reason?: string }) =>
     post<"cancelMatchingJobs">(`api/v1/jobs/matching/${action}`, JSON.stringify({ filter, ...options, redacted: true }))
 
 const resultOf = async (response: Response) => parseKeeping(await response.text(), "jobResult", "progress") as JobResult

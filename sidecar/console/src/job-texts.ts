@@ -1,6 +1,7 @@
 // Texts about jobs, and about the reason why a consumer group is behind.
 import type { BehindReason, CancelResult, Job, RunResult } from "./api.ts"
-import { shortId, visibleName } from "./format.ts"
+import { number, shortId, visibleName, words } from "./format.ts"
+import type { ChangedJobs } from "./job-api.ts"
 
 /** The overview raises an alarm when a message has been due for longer than this. */
 export const LATE_SECONDS = 300
@@ -27,6 +28,21 @@ export const RUN_RESULTS: Record<RunResult, string> = {
 }
 export const CANCEL_RESULTS: Record<CancelResult, string> = {
     ...UNCHANGED, cancelled: "is cancelled.", running: "is cancelled. Its worker stops it when it next renews its lease.",
+}
+
+export const GIVE_UP_EFFECT = "They get no further attempt, and wait as dead letters until you replay, repair or discard them. "
+    + "If the queue redacts dead letters, replay them before retention deletes the messages."
+
+const LEFT: Record<string, string> = {
+    ordered: "in an ordered partition", busy: "in use by another transaction (try again)", otherGroups: "scheduled for other groups too",
+    noGroup: "that no group reads", alreadyDue: "due already", duplicate: "that would cause a duplicate",
+    leased: "behind a running job (try again, or pause the group)", ignored: "that the group ignores", limit: "beyond the limit of one action (repeat it)",
+}
+
+/** Says which jobs of a filter an action leaves unchanged. */
+export function leftText({ left }: ChangedJobs): string {
+    const reasons = Object.entries(left).filter(([, jobs]) => jobs > 0).map(([reason, jobs]) => `${number(jobs)} ${LEFT[reason] ?? words(reason)}`)
+    return reasons.length ? ` Left as they are: ${reasons.join(", ")}.` : ""
 }
 
 /** Returns the time of day in a zone, such as "Sun 02:30". Returns "" if it is the viewer's own time, or the browser does not know the zone. */

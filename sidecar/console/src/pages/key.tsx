@@ -4,8 +4,8 @@ import { groupName, number, short, shortId, visible, visibleName } from "../form
 import { type KeyEvent, type KeyHistory, getKeyHistory, viewOfDeadLetter, viewOfMessage } from "../key-api.ts"
 import { useList } from "../load.ts"
 import { At, Link, Show } from "../parts/basics.tsx"
-import { eventsWait } from "../parts/blocked-keys.tsx"
 import { CopyButton } from "../parts/copy-as.tsx"
+import { KeyStates } from "../parts/key-states.tsx"
 import { OutcomeTag } from "../parts/outcome.tsx"
 import { Pager } from "../parts/pager.tsx"
 
@@ -24,10 +24,7 @@ export function KeyPage() {
                 </p>
             </div>
             <p>{history.groups.length ? "The newest events come first, with what each group has done." : "No consumer group reads this key yet."}</p>
-            {history.groups.map(({ group, blockedBy, waiting }) => blockedBy && <p key={group} class="problem">
-                <span><b>This key is blocked in {groupName(group)}.</b> {eventsWait(waiting)} behind a dead letter.</span>
-                <Link class="button" to={viewOfDeadLetter(blockedBy)}>Decide</Link>
-            </p>)}
+            {loaded.fresh && <KeyStates key={history.partitionId} queue={queue} partition={partition} history={history} changed={loaded.reload} />}
             {history.events.length ? <Events history={history} /> : <p class="empty">No event is stored.</p>}
             {history.events.some(event => event.type === HIDDEN_TYPE) && <p class="quiet">
                 This queue hides a type unless a subscriber names it, or its path is in the option <code>redactionAllow</code>.</p>}

@@ -17,6 +17,7 @@ import { DiscardDecision } from "../parts/discard.tsx"
 import { PauseButton } from "../parts/group.tsx"
 import { ReasonTag } from "../parts/job.tsx"
 import { Track, TrackScale } from "../parts/track.tsx"
+import { TroubledKeys } from "../parts/troubled-keys.tsx"
 
 const OLD_SAMPLE = 10_000
 const WORST_GROUPS = 50
@@ -49,7 +50,7 @@ function AttentionList({ items }: { items: Attention[] }) {
             {stable.items.map(item => {
                 const { title, detail, action } = describe(item)
                 return <li key={keyOf(item)} class={COLORS[item.severity]}>
-                    <div><h2>{title}</h2><p><span class={`tag ${COLORS[item.severity]}`}>{item.severity}</span> {detail}</p></div>
+                    <div><h2>{title}</h2><p><span class={`tag ${COLORS[item.severity]}`}>{item.severity}</span> {detail}</p><TroubledKeys of={item} /></div>
                     {action}
                 </li>
             })}

@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks"
 import { bulkCommands } from "../commands.ts"
-import { count, exactTime, groupName, number, visibleName, words } from "../format.ts"
-import { type BulkAction, type ChangedJobs, type JobFilter, changeJobs } from "../job-api.ts"
+import { count, exactTime, groupName, visibleName } from "../format.ts"
+import { type BulkAction, type JobFilter, changeJobs } from "../job-api.ts"
+import { GIVE_UP_EFFECT, leftText } from "../job-texts.ts"
 import { useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { Facts, Show } from "./basics.tsx"
@@ -21,6 +22,7 @@ export function BulkActions({ filter, say, isEmpty }: BulkProps & { isEmpty: boo
     return <>
         {!isEmpty && <p class="actions">
             {filter.state !== "waiting" && filter.state !== "running" && <button type="button" disabled={disabled} onClick={() => setAction("run")}>Run all now…</button>}
+            {filter.state !== "scheduled" && filter.state !== "running" && <button type="button" disabled={disabled} onClick={() => setAction("fail")}>Give up all…</button>}
             <button type="button" disabled={disabled} onClick={() => setAction("cancel")}>Cancel all…</button>
             {!filter.queue && <small>Choose a queue to act on all jobs that match.</small>}
         </p>}
@@ -28,23 +30,16 @@ export function BulkActions({ filter, say, isEmpty }: BulkProps & { isEmpty: boo
     </>
 }
 
-const LEFT: Record<string, string> = {
-    ordered: "in an ordered partition", busy: "in use by another transaction (try again)", otherGroups: "scheduled for other groups too",
-    noGroup: "that no group reads", alreadyDue: "due already", duplicate: "that would cause a duplicate",
-}
-
-function leftText({ left }: ChangedJobs): string {
-    const reasons = Object.entries(left).filter(([, jobs]) => jobs > 0).map(([reason, jobs]) => `${number(jobs)} ${LEFT[reason] ?? words(reason)}`)
-    return reasons.length ? ` Left as they are: ${reasons.join(", ")}.` : ""
-}
+const DONE = { run: "due now", fail: "given up", cancel: "cancelled" }
+const EFFECTS = { run: "", fail: GIVE_UP_EFFECT, cancel: "A cancel cannot be undone, and leaves no dead letter." }
 
 function ConfirmAll({ action, filter, say, close }: BulkProps & { action: BulkAction; close: () => void }) {
     const dryRun = useLoaded(action, () => changeJobs(action, filter, { dryRun: true }))
     const [reason, setReason] = useState("")
-    const command = (jobs: string) => (action === "cancel" ? `Cancel ${jobs}` : `Run ${jobs} now`)
+    const command = (jobs: string) => ({ run: `Run ${jobs} now`, fail: `Give up ${jobs}`, cancel: `Cancel ${jobs}` })[action]
     const apply = async () => {
         const done = await changeJobs(action, filter, { reason: reason || undefined })
-        await say(`${count(done.changed, "job")} ${done.changed === 1 ? "is" : "are"} ${action === "cancel" ? "cancelled" : "due now"}.${leftText(done)}`)
+        await say(`${count(done.changed, "job")} ${done.changed === 1 ? "is" : "are"} ${DONE[action]}.${leftText(done)}`)
     }
     const { from, to } = dryRun.data?.timeSpan ?? {}
     const name = (text?: string) => text && visibleName(text)
@@ -56,7 +51,7 @@ function ConfirmAll({ action, filter, say, close }: BulkProps & { action: BulkAc
             ["Group", filter.consumerGroup ? groupName(filter.consumerGroup) : "all"], ["Partition", name(filter.partition)], ["Flow", name(filter.flowId)],
             ["From", from && exactTime(from)], ["To", to && exactTime(to)],
         ]} />
-        <p>Jobs that begin to match before you confirm are included. {action === "cancel" && "A cancel cannot be undone, and leaves no dead letter."}</p>
+        <p>Jobs that begin to match before you confirm are included. {EFFECTS[action]}</p>
         <label>Reason, for the audit log<input value={reason} autocomplete="off" onInput={event => setReason(event.currentTarget.value)} /></label>
         <CopyAs commands={bulkCommands(action, filter, reason)} />
     </Confirm>

@@ -10,6 +10,7 @@ import { clock } from "../sample.ts"
 import { At, Facts, Link, Problem, Since } from "./basics.tsx"
 import { Confirm } from "./confirm.tsx"
 import { CopyAs } from "./copy-as.tsx"
+import { GiveUpDialog } from "./give-up.tsx"
 import { Traceback } from "./traceback.tsx"
 
 /** A job of the lists, or one that waits for a worker. Only the server knows whether the latter's partition is ordered. */
@@ -43,10 +44,11 @@ export function useOutcome(changed: Reload) {
     return { say, onClick, outcome: outcome.failed ? <Problem text={outcome.text} /> : <p class="outcome" role="status">{outcome.text}</p> }
 }
 
-/** Returns the buttons "Run now" and "Cancel" for any job, and the element that asks before a cancel and reports results. */
+/** Returns the buttons "Run now" and "Cancel" or "Give up" for any job, and the element that asks first and reports results. */
 export function useJobActions(changed: Reload, cancelled?: () => void) {
     const { say, onClick, outcome } = useOutcome(changed)
     const [asked, setAsked] = useState<OpenJob | null>(null)
+    const [givingUp, setGivingUp] = useState<Job>()
     const cancel = async (job: OpenJob) => {
         const result = await cancelJob(job)
         if (result === "cancelled" && cancelled) cancelled()
@@ -57,10 +59,14 @@ export function useJobActions(changed: Reload, cancelled?: () => void) {
         buttons: (job: OpenJob) => <>
             {(job.state === "scheduled" || job.state === "retrying") && <button type="button" disabled={!!readOnlyReason()}
                 onClick={onClick(async () => `${jobName(job)} ${RUN_RESULTS[await runJob(job)]}`)}>Run now</button>}
-            {" "}<button type="button" disabled={!!readOnlyReason() || job.ordered} title={job.ordered ? ORDERED : undefined} onClick={() => setAsked(job)}>Cancel…</button>
+            {" "}{job.ordered && job.group !== null && (job.state === "retrying" || job.state === "waiting")
+                ? <button type="button" disabled={!!readOnlyReason()} onClick={() => setGivingUp(job)}>Give up…</button>
+                : <button type="button" disabled={!!readOnlyReason() || job.ordered} title={job.ordered ? ORDERED : undefined} onClick={() => setAsked(job)}>Cancel…</button>}
         </>,
         outcome: <>
             {outcome}
+            {givingUp?.group && <GiveUpDialog of={{ queue: givingUp.queue, consumerGroup: givingUp.group, partition: givingUp.partition }}
+                offset={givingUp.offset} say={say} close={() => setGivingUp(undefined)} />}
             {asked && <Confirm title={`Cancel ${jobName(asked)} on ${visibleName(asked.queue)}`} button="Cancel this job" action={() => cancel(asked)} close={() => setAsked(null)}>
                 <p>
                     {asked.state === "scheduled" ? "The job is deleted, and no group gets it."
@@ -97,6 +103,12 @@ export function JobStates({ jobs, changed, cancelled }: { jobs: OpenJob[]; chang
     </>
 }
 
+export const LastFailure = ({ of: job }: { of: Job }) => <Facts of={[
+    ["Waits because", job.waitReason && visible(job.waitReason)],
+    ["Last error", job.error && job.error !== job.waitReason && <span class="error">{visible(job.error)}</span>],
+    ["Failed", job.failedAt && <><At at={job.failedAt} />, <Since at={job.failedAt} /> ago</>],
+]} />
+
 const Attempt = ({ job }: { job: Job }) => <>
     <Facts of={[
         job.state === "running" ? ["Attempt", number(job.attempt)] : ["Attempts", job.attempt > 0 && `${number(job.attempt)} so far`],
@@ -104,10 +116,8 @@ const Attempt = ({ job }: { job: Job }) => <>
         ["Worker", job.state === "running" && <WorkerLink job={job} />],
         [job.attempt ? "Next attempt" : "Runs", job.dueAt && <><At at={job.dueAt} />, <Due at={job.dueAt} /></>],
         ["Key", job.timerKey && job.timerKey !== job.messageId && <code>{visibleName(job.timerKey)}</code>],
-        ["Waits because", job.waitReason && visible(job.waitReason)],
-        ["Last error", job.error && job.error !== job.waitReason && <span class="error">{visible(job.error)}</span>],
-        ["Failed", job.failedAt && <><At at={job.failedAt} />, <Since at={job.failedAt} /> ago</>],
     ]} />
+    <LastFailure of={job} />
     {job.traceback && <Traceback text={job.traceback} />}
     {job.state !== "running" && <CopyAs title="Copy “Run now” as" commands={jobCommands(job, "run")} />}
 </>

@@ -1,0 +1,88 @@
+import { useState } from "preact/hooks"
+import { getFailures } from "../api.ts"
+import { count, groupName, number, short, visible } from "../format.ts"
+import { changeJobs } from "../job-api.ts"
+import { REASONS, leftText } from "../job-texts.ts"
+import { type KeyHistory, viewOfDeadLetter, viewOfMessage } from "../key-api.ts"
+import { type Reload, useLoaded } from "../load.ts"
+import { readOnlyReason } from "../me.ts"
+import { sample } from "../sample.ts"
+import { At, Facts, Link, Problem, Since } from "./basics.tsx"
+import { DiscardButton } from "./discard.tsx"
+import { GiveUpDialog } from "./give-up.tsx"
+import { Due, LastFailure, useOutcome } from "./job.tsx"
+
+type KeyGroup = KeyHistory["groups"][number]
+
+/** An extension before 0.6.0 lacks `current`, and can neither give up nor select dead letters by key. */
+const hasKeyActions = (state: KeyGroup) => state.current !== undefined
+
+function titleOf({ blockedBy, current, waiting }: KeyGroup) {
+    if (blockedBy) return "This key is blocked"
+    if (current?.state === "retrying") return `${current.ordered ? "This key" : "An event"} waits for a retry`
+    return current ? "An event is in progress" : waiting ? "Events wait" : "Dead letters wait for a decision"
+}
+
+/** Says why a key stands in each group that has not finished it, and offers the actions for this key alone. */
+export function KeyStates({ queue, partition, history, changed }: { queue: string; partition: string; history: KeyHistory; changed: Reload }) {
+    const failures = useLoaded(history.groups.some(hasKeyActions) ? "failures" : null, () => getFailures({ queue, partition }), 5)
+    const { say, onClick, outcome } = useOutcome(() => Promise.all([changed(), failures.reload()]))
+    const [givingUp, setGivingUp] = useState<KeyGroup>()
+    const refusal = readOnlyReason()
+    const keyIn = (consumerGroup: string) => ({ queue, consumerGroup, partition })
+    const runNow = async (group: string) => {
+        const done = await changeJobs("run", { ...keyIn(group), state: "retrying" }, {})
+        return `${count(done.changed, "event")} ${done.changed === 1 ? "is" : "are"} due now.${leftText(done)}`
+    }
+    return <>
+        {outcome}
+        {failures.error && <Problem text={failures.error.text} />}
+        {history.groups.map(state => {
+            const { group, blockedBy, current, waiting } = state
+            const letters = failures.data?.failures.reduce((sum, failure) => sum + (failure.group === group ? failure.pending : 0), 0) ?? 0
+            if (!blockedBy && !current && !waiting && !letters) return null
+            const params = { queue, group, partition, show: "messages" }
+            return <section key={group} class={`job ${blockedBy ? "blocked" : current?.state ?? ""}`}>
+                <div class="head">
+                    <h2>{titleOf(state)} in {groupName(group)}</h2>
+                    <div class="actions">
+                        {current?.state === "retrying" && <button type="button" disabled={!!refusal} onClick={onClick(() => runNow(group))}>Run now</button>}
+                        {hasKeyActions(state) && waiting > 0 && <button type="button" disabled={!!refusal} onClick={() => setGivingUp(state)}>Give up…</button>}
+                        {letters > 0 && <>
+                            {!refusal && <Link class="button" to={{ page: "dead-letters", params: { ...params, plan: "1" } }}>Replay…</Link>}
+                            <DiscardButton selection={{ filter: keyIn(group) }} done={() => say("The dead letters are discarded.")} />
+                        </>}
+                    </div>
+                </div>
+                <Cause of={state} queue={queue} partitionId={history.partitionId} />
+                <Facts of={[
+                    ["Waiting", waiting > 0 && count(waiting, "event")],
+                    ["Undecided", letters > 0 && <Link to={{ page: "dead-letters", params }}>{failures.data?.next && "at least "}{count(letters, "dead letter")}</Link>],
+                ]} />
+                {refusal && <p class="quiet">{refusal}</p>}
+            </section>
+        })}
+        {givingUp && <GiveUpDialog of={keyIn(givingUp.group)} offset={givingUp.current?.offset} say={say} close={() => setGivingUp(undefined)} />}
+    </>
+}
+
+function Cause({ of: { group, blockedBy, deadLetter, current }, queue, partitionId }: { of: KeyGroup; queue: string; partitionId: string }) {
+    const reason = sample.value?.groups.find(entry => entry.queue === queue && entry.group === group)?.reason
+    return <>
+        {blockedBy && <Facts of={[
+            ["Blocked by", <Link to={viewOfDeadLetter(blockedBy)}>{deadLetter ? `the dead letter of offset ${number(deadLetter.offset)}` : "a dead letter"}</Link>],
+            ["Last error", deadLetter?.error && <span class="error">{visible(short(deadLetter.error, 300))}</span>],
+            ["Since", deadLetter && <><At at={deadLetter.failedAt} />, for <Since at={deadLetter.failedAt} /></>],
+        ]} />}
+        {current && <>
+            <Facts of={[
+                ["Event", current.offset !== null && <><Link to={viewOfMessage(partitionId, current.offset)}>offset {number(current.offset)}</Link>{current.attempt > 0 && `, ${count(current.attempt, "attempt")} so far`}</>],
+                ["Running for", current.runningSince && <Since at={current.runningSince} />],
+                ["Next attempt", current.dueAt && <><At at={current.dueAt} />, <Due at={current.dueAt} /></>],
+            ]} />
+            <LastFailure of={current} />
+        </>}
+        {/* The two other reasons can come from other keys alone. */}
+        {reason && reason !== "retry_pause" && reason !== "slow" && <Facts of={[["Whole group", REASONS[reason].text]]} />}
+    </>
+}
