@@ -110,7 +110,7 @@ impl Buffer {
     }
 
     /// Returns the oldest pushes in the push buffer, as many as fit into one database call. All returned pushes have
-    /// the same scope.
+    /// the same tenant.
     pub fn oldest(&self) -> Result<Vec<BufferedPush>, Error> {
         self.with_database(|database| {
             let transaction = database.begin_read()?;
@@ -124,7 +124,7 @@ impl Buffer {
                 let scope = Scope { tenant: Tenant(Uuid::from_u128(tenant)), service };
                 (messages, bytes) = (messages + count as usize, bytes + array.len());
                 let is_full = messages > MAX_MESSAGES_PER_CALL || bytes > MAX_BYTES_PER_CALL;
-                if pushes.first().is_some_and(|first| is_full || first.scope != scope) {
+                if pushes.first().is_some_and(|first| is_full || first.scope.tenant != scope.tenant) {
                     break;
                 }
                 pushes.push(BufferedPush { scope, messages: count, array: array.to_owned() });

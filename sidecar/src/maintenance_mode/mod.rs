@@ -6,6 +6,7 @@
 //! - While pushes or pops are paused, a marker file exists in the push buffer's folder, so that the pause survives a
 //!   restart.
 
+mod batch;
 mod buffer;
 mod hold;
 mod push_grants;
@@ -14,9 +15,8 @@ mod resend;
 pub use buffer::{BufferedPush, Error};
 pub use push_grants::PushGrants;
 
-use crate::batching::{Kind, Push};
 use crate::database::Database;
-use crate::http::scope::Scope;
+use batch::Batch;
 use buffer::Buffer;
 use hold::{Hold, MAX_HOLD};
 use parking_lot::Mutex;
@@ -95,10 +95,7 @@ impl MaintenanceMode {
         }
         let (writer, unwritten) = mpsc::unbounded_channel();
         let (pushes, pops) = (watch::Sender::new(pushes), watch::Sender::new(pops));
-        let store = move |scope: Scope, messages: String| {
-            let database = database.clone();
-            async move { database.call(scope, Push::STATEMENT, &[&messages]).await.map(drop) }
-        };
+        let store = move |batch: Batch| batch.store(database.clone());
         tokio::spawn(write(buffer.clone(), unwritten));
         let hold = Hold::default();
         let is_holding = hold.subscribe();

@@ -1,7 +1,7 @@
 //! Checks the grant of a service before its push is buffered.
 //!
 //! The database is often down during maintenance. Its last answer about the same role and queue then counts. The buffered
-//! push is sent as that role, so an answer that is out of date stores nothing.
+//! push is checked again when it is sent, so an answer that is out of date stores nothing.
 
 use crate::database::{Call, CallKind, Database};
 use crate::error::{CallError, Problem};
@@ -56,7 +56,8 @@ impl PushGrants {
         if was_allowed && self.silent_at.lock().is_some_and(|time| time.elapsed() < PAUSE_AFTER_SILENCE) {
             return Ok(());
         }
-        let asking = Box::pin(ask(database, scope, &queues));
+        let names: Vec<String> = queues.iter().map(|&queue| queue.to_owned()).collect();
+        let asking = Box::pin(ask(database, scope, names));
         let answer = match was_allowed {
             true => timeout(CHECK_TIMEOUT, asking).await.unwrap_or(Err(CallError::NoConnection)),
             false => asking.await,
@@ -79,8 +80,8 @@ impl PushGrants {
     }
 }
 
-async fn ask(database: &Database, scope: &Scope, queues: &BTreeSet<&str>) -> Result<(), CallError> {
-    let push_to = Some(queues.iter().map(|&queue| queue.to_owned()).collect());
-    let call = Call { push_to, ..Call::new(CallKind::Frequent, scope.clone(), "SELECT ''", &[]) };
+/// Asks the database whether a service may push to all these queues.
+pub(super) async fn ask(database: &Database, scope: &Scope, queues: Vec<String>) -> Result<(), CallError> {
+    let call = Call { push_to: Some(queues), ..Call::new(CallKind::Frequent, scope.clone(), "SELECT ''", &[]) };
     database.call_with(call).await.map(drop)
 }

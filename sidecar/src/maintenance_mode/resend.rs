@@ -3,10 +3,10 @@
 //! A push leaves the push buffer only after PostgreSQL has committed it, so a crash can make the sidecar send it twice.
 //! The database discards the second copy of a message if it arrives within the queue's deduplication window.
 
+use super::batch::Batch;
 use super::buffer::{Buffer, BufferedPush};
 use super::hold::Hold;
 use crate::error::CallError;
-use crate::http::scope::Scope;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::error::Error;
@@ -31,12 +31,12 @@ struct RefusedPush<'a> {
 }
 
 /// Moves the pushes that were buffered on disk to PostgreSQL until the sidecar stops. The callback `store` must write a
-/// JSON array of messages to the database atomically.
+/// batch to the database atomically.
 pub async fn run<F>(
     buffer: Arc<Buffer>,
     mut is_paused: watch::Receiver<bool>,
     mut hold: Hold,
-    store: impl Fn(Scope, String) -> F,
+    store: impl Fn(Batch) -> F,
 ) where
     F: Future<Output = Result<(), CallError>>,
 {
@@ -71,20 +71,13 @@ pub async fn run<F>(
 async fn resend<F: Future<Output = Result<(), CallError>>>(
     buffer: &Arc<Buffer>,
     pushes: &[BufferedPush],
-    store: &impl Fn(Scope, String) -> F,
+    store: &impl Fn(Batch) -> F,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let Some(BufferedPush { scope, .. }) = pushes.first() else { return Ok(()) };
-    let inside = |push: &BufferedPush| push.array.strip_prefix('[')?.strip_suffix(']').map(str::to_owned);
-    let messages = format!("[{}]", pushes.iter().filter_map(inside).collect::<Vec<_>>().join(","));
-    let refusal = match store(scope.clone(), messages.clone()).await {
+    let Some(BufferedPush { scope, array, .. }) = pushes.first() else { return Ok(()) };
+    let Some(batch) = Batch::of(pushes) else { return resend_each(buffer, pushes, store).await };
+    let refusal = match store(batch).await {
         Ok(()) => None,
-        Err(error) if error.is_refusal() && pushes.len() > 1 => {
-            // PostgreSQL has refused a batch of several pushes, so send each push alone to find the invalid ones.
-            for push in pushes {
-                Box::pin(resend(buffer, std::slice::from_ref(push), store)).await?;
-            }
-            return Ok(());
-        }
+        Err(error) if error.is_refusal() && pushes.len() > 1 => return resend_each(buffer, pushes, store).await,
         Err(CallError::Refused { state, message }) if is_permanent(&state) => Some((state, message)),
         // A service that has lost its grant must not hold up the pushes of all others.
         Err(CallError::Denied { message, .. }) => Some((SqlState::INSUFFICIENT_PRIVILEGE.code().to_owned(), message)),
@@ -92,7 +85,7 @@ async fn resend<F: Future<Output = Result<(), CallError>>>(
     };
     if let Some((state, message)) = refusal {
         tracing::error!(%state, %message, "the database refuses a buffered push; it is kept in the folder failed/");
-        let items = serde_json::from_str(&messages)?;
+        let items = serde_json::from_str(array)?;
         let refused = RefusedPush {
             tenant: scope.tenant.0,
             service: scope.service.as_deref(),
@@ -105,6 +98,18 @@ async fn resend<F: Future<Output = Result<(), CallError>>>(
     }
     let count = pushes.len();
     Ok(buffer.blocking(move |buffer| buffer.remove_oldest(count)).await?)
+}
+
+/// Sends each push alone, in its own scope, to find those that the database refuses.
+async fn resend_each<F: Future<Output = Result<(), CallError>>>(
+    buffer: &Arc<Buffer>,
+    pushes: &[BufferedPush],
+    store: &impl Fn(Batch) -> F,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    for push in pushes {
+        Box::pin(resend(buffer, std::slice::from_ref(push), store)).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether an SQLSTATE means that the database will always refuse the push, because the push is invalid or too
@@ -154,7 +159,7 @@ mod tests {
             };
             buffer.append(&messages.iter().map(push).collect::<Vec<_>>()).unwrap();
             let (is_paused, database) = (watch::Sender::new(true), self.clone());
-            let store = move |scope: Scope, messages| database.clone().store(scope.tenant, messages);
+            let store = move |batch: Batch| database.clone().store(batch.scope.tenant, batch.messages);
             tokio::spawn(run(buffer.clone(), is_paused.subscribe(), Hold::default(), store));
             tokio::time::sleep(Duration::from_millis(20)).await;
             assert!(self.stored.lock().unwrap().is_empty(), "buffered pushes stay on disk during push maintenance");
