@@ -4,6 +4,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
 from uuid import uuid4
@@ -12,7 +13,7 @@ import django
 import pytest
 from asgiref.sync import async_to_sync
 from django.core.exceptions import ImproperlyConfigured
-from django.db import connection, transaction
+from django.db import ProgrammingError, connection, transaction
 from django.test import override_settings
 from django.utils import timezone
 
@@ -221,3 +222,20 @@ def test_captured_tasks_have_the_results_that_the_signal_tells() -> None:
             assert [result.status for result in seen] == ["SUCCESSFUL", "FAILED", "FAILED"]
             assert [result.errors[0].exception_class for result in seen[1:]] == [TypeError, tasks.CarrierError]
             assert seen[0].return_value == 1
+
+
+@pytest.mark.parametrize("block", [nullcontext, transaction.atomic])
+def test_a_service_reads_its_results_without_a_grant_for_the_other_queues(block: Any) -> None:
+    own, foreign, role = unserved.enqueue(), tasks.echo.enqueue(), f"web_{uuid4().hex}"
+    with connection.cursor() as cursor:
+        cursor.execute(f"CREATE ROLE {role} IN ROLE queen_service; SET ROLE {role}")
+        try:
+            with block(), pytest.raises(ProgrammingError, match="permission denied"):
+                backend.get_result(own.id)
+            cursor.execute(f"RESET ROLE; SELECT queen.grant('push', 'unserved', '{role}'); SET ROLE {role}")
+            with block():
+                with pytest.raises(api.TaskResultDoesNotExist, match="may not read these queues: default"):
+                    backend.get_result(foreign.id)
+                assert backend.get_result(own.id) == own
+        finally:
+            cursor.execute(f"RESET ROLE; DROP ROLE {role}")

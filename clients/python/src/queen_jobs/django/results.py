@@ -2,33 +2,45 @@
 
 import json
 from collections.abc import Mapping
+from contextlib import nullcontext
 from datetime import datetime
 from typing import Any
 from uuid import UUID
 
 from django.conf import settings
-from django.db import connections
+from django.db import ProgrammingError, connections, transaction
 from django.utils import timezone
 
 from .._common.input import read_id
 from .._drivers.registry import driver_of
 from .._producer.result import read_time
+from .._testing.recorder import recorders
 from ..result import Reader
 from . import api
 from .errors import read_failure, unstored_result
 from .paths import find_task
 from .task_job import TaskBackend, task_result
 
+INSUFFICIENT_PRIVILEGE = "42501"
+
 
 def get_result(backend: TaskBackend, result_id: object) -> Any:
-    """Look for a task in the queues of a backend. Raise `TaskResultDoesNotExist` if none shows it."""
+    """Look for a task in the queues that the login may read. Raise `TaskResultDoesNotExist` if none shows it."""
     try:
         job_id = read_id(result_id, "task")
     except ValueError:
         raise api.TaskResultDoesNotExist(result_id) from None
-    driver = driver_of(connections[backend.database], "get_result")
+    refusals: dict[str, ProgrammingError] = {}
     for queue in sorted(backend.queues):
-        row = Reader(driver, queue, job_id).fetch(dict)
+        try:
+            row = _read(backend, queue, job_id)
+        except ProgrammingError as error:
+            refusals[queue] = error
+            diagnostics = getattr(error.__cause__, "diag", None)
+            is_refused = diagnostics and diagnostics.sqlstate == INSUFFICIENT_PRIVILEGE
+            if not is_refused or len(refusals) == len(backend.queues):
+                raise
+            continue
         match json.loads(row.get("payload_text") or "null"):
             case {"job_type": str(path), "payload": {"args": list(), "kwargs": dict()} as payload}:
                 if (task := find_task(path)) is None:
@@ -38,7 +50,19 @@ def get_result(backend: TaskBackend, result_id: object) -> Any:
                 return _describe(task.using(backend=backend.alias, queue_name=queue, **using), job_id, payload, row)
         if row.get("outcome") == "cancelled" and not row.get("enqueued_at"):
             raise api.TaskResultDoesNotExist(f"{job_id} was cancelled, and its name and arguments are deleted")
+    if refusals:
+        problem = f"{job_id} was not found, but the login may not read these queues: {', '.join(refusals)}"
+        raise api.TaskResultDoesNotExist(problem) from refusals[min(refusals)]
     raise api.TaskResultDoesNotExist(result_id)
+
+
+def _read(backend: TaskBackend, queue: str, job_id: UUID) -> Any:
+    """Return the row of `queen.job_result`. If there are other queues, a refusal leaves the transaction usable."""
+    connection = connections[backend.database]
+    reader = Reader(driver_of(connection, "get_result"), queue, job_id)
+    needs_savepoint = len(backend.queues) > 1 and not recorders and not connection.get_autocommit()
+    with transaction.atomic(using=backend.database) if needs_savepoint else nullcontext():
+        return reader.fetch(dict)
 
 
 def _not_before(earlier: datetime | None, time: datetime | None) -> datetime | None:
