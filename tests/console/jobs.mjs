@@ -217,6 +217,16 @@ export function jobScenarios({ address, assert, person }) {
             await eve.leave()
         },
 
+        async "jobs: the audit log names the types that a subscriber has changed"(browser) {
+            const queue = unique("typed")
+            const declare = (types, ignore) => `SELECT queen.declare_events('${queue}', 'mail', '${JSON.stringify({ handlers: [{ types }], ignore })}');`
+            sql(declare(["Placed", "Paid"], []) + declare(["Placed", "Shipped"], ["Paid"]))
+            const eve = await person(browser, READER_TOKEN)
+            await eve.page.goto(address(`audit?queue=${queue}`))
+            await eve.see("types: added Shipped; removed Paid")
+            await eve.leave()
+        },
+
         async "jobs: a list shows one page at a time"(browser) {
             const queue = jobQueue("many")
             sql(`SELECT queen.push('${queue}', ${payloadOf(queue)}, delay => n * interval '1 day', timer_key => 'day-' || n) FROM generate_series(1, 51) n`)

@@ -9,6 +9,7 @@ import { FilterLine, TextField } from "../parts/filter.tsx"
 import { Pager } from "../parts/pager.tsx"
 
 const MOST_SAVED = 10_000
+const MOST_NAMED = 20
 
 export function Audit() {
     const { queue, plan: planId, record: dlqId, actor, action } = view.value.params
@@ -44,10 +45,24 @@ export function Audit() {
 /** A name hides most of the id, which the filter needs, so it is a link to the person's entries. */
 const Actor = ({ id }: { id: string }) => names.value.has(id) ? <Link to={{ page: "audit", params: { actor: id } }}>{person(id)}</Link> : <>{person(id)}</>
 
-/** Names the schedule, the role or the defaults of an event, or the jobs that it has changed. */
+type Change = { from: unknown; to: unknown }
+
+/** Of a list, such as the types of a group, this names only what was added and removed. */
+function describeChange([name, { from, to }]: [string, Change]): string {
+    if (!Array.isArray(from) || !Array.isArray(to)) return `${name} ${JSON.stringify(from)} → ${JSON.stringify(to)}`
+    const difference = (verb: string, list: unknown[], without: Set<unknown>) => {
+        const entries = list.filter(entry => !without.has(entry))
+        const more = entries.length > MOST_NAMED ? ` and ${entries.length - MOST_NAMED} more` : ""
+        return entries.length ? [`${verb} ${entries.slice(0, MOST_NAMED).join(", ")}${more}`] : []
+    }
+    return `${name}: ${[...difference("added", to, new Set(from)), ...difference("removed", from, new Set(to))].join("; ")}`
+}
+
+/** Names the schedule, the role or the defaults of an event, or the jobs or the subscription's settings that it has changed. */
 function subjectOf({ action, detail }: AuditEvent): unknown[] {
     if (action.startsWith("schedule_")) return [detail?.name, detail?.from !== detail?.to && `${detail?.from} → ${detail?.to}`]
     if (action.startsWith("rights_")) return [detail?.role, [detail?.rights].flat().join(", ")]
+    if (action === "subscription_changed") return Object.entries((detail?.changes ?? {}) as Record<string, Change>).map(describeChange)
     if (action === "defaults_chosen") return [`${detail?.from ?? "original"} → ${detail?.to ?? "original"}`]
     if (!action.startsWith("jobs_")) return []
     const conditions = Object.entries(detail?.filter ?? {}).filter(([name]) => name !== "queue" && name !== "consumerGroup")
@@ -57,7 +72,7 @@ function subjectOf({ action, detail }: AuditEvent): unknown[] {
 /** Returns what a person has written about an event, or the options that it has changed. A replay has the reasons of its first step. */
 export function reasonsOf(detail: AuditEvent["detail"]): string {
     if (Array.isArray(detail?.steps)) return reasonsOf(detail.steps[0].detail)
-    const options = Object.entries((detail?.options ?? {}) as Record<string, { from: unknown; to: unknown }>)
+    const options = Object.entries((detail?.options ?? {}) as Record<string, Change>)
     return [
         ...["reason", "remediation", "cause", "note"].flatMap(key => (typeof detail?.[key] === "string" ? [detail[key]] : [])),
         ...options.map(([name, { from, to }]) => `${name} ${JSON.stringify(from)} → ${JSON.stringify(to)}`),
