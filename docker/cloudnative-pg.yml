@@ -22,8 +22,10 @@ spec:
     synchronous: { method: any, number: 1 }
   managed:
     roles:
-      # The operator can grant this role once the extension exists.
+      # The operator can grant these roles once the extension exists. The owner runs the migrations.
       - { name: shop, login: true, inRoles: [queen_admin] }
+      # The application's login. Create its secret, and let a migration allow its queues with queen.grant.
+      - { name: shop_service, login: true, inRoles: [queen_service], passwordSecret: { name: shop-service } }
 ---
 apiVersion: postgresql.cnpg.io/v1
 kind: Database

@@ -31,7 +31,7 @@ pub fn transaction(call: &Call, args: TransactionArguments<'_>) -> Result<Datum>
                 ErrorKind::PermissionDenied,
                 format!("queen.transaction needs the right to execute queen.{function}"),
             )
-            .with_hint("Grant the caller both queen_producer and queen_consumer."));
+            .with_hint("Grant the caller queen_service and its queues (see queen.grant), or both queen_producer and queen_consumer."));
         }
     }
     let _caller = caller::enter_as_push_and_ack();

@@ -44,7 +44,7 @@ export interface JobOptions {
   priority?: Priority | undefined;
   /**
    * At most `limit` jobs of the whole queue start in any period `per`, over all workers of a group. A worker stores it
-   * with the queue, where it stays until a `limit` of 0 removes it. That needs the role `queen_admin`: see `declare`.
+   * with the queue, where it stays until a `limit` of 0 removes it. That needs the permission `declare`, or `Worker.declare`.
    */
   rate?: { limit: number; per: Duration } | undefined;
   /**

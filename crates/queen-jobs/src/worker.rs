@@ -257,7 +257,7 @@ impl Worker {
     /// If a clock change skips the time, the job runs right after the change. If the time occurs twice, the job runs once.
     /// The worker declares the next two runs in `queen.schedules`, with a new result of `job` after each run and at least
     /// hourly. So these two also run if you remove the entry, and later ones do not if all workers are stopped. It needs the
-    /// role `queen_producer`.
+    /// permission `push`, or the role `queen_producer`.
     ///
     /// If workers differ in the schedule or in their first result of `job`, the version that has started last holds, as long
     /// as one of its workers runs.

@@ -54,7 +54,7 @@ fn mailer() -> Worker {
     Worker::new().handle(send_receipt)
 }
 
-/// Creates the table and the queues, so that workers do not need the role `queen_admin`.
+/// Creates the table and the queues, so that workers do not need the permission `declare`.
 pub async fn deploy(pool: &PgPool) -> Result<(), Error> {
     sqlx::raw_sql(include_str!("../schema.sql")).execute(pool).await?;
     declare(pool.clone(), &ledger(pool)).await?;

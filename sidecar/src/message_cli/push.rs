@@ -43,7 +43,7 @@ pub struct Push {
     /// Take each transaction id from this member, so that a repeated push stores no duplicates
     #[arg(long, value_name = "MEMBER")]
     id_from: Option<String>,
-    /// Connection string of the database; the login needs queen_producer
+    /// Connection string of the database; the login needs the permission push, or queen_producer
     #[arg(long, env = "DATABASE_URL", hide_env_values = true)]
     database_url: Option<String>,
 }
@@ -168,7 +168,10 @@ fn bad_line(number: usize, problem: impl Display) -> Failure {
 
 fn refused(error: StatementError, lines: &[usize]) -> Failure {
     if matches!(&error, StatementError::Driver(error) if error.as_db_error().is_some_and(lacks_grant)) {
-        return Failure::failed("the login has no role for this: GRANT queen_producer TO the login");
+        return Failure::failed(
+            "the login has no role for this: GRANT queen_service TO the login, and allow the queue with queen.grant; \
+             or, for all queues, GRANT queen_producer",
+        );
     }
     let failure = Failure::from(error);
     let of_line = || {

@@ -1,5 +1,5 @@
 -- Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
--- Requires both roles, queen_producer and queen_consumer.
+-- A service needs the permission for each operation. Other callers need both queen_producer and queen_consumer.
 --
 -- It is for programs that send JSON. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
 --
@@ -14,7 +14,7 @@
 -- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
 --         reason and error describe the cause.
 -- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
---         status); 42501 (the caller does not have both roles, queen_producer and queen_consumer).
+--         status); 42501 (the caller lacks a permission, or one of the two roles).
 -- Example: SELECT queen.transaction('[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]');
 -- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in

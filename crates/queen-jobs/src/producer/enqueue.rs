@@ -159,7 +159,7 @@ pub enum Cancelled {
 }
 
 /// Cancels the job with the id that [`enqueue`] has returned. `queue` is [`Job::QUEUE`] or [`Options::queue`]. Needs the
-/// role `queen_producer`.
+/// permission `push`, or the role `queen_producer`.
 ///
 /// Workers with a consumer group of their own ([`Worker::group`](crate::Worker::group)) still run the job, unless it is
 /// scheduled ([`Options::after`], [`Options::at`]) and its time has not come. To cancel the job for such a group, call the

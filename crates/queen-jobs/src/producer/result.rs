@@ -118,7 +118,8 @@ impl<T: DeserializeOwned> JobResult<T> {
     }
 }
 
-/// Refers to a job whose result is a `T`. Reading it needs the role `queen_producer`, `queen_consumer` or `queen_viewer`.
+/// Refers to a job whose result is a `T`. Reading it needs the permission `push` or `consume`, or the role
+/// `queen_producer`, `queen_consumer` or `queen_viewer`.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ResultOf<T> {
@@ -190,8 +191,9 @@ pub enum JobState {
     Unknown,
 }
 
-/// Returns the state of the job with the id that [`enqueue`](crate::enqueue) has returned. Needs the role
-/// `queen_producer` or `queen_viewer`. Queue and consumer group are those of [`cancel`](crate::cancel).
+/// Returns the state of the job with the id that [`enqueue`](crate::enqueue) has returned. Needs the permission `push`
+/// or `consume`, or the role `queen_producer` or `queen_viewer`.
+/// Queue and consumer group are those of [`cancel`](crate::cancel).
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};

@@ -27,13 +27,13 @@ impl Worker {
 }
 
 /// Creates the queues of a worker, and sets their options. A worker does this when it starts, but its login may lack the
-/// role `queen_admin`. Then call this function when you deploy.
+/// permission `declare`. Then call this function when you deploy.
 ///
 /// A queue that a worker has set up before keeps its options, except for those that you have chosen for this worker, and
 /// a `maxDeliveries` that is too low for its attempts.
 ///
 /// # Errors
-/// Returns an error if the worker is configured wrongly, or if the login has neither `queen_admin` nor the permission `declare`.
+/// Returns an error if the worker is configured wrongly, or if the login has neither the permission `declare` nor `queen_admin`.
 pub async fn declare(database: impl Into<Database>, worker: &Worker) -> Result<(), Error> {
     worker.check()?;
     let broker = database.into().0;
@@ -170,10 +170,10 @@ async fn read_setup(broker: &dyn Backend, setup: &QueueSetup<'_>) -> Result<(Mod
 /// Tells the operator that these queues may lack what the worker would declare.
 pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
     tracing::warn!(
-        "without the role queen_admin, the worker cannot set up its queues ({}). Ordered \
+        "the login is no queen_service with the permission `declare`, and \
+         without the role queen_admin, the worker cannot set up its queues ({}). Ordered \
          partitions keep their order. Its rate limits and options, such as copies of dead \
-         letters, apply only if `declare` has set up the queues. With the role queen_service, the permission \
-         `declare` for these queues is enough",
+         letters, apply only if `declare` has set up the queues",
         queues.join(", ")
     );
 }

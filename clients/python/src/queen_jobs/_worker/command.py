@@ -31,7 +31,10 @@ SHARED_OPTIONS = ("group", "ordered", "unknown_jobs_wait", "timeout", "until_emp
 
 GRACE_HELP = "wait so long for running jobs at a stop (default: 25 with queen.use_defaults, else 30)"
 
-DECLARE_HELP = "set up the queues and rate limits, check the schedules, and exit; needs the role queen_admin"
+DECLARE_HELP = (
+    "set up the queues and rate limits, check the schedules, and exit; "
+    "needs the permissions declare and push, or the role queen_admin"
+)
 
 _first_folder: str | None = None
 """Where children start. The modules with the jobs may change the current folder."""

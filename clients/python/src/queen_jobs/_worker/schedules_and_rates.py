@@ -111,8 +111,9 @@ class Schedule:
             reason = "\n".join(filter(None, parts))
             raise ValueError(f"the schedule `{self.name}` is refused: {reason}") from None
         except errors.InsufficientPrivilege as error:
-            needed = "the permission to push" if missing_grant(error) else "the role queen_producer"
-            error.add_note(f"The schedule `{self.name}` needs {needed}.")
+            error.add_note(f"The schedule `{self.name}` needs the permission to push.")
+            if not missing_grant(error):
+                error.add_note("Without queen_service and a grant, the login needs the role queen_producer.")
             raise
 
 

@@ -107,6 +107,7 @@ def _warn_of_refusals(others: Mapping[str, str | None]) -> None:
         logger.warning(text, ", ".join(others), " ".join(grants))
     elif others:
         logger.warning(
+            "the login is no queen_service with the permission `declare`, and "
             "without the role queen_admin, the worker cannot set up its queues (%s), which lack its rate limits or "
             "options, such as parallel partitions or copies of dead letters. Declare them with the command's "
             "option --declare, or with Worker.declare. Ordered partitions keep their order",
