@@ -80,6 +80,11 @@ impl Services {
         self.sql.one(&format!("SELECT {payloads} FROM queen.messages('{queue}', max_rows => 1000)")).await
     }
 
+    async fn metric(&self, name: &str) -> String {
+        let text = self.send("admin", "GET /metrics/prometheus", &Value::Null).await.text;
+        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).expect(name).to_owned()
+    }
+
     async fn set_maintenance(&self, body: Value) {
         self.send("admin", "POST /api/v1/system/maintenance", &body).await.expect(200);
     }
@@ -94,7 +99,7 @@ fn items(queue: &str, payload: usize) -> Value {
 }
 
 #[tokio::test]
-async fn a_token_can_name_no_wider_role_than_a_service() {
+async fn a_token_names_a_service_and_reaches_only_its_grants() {
     let services = Services::start().await;
     let roles = r#"
         CREATE ROLE token_wide IN ROLE queen_service, queen_producer;
@@ -102,7 +107,11 @@ async fn a_token_can_name_no_wider_role_than_a_service() {
         GRANT EXECUTE ON FUNCTION queen.push_batch_json TO token_single;
         CREATE ROLE "token new" IN ROLE queen_service"#;
     services.sql.run(roles).await;
-    let wider = ["token_wide", "token_single", "queen_admin", "queen_sidecar", LOGIN, SUPERUSER, "none", "TOKEN_MAIL"];
+    for role in ["token_wide", "token_single"] {
+        let answer = services.push(role, "mail", 1).await.expect(403);
+        assert!(answer["error"].as_str().unwrap().contains("may not push"), "{role}: {answer}");
+    }
+    let wider = ["queen_admin", "queen_sidecar", LOGIN, SUPERUSER, "none", "TOKEN_MAIL"];
     for role in wider {
         let answer = services.push(role, "mail", 1).await.expect(403);
         assert!(answer["error"].as_str().unwrap().ends_with("is not a service"), "{role}: {answer}");
@@ -115,8 +124,10 @@ async fn a_token_can_name_no_wider_role_than_a_service() {
     services.sql.run(services.push("token new", "mail", 4).await.expect(403)["hint"].as_str().unwrap()).await;
     services.push("token new", "mail", 5).await.expect(201);
     services.sql.run(r#"GRANT queen_viewer TO "token new""#).await;
-    services.push("token new", "mail", 6).await.expect(403);
-    assert_eq!(services.stored("mail").await, "5");
+    services.push("token new", "mail", 6).await.expect(201);
+    services.push("token new", "other", 7).await.expect(403);
+    services.send("token new", "GET /api/v1/resources/queues", &Value::Null).await.expect(403);
+    assert_eq!(services.stored("mail").await, "5 6");
 
     let me = services.send(OWNER, "GET /auth/me", &Value::Null).await.expect(200);
     assert_eq!([&me["role"], &me["levels"], &me["approve"]], [&json!("service"), &json!([]), &json!(false)]);
@@ -229,6 +240,97 @@ async fn a_push_is_buffered_only_with_a_checked_grant_and_is_sent_as_its_service
     let files = std::fs::read_dir(folder.join("failed")).unwrap().map(|file| std::fs::read(file.unwrap().path()));
     let refused: Vec<Value> = files.map(|bytes| serde_json::from_slice(&bytes.unwrap()).unwrap()).collect();
     assert!(matches!(&refused[..], [one] if one["service"] == OWNER && one["items"][0]["payload"] == 5), "{refused:?}");
+}
+
+/// Buffers the payloads 1 to `count` of two alternating services, which share three keys of `mail`. Only the payload 10
+/// goes to `shop.orders`.
+async fn buffer_alternating_pushes(services: &Services, count: usize) {
+    services.sql.run("SELECT queen.grant('push', 'mail', 'Token''s owner')").await;
+    services.set_maintenance(json!({"enabled": true})).await;
+    for n in 1..=count {
+        let item = json!({"queue": if n == 10 { "shop.orders" } else { "mail" }, "partition": n % 3, "payload": n});
+        services.send([OWNER, OTHER_QUEUE][n % 2], PUSH, &json!({"items": [item]})).await.expect(201);
+    }
+}
+
+/// Ends the maintenance, and checks that each key of `mail` has its payloads once, and in order.
+async fn drain_in_order(services: &Services, count: usize) {
+    services.set_maintenance(json!({"enabled": false})).await;
+    let began = std::time::Instant::now();
+    while services.metric("queen_file_buffer_pending").await != "0" {
+        assert!(began.elapsed().as_secs() < 120, "the buffer does not drain");
+        services.sql.run("SELECT pg_sleep(0.05)").await;
+    }
+    for key in 0..3 {
+        let expected: Vec<_> = (1..=count).filter(|n| n % 3 == key && *n != 10).map(|n| n.to_string()).collect();
+        let messages = format!("queen.messages('mail', max_rows => 1000) WHERE partition = '{key}'");
+        let stored = format!(r#"SELECT string_agg(payload::text, ' ' ORDER BY "offset") FROM {messages}"#);
+        assert_eq!(services.sql.one(&stored).await, expected.join(" "));
+    }
+}
+
+#[tokio::test]
+async fn buffered_pushes_of_two_services_share_a_commit() {
+    let services = Services::start().await;
+    buffer_alternating_pushes(&services, 200).await;
+    drain_in_order(&services, 200).await;
+    assert_eq!(services.sql.number("SELECT count(DISTINCT xmin::text) FROM queen.segment").await, 1);
+}
+
+#[tokio::test]
+async fn a_buffered_push_cannot_use_the_grant_of_its_neighbour_and_a_wide_role_changes_nothing() {
+    let services = Services::start().await;
+    buffer_alternating_pushes(&services, 20).await;
+    let wide = r#"GRANT EXECUTE ON FUNCTION queen.push, queen.push_batch_json TO "Token's owner""#;
+    services.sql.run(&format!("{REVOKE}; SELECT queen.grant('push', 'shop.*', '{OTHER_QUEUE}'); {wide}")).await;
+    drain_in_order(&services, 20).await;
+    assert_eq!(services.sql.number("SELECT count(*) FROM queen.queues WHERE queue = 'shop.orders'").await, 0);
+    assert_eq!(services.metric("queen_file_buffer_failed").await, "1");
+}
+
+#[tokio::test]
+async fn buffered_pushes_of_two_services_keep_their_order_through_crashes() {
+    let database = Services::database().await;
+    let folder = shared_cluster().socket_dir().join(format!("buffer-{database}"));
+    let start = async || Services::start_on(database.clone(), &[("FILE_BUFFER_DIR", folder.to_str().unwrap())]).await;
+    let services = start().await;
+    buffer_alternating_pushes(&services, 20).await;
+
+    // The sidecar is killed while its batch waits for the queue of the tenth push.
+    let holder = Session::open(shared_cluster(), &database).await;
+    holder.run("BEGIN; SELECT queen.configure('shop.orders')").await;
+    services.set_maintenance(json!({"enabled": false})).await;
+    services
+        .sql
+        .wait_for(
+            "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'push_batch|COMMIT'",
+        )
+        .await;
+    drop(services);
+    holder.run("COMMIT").await;
+
+    // The second round is like a crash after the commit, and before the pushes have left the file.
+    let file = folder.join("pushes.redb");
+    let unsent = std::fs::read(&file).unwrap();
+    for _ in 0..2 {
+        std::fs::write(&file, &unsent).unwrap();
+        let services = start().await;
+        drain_in_order(&services, 20).await;
+        assert_eq!(services.stored("shop.orders").await, "10");
+    }
+}
+
+#[tokio::test]
+async fn refusals_are_counted_and_the_first_is_logged() {
+    let services = Services::start().await;
+    for (queue, status) in [("first", 403), ("mail", 201), ("second", 403)] {
+        services.push(OTHER_QUEUE, queue, 1).await.expect(status);
+    }
+    assert_eq!(services.metric("queen_process_forbidden_total").await, "2");
+    crate::health::wait_for_log(&services.http, &["WARN", "may not push"]).await;
+    let log = services.http.log();
+    let warnings: Vec<_> = log.lines().filter(|line| line.contains("WARN") && line.contains("may not push")).collect();
+    assert!(matches!(warnings[..], [one] if one.contains(OTHER_QUEUE) && one.contains("first")), "{log}");
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
-/// The name of a PostgreSQL role that has only the grants of `queen.grant`.
+/// The name of a PostgreSQL role. Its token has only the grants of `queen.grant`.
 pub type Service = Arc<str>;
 
 /// PostgreSQL would cut a longer name, and so could find another role.

@@ -1,6 +1,7 @@
 //! Counts this sidecar's requests and messages, since its start and for each minute of the last hour.
 
 pub mod exposition;
+pub mod forbidden;
 pub mod histogram;
 pub mod load;
 pub mod minutes;
@@ -10,6 +11,7 @@ pub mod tally;
 
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
+use forbidden::Forbidden;
 use histogram::Histogram;
 use load::LoadHistory;
 use minutes::Minutes;
@@ -57,6 +59,7 @@ pub struct Metrics {
     pub fill_wait_micros: AtomicU64,
     /// Number of database calls that have failed for a reason other than an invalid request.
     pub database_errors: AtomicU64,
+    pub forbidden: Forbidden,
     /// Number of open client connections.
     pub connections: AtomicU64,
     pub minutes: Minutes,

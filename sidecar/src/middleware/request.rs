@@ -39,7 +39,8 @@ pub async fn handle(State(app): State<Shared>, request: Request, next: Next) -> 
     let error = response.extensions_mut().remove::<ErrorText>().map(|error| error.0);
     let (status, ms) = (response.status().as_u16(), began.elapsed().as_millis() as u64);
     let shown_id = id.to_str().unwrap_or_default();
-    if status >= 500 {
+    let warns_of_refusal = response.status() == StatusCode::FORBIDDEN && app.metrics.forbidden.count();
+    if status >= 500 || warns_of_refusal {
         tracing::warn!(request = shown_id, %method, path, status, ms, error, "request");
     } else {
         tracing::debug!(request = shown_id, %method, path, status, ms, error, "request");

@@ -140,6 +140,7 @@ async fn write_values(app: &Shared, text: &mut Exposition) {
         ("queen_process_pop_messages_total", "Delivered messages.", count(&pop.messages)),
         ("queen_process_ack_requests_total", "Ack requests.", count(&ack.requests)),
         ("queen_process_ack_messages_total", "Acknowledgements in ack requests.", count(&ack.messages)),
+        ("queen_process_forbidden_total", "Requests refused with 403.", count(&metrics.forbidden.total)),
         ("queen_pop_targeted_total", "Database calls for pops with a partition.", count(&metrics.targeted)),
         ("queen_pop_wildcard_total", "Database calls for pops without a partition.", count(&metrics.wildcard)),
         ("queen_pop_fill_wait_total", "Pops that waited for a batch to fill.", count(&metrics.fill_waits)),

@@ -1,7 +1,8 @@
 -- Allows a service to push to, consume or declare some queues. Returns the number of new grants.
 --
 -- A service is a member of the role queen_service, and may do nothing without a grant. docs/reference/rights.md has the rules.
--- The call warns if the role is not a service, or if it also has a role that reaches all queues.
+-- The call warns if the role is not a service, if it also has a role that reaches all queues, or if the grant overlaps one of
+-- another service.
 --
 -- Arguments:
 --   rights          One or more of push, consume and declare, separated by commas.

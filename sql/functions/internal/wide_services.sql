@@ -1,6 +1,6 @@
 -- Part of checkup: lists the services with a grant whose other roles or single grants reach all queues.
 --
--- Result: One row for each such role, with the statements that revoke those rights.
+-- Result: One row for each such role, and one for PUBLIC, with the statements that revoke those rights.
 -- Example: SELECT * FROM queen.wide_services();
 -- Tables: queen.queue_grant, queen.service_role (read); PostgreSQL's catalog.
 -- Locks: None.
@@ -33,7 +33,11 @@ BEGIN
            SELECT l.roleid::regrole::text FROM pg_auth_members l JOIN wide w ON pg_has_role(l.roleid, w.grantee, 'USAGE')
             WHERE l.member = m.oid AND l.roleid NOT IN (SELECT o.oid FROM member o)) x(what)
      WHERE EXISTS (SELECT FROM granted g WHERE pg_has_role(g.oid, m.oid, 'USAGE'))
-     GROUP BY m.rolname ORDER BY m.rolname;
+     GROUP BY m.rolname
+     UNION ALL
+    SELECT 'PUBLIC', format('REVOKE ALL ON ROUTINE %s FROM PUBLIC;', w.functions) COLLATE "default"
+      FROM wide w WHERE w.grantee = 0 AND EXISTS (SELECT FROM granted)
+     ORDER BY 1;
 END
 $$;
 

@@ -8,6 +8,7 @@
 --   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
 --   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
 -- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
+-- - A note warns of settings above 64 KiB, because each pop repeats them.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created, as by a push.

@@ -23,7 +23,8 @@
 -- Kinds for the services and the queues of the current tenant:
 --
 -- - missing_role: a restore has left out permissions for the queue, because their roles did not exist.
--- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues.
+-- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues. The subject
+--   PUBLIC means that every role may execute such a function.
 -- - no_retention: nothing deletes its messages.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
 -- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
@@ -192,10 +193,10 @@ BEGIN
             SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
         finding(place, kind, subject, harm, statement) AS (
            (SELECT 1, 'no_login', db,
-                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. The role '
-                   'queen_service and queen.grant limit a login to its own queues; this new login can use all of them. Give it '
-                   'a password, and let the application use it.',
-                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
+                   format('Only superusers can push and pop, so a flaw in an application exposes the whole server. The new login can use '
+                          'NO queue until you grant its own, as in SELECT queen.grant(''push, consume, declare'', ''app.*'', %L). Do that, '
+                          'give it a password, and let the application use it.', free.name),
+                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_service; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
                           'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)
               FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
              WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL
@@ -248,8 +249,11 @@ BEGIN
 
     RETURN QUERY
     SELECT 'wide_service', w.service,
+           CASE w.service WHEN 'PUBLIC' THEN
+           'Every service may execute these functions for all queues, whatever its grants are. After the statement, such calls '
+           'FAIL without a grant or one of queen''s roles.' ELSE
            'This service also has rights that reach all queues, and its grants do not limit those. After the statement, its calls '
-           'FAIL without a grant, and it loses all that the revoked roles allow, in every database.', w.statement, false
+           'FAIL without a grant, and it loses all that the revoked roles allow, in every database.' END, w.statement, false
       FROM queen.wide_services() w;
 
     RETURN QUERY

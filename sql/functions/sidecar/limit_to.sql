@@ -4,7 +4,7 @@
 -- functions are not limited. A rollback to a savepoint does not lift the limit.
 --
 -- Arguments:
---   role     The exact name of a member of queen_service that has no other right to queen's functions.
+--   role     The exact name of a member of queen_service that is not a superuser. Its other rights do not count.
 --   push_to  Queues to which the role must be allowed to push.
 -- Errors: 42501 (the role is not a service, or may not push to one of the queues; the transaction is limited already).
 -- Example: SELECT queen.limit_to('queen_service');

@@ -118,11 +118,10 @@ pub fn enter_as_queen() -> Scope {
 
 /// Limits the rest of the transaction, and the running call until the result is dropped.
 pub fn limit_transaction(name: &str) -> Result<Scope> {
-    let Some(role) = Role::named(name).filter(|&role| is_service(role) && !is_wide(role)) else {
+    let Some(role) = Role::named(name).filter(|&role| is_service(role) && !role.is_superuser()) else {
         let problem = format!("permission denied: role \"{}\" is not a service", names::cut(name, 64));
-        return Err(error(ErrorKind::PermissionDenied, problem).with_hint(
-            "The role must exist, be a member of queen_service, and have no other right to queen's functions.",
-        ));
+        return Err(error(ErrorKind::PermissionDenied, problem)
+            .with_hint("The role must exist, be a member of queen_service, and not be a superuser."));
     };
     OF_TRANSACTION.set(Some(role));
     Ok(Scope::limited_to(Some(role)))
@@ -145,6 +144,10 @@ fn service_roles() -> Vec<Role> {
     SERVICE_ROLES.with(|known| known.get(roles::generation(), (), queue_grant::service_roles))
 }
 
+pub fn is_role_of_all_services(role: Role) -> bool {
+    service_roles().contains(&role)
+}
+
 pub fn is_service(role: Role) -> bool {
     service_roles().into_iter().any(|service| role.inherits(service))
 }
@@ -155,9 +158,14 @@ pub fn is_wide(role: Role) -> bool {
     WIDE_ROLES.with(|known| known.get(roles::generation(), role, read))
 }
 
+/// Under `queen.limit_to`, the chosen role may execute only what every service may, whatever else it was given.
 pub fn source_by_name(role: Role, function: &'static str) -> Source {
     let oid = FUNCTIONS.with(|known| known.get(roles::generation(), function, || privilege::function_named(function)));
-    oid.map_or(Source::None, |oid| source(role, oid))
+    match oid {
+        Some(oid) if chosen_role() != Some(role) => source(role, oid),
+        Some(oid) if service_roles().into_iter().any(|service| source(service, oid) != Source::None) => Source::Service,
+        _ => Source::None,
+    }
 }
 
 fn source(role: Role, function: Oid) -> Source {

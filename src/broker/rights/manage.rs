@@ -1,12 +1,13 @@
 //! Grants and revokes rights, and tells who has one.
 
 use super::caller::{self, Source};
+use super::overlap;
 use crate::error::Result;
 use crate::pg::calls::roles::Role;
 use crate::settings;
 use crate::tables::dead_letters::setup_event;
 use crate::tables::queues::queue_grant;
-use queen_core::rights::{ALL, Need, Right};
+use queen_core::rights::{ALL, Grant, Need, Right};
 use serde_json::json;
 
 /// The arguments of `queen.grant` and `queen.revoke`. `queue` and `group` are patterns.
@@ -38,6 +39,12 @@ impl Change<'_> {
                 pgrx::warning!("in \"{pattern}\", a * before the end is an ordinary character, and not a wildcard");
             }
         }
+        let grant_of = |need: Need<'_>| Grant {
+            right: need.right,
+            queue: self.queue.to_owned(),
+            group: need.group.unwrap_or(ALL).to_owned(),
+        };
+        overlap::warn(tenant, self.role, &self.needs().map(grant_of).collect::<Vec<_>>());
         Ok(added)
     }
 

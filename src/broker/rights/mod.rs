@@ -2,9 +2,11 @@
 
 mod cache;
 pub mod caller;
+mod hint;
 pub mod manage;
+mod overlap;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::pg::calls::roles::{self, Role};
 use crate::pg::rows::invalidation;
 use crate::pg::rows::table::Tables;
@@ -12,9 +14,10 @@ use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::{queue, queue_grant};
 use cache::Cache;
+use hint::refuse;
+use queen_core::names;
 pub use queen_core::rights::Right;
 use queen_core::rights::{Grant, Need};
-use queen_core::{id, names};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -66,30 +69,21 @@ pub fn may_know(queue: &str) -> bool {
 pub fn require(rights: &[Right], queue: &str, group: Option<&str>) -> Result<()> {
     let Some(role) = lacking(rights, queue, group)? else { return Ok(()) };
     names::check_queue(queue)?;
-    Err(in_tenant(Need::new(rights[0], queue, group).refusal(&role.name())))
+    Err(refuse(role, |name| Need::new(rights[0], queue, group).refusal(name)))
 }
 
 /// Like [`require`], for names to which the id of an `object` has led. A refusal hides them.
 pub fn require_by_id(object: &str, rights: &[Right], queue: &str, group: Option<&str>) -> Result<()> {
     let Some(role) = lacking(rights, queue, group)? else { return Ok(()) };
-    Err(in_tenant(Need::new(rights[0], queue, group).refusal_by_id(&role.name(), object)))
+    Err(refuse(role, |name| Need::new(rights[0], queue, group).refusal_by_id(name, object)))
 }
 
 /// Requires the right to change a queue for a group that the caller has not named. A refusal hides that name.
 pub fn require_to_declare_for(queue: &str, other_group: &str) -> Result<()> {
     let Some(role) = lacking(&[Right::Declare], queue, Some(other_group))? else { return Ok(()) };
-    let mut refusal = Need::new(Right::Declare, queue, None).refusal(&role.name());
+    let mut refusal = refuse(role, |name| Need::new(Right::Declare, queue, None).refusal(name));
     refusal.message.push_str(" for all groups that read it");
-    Err(in_tenant(refusal))
-}
-
-/// A grant belongs to a tenant, so the hint must choose the caller's.
-fn in_tenant(mut refusal: Error) -> Error {
-    if let Some(tenant) = settings::tenant().ok().filter(|&tenant| tenant != settings::DEFAULT_TENANT) {
-        let tenant = id::format(tenant);
-        refusal.hint = refusal.hint.map(|grant| format!("BEGIN; SET LOCAL queen.tenant = '{tenant}'; {grant} COMMIT;"));
-    }
-    refusal
+    Err(refusal)
 }
 
 pub fn require_push(queue: &str) -> Result<()> {
@@ -139,7 +133,7 @@ pub fn require_group(group: &str) -> Result<Option<Vec<String>>> {
     let need = Need { right: Right::Consume, queue: None, group: Some(group) };
     let patterns: Vec<String> =
         grants_of(role)?.iter().filter(|grant| need.is_met_by(grant)).map(|grant| grant.queue.clone()).collect();
-    if patterns.is_empty() { Err(in_tenant(need.refusal(&role.name()))) } else { Ok(Some(patterns)) }
+    if patterns.is_empty() { Err(refuse(role, |name| need.refusal(name))) } else { Ok(Some(patterns)) }
 }
 
 /// Returns the queues that a service may consume, but not as this group.

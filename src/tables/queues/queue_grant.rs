@@ -18,15 +18,19 @@ pub fn service_roles() -> Vec<Role> {
 
 /// Returns a role's own and inherited grants, as of the latest commit.
 pub fn of_role(tenant: u128, role: Role) -> Vec<Grant> {
+    of_tenant(tenant).into_iter().filter_map(|(holder, grant)| role.inherits(holder).then_some(grant)).collect()
+}
+
+/// Returns all grants with their roles, which may have been dropped.
+pub fn of_tenant(tenant: u128) -> Vec<(Role, Grant)> {
     let tables = Tables::default();
     let table = tables.queue_grant().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
     let mut grants = Vec::new();
     while let Some(row) = scan.forward() {
-        if role.inherits(Role(row.int4(1) as u32))
-            && let Ok(right) = Right::parse(row.text(2))
-        {
-            grants.push(Grant { right, queue: row.text(3).to_owned(), group: row.text(4).to_owned() });
+        if let Ok(right) = Right::parse(row.text(2)) {
+            let grant = Grant { right, queue: row.text(3).to_owned(), group: row.text(4).to_owned() };
+            grants.push((Role(row.int4(1) as u32), grant));
         }
     }
     grants

@@ -83,6 +83,11 @@ impl Shop {
         let scene = Scene::new().await;
         for (service, rights, queue, group) in SERVICES {
             scene.admin(&format!("CREATE ROLE <role>_{service} IN ROLE queen_service")).await;
+            scene
+                .admin(&format!(
+                    "CREATE ROLE <role>_{service}_wide IN ROLE <role>_{service}, queen_admin, queen_sidecar"
+                ))
+                .await;
             if !rights.is_empty() {
                 scene.admin(&format!("SELECT queen.grant('{rights}', '{queue}', '<role>_{service}', {group})")).await;
             }
@@ -100,13 +105,16 @@ impl Shop {
         self.values.iter().fold(sql.to_owned(), |sql, (placeholder, value)| sql.replace(placeholder, value))
     }
 
-    /// Makes the call with `SET ROLE`, and as the sidecar does. Undoes it if it is no procedure.
+    /// Makes the call with `SET ROLE`, and as the sidecar does, where wide roles must add nothing. Undoes it if it is no procedure.
     async fn check(&self, case: &Case, service: &str) {
         let is_procedure = case.sql.starts_with("CALL");
         let begin = if is_procedure { "" } else { "BEGIN;" };
         let as_role = (&self.scene.admin, format!("{begin} SET ROLE <role>_{service}"));
-        let as_sidecar = (&self.sidecar, format!("BEGIN; SELECT queen.limit_to('<role>_{service}')"));
-        let ways = [(!case.function.ends_with("_json")).then_some(as_role), (!is_procedure).then_some(as_sidecar)];
+        let as_sidecar = |suffix: &str| {
+            (!is_procedure)
+                .then(|| (&self.sidecar, format!("BEGIN; SELECT queen.limit_to('<role>_{service}{suffix}')")))
+        };
+        let ways = [(!case.function.ends_with("_json")).then_some(as_role), as_sidecar(""), as_sidecar("_wide")];
         for (client, switch) in ways.into_iter().flatten() {
             rows(client, &self.fill(&switch)).await;
             let sql = self.fill(&format!("{} -- after {switch}", case.sql));

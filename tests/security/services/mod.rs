@@ -1,5 +1,6 @@
 //! The role `queen_service`, and the grants by queue and consumer group.
 
+mod advice;
 mod calls;
 mod lifetime;
 mod rules;

@@ -114,8 +114,8 @@ async fn a_wide_right_widens_only_its_own_functions_and_checkup_names_it() {
 #[tokio::test]
 async fn limit_to_takes_only_a_service_and_lasts_for_the_transaction() {
     let scene = Scene::new().await;
-    scene.admin("CREATE ROLE <role>_wide IN ROLE queen_service, queen_viewer; CREATE ROLE <role>_plain").await;
-    for role in ["<role>_wide", "<role>_plain", "<role>_missing", queen_tests::SUPERUSER, "queen_admin", "none", ""] {
+    scene.admin("CREATE ROLE <role>_super SUPERUSER IN ROLE queen_service; CREATE ROLE <role>_plain").await;
+    for role in ["<role>_super", "<role>_plain", "<role>_missing", queen_tests::SUPERUSER, "queen_admin", "none", ""] {
         refusal(&scene.admin, &format!("SELECT queen.limit_to('{}')", role.replace("<role>", &scene.role))).await;
     }
     scene.admin("SELECT queen.grant('push', 'own', '<role>'); SELECT queen.limit_to('<role>', '{own}')").await;
@@ -125,6 +125,16 @@ async fn limit_to_takes_only_a_service_and_lasts_for_the_transaction() {
         refusal(&scene.admin, call).await;
         rows(&scene.admin, &format!("ROLLBACK; {call}")).await;
     }
+}
+
+#[tokio::test]
+async fn under_limit_to_a_wide_role_neither_declares_in_a_pop_nor_has_more_privileges() {
+    let scene = Scene::new().await;
+    scene.admin("SELECT queen.grant('consume', 'q', '<role>'); GRANT queen_admin TO <role>").await;
+    let questions = "SELECT queen.has_privilege('consume', 'q', '<role>'), queen.has_privilege('push', 'q', '<role>')";
+    scene.admin("BEGIN; SELECT queen.limit_to('<role>'); SELECT queen.pop_jobs('q', settings => '{}')").await;
+    assert_eq!(scene.admin(&format!("{questions}; COMMIT; {questions}")).await, "t|f\nt|t");
+    assert_eq!(scene.admin("SELECT queen.job_setup('q') -> 'isDeclared'").await, "false");
 }
 
 #[tokio::test]
