@@ -2519,7 +2519,7 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 -- functions/produce/transaction.sql
 
 -- Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
--- Requires both roles, queen_producer and queen_consumer.
+-- A service needs the permission for each operation. Other callers need both queen_producer and queen_consumer.
 --
 -- It is for programs that send JSON. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
 --
@@ -2534,7 +2534,7 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 -- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
 --         reason and error describe the cause.
 -- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
---         status); 42501 (the caller does not have both roles, queen_producer and queen_consumer).
+--         status); 42501 (the caller lacks a permission, or one of the two roles).
 -- Example: SELECT queen.transaction('[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]');
 -- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
@@ -2548,7 +2548,7 @@ CREATE FUNCTION queen.transaction(operations json)
 
 COMMENT ON FUNCTION queen.transaction(json) IS
 'Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
-Requires both roles, queen_producer and queen_consumer.
+A service needs the permission for each operation. Other callers need both queen_producer and queen_consumer.
 Example: SELECT queen.transaction(''[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]'');';
 REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
 
@@ -5306,7 +5306,8 @@ REVOKE ALL ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) FROM PUBLI
 -- Allows a service to push to, consume or declare some queues. Returns the number of new grants.
 --
 -- A service is a member of the role queen_service, and may do nothing without a grant. docs/reference/rights.md has the rules.
--- The call warns if the role is not a service, or if it also has a role that reaches all queues.
+-- The call warns if the role is not a service, if it also has a role that reaches all queues, or if the grant overlaps one of
+-- another service.
 --
 -- Arguments:
 --   rights          One or more of push, consume and declare, separated by commas.
@@ -8014,7 +8015,8 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- Kinds for the services and the queues of the current tenant:
 --
 -- - missing_role: a restore has left out permissions for the queue, because their roles did not exist.
--- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues.
+-- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues. The subject
+--   PUBLIC means that every role may execute such a function.
 -- - no_retention: nothing deletes its messages.
 -- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
 -- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
@@ -8183,10 +8185,10 @@ BEGIN
             SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
         finding(place, kind, subject, harm, statement) AS (
            (SELECT 1, 'no_login', db,
-                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. The role '
-                   'queen_service and queen.grant limit a login to its own queues; this new login can use all of them. Give it '
-                   'a password, and let the application use it.',
-                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
+                   format('Only superusers can push and pop, so a flaw in an application exposes the whole server. The new login can use '
+                          'NO queue until you grant its own, as in SELECT queen.grant(''push, consume, declare'', ''app.*'', %L). Do that, '
+                          'give it a password, and let the application use it.', free.name),
+                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_service; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
                           'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)
               FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
              WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL
@@ -8239,8 +8241,11 @@ BEGIN
 
     RETURN QUERY
     SELECT 'wide_service', w.service,
+           CASE w.service WHEN 'PUBLIC' THEN
+           'Every service may execute these functions for all queues, whatever its grants are. After the statement, such calls '
+           'FAIL without a grant or one of queen''s roles.' ELSE
            'This service also has rights that reach all queues, and its grants do not limit those. After the statement, its calls '
-           'FAIL without a grant, and it loses all that the revoked roles allow, in every database.', w.statement, false
+           'FAIL without a grant, and it loses all that the revoked roles allow, in every database.' END, w.statement, false
       FROM queen.wide_services() w;
 
     RETURN QUERY
@@ -8817,6 +8822,7 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
 --   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
 -- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
+-- - A note warns of settings above 64 KiB, because each pop repeats them.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created, as by a push.
@@ -10482,7 +10488,7 @@ REVOKE ALL ON FUNCTION queen.job_json(queen.job_entry) FROM PUBLIC;
 -- functions are not limited. A rollback to a savepoint does not lift the limit.
 --
 -- Arguments:
---   role     The exact name of a member of queen_service that has no other right to queen's functions.
+--   role     The exact name of a member of queen_service that is not a superuser. Its other rights do not count.
 --   push_to  Queues to which the role must be allowed to push.
 -- Errors: 42501 (the role is not a service, or may not push to one of the queues; the transaction is limited already).
 -- Example: SELECT queen.limit_to('queen_service');
@@ -13373,7 +13379,7 @@ REVOKE ALL ON FUNCTION queen.warn_of_discard(uuid[], text) FROM PUBLIC;
 
 -- Part of checkup: lists the services with a grant whose other roles or single grants reach all queues.
 --
--- Result: One row for each such role, with the statements that revoke those rights.
+-- Result: One row for each such role, and one for PUBLIC, with the statements that revoke those rights.
 -- Example: SELECT * FROM queen.wide_services();
 -- Tables: queen.queue_grant, queen.service_role (read); PostgreSQL's catalog.
 -- Locks: None.
@@ -13406,7 +13412,11 @@ BEGIN
            SELECT l.roleid::regrole::text FROM pg_auth_members l JOIN wide w ON pg_has_role(l.roleid, w.grantee, 'USAGE')
             WHERE l.member = m.oid AND l.roleid NOT IN (SELECT o.oid FROM member o)) x(what)
      WHERE EXISTS (SELECT FROM granted g WHERE pg_has_role(g.oid, m.oid, 'USAGE'))
-     GROUP BY m.rolname ORDER BY m.rolname;
+     GROUP BY m.rolname
+     UNION ALL
+    SELECT 'PUBLIC', format('REVOKE ALL ON ROUTINE %s FROM PUBLIC;', w.functions) COLLATE "default"
+      FROM wide w WHERE w.grantee = 0 AND EXISTS (SELECT FROM granted)
+     ORDER BY 1;
 END
 $$;
 
