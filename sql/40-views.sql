@@ -857,7 +857,7 @@ SELECT DISTINCT ON (r.rolname, g.privilege, g.queue, g.consumer_group)
  ORDER BY r.rolname, g.privilege, g.queue, g.consumer_group, g.granted_at;
 COMMENT ON VIEW queen.grants IS 'What queen.grant has allowed the services of the current tenant. Roles that reach all queues are not listed.';
 COMMENT ON COLUMN queen.grants.role IS 'The role that has the grant. Its members inherit it.';
-COMMENT ON COLUMN queen.grants.privilege IS 'push, consume or declare.';
+COMMENT ON COLUMN queen.grants.privilege IS 'push, consume, declare or manage.';
 COMMENT ON COLUMN queen.grants.queue IS 'The name of a queue, or a prefix followed by a star.';
 COMMENT ON COLUMN queen.grants.consumer_group IS 'The name of a group, or a prefix followed by a star. NULL for push.';
 COMMENT ON COLUMN queen.grants.granted_by IS 'Who has granted it, as in the audit log.';

@@ -3675,6 +3675,37 @@ COMMENT ON PROCEDURE queen.wait_job(text, uuid, int, text, text) IS
 Example: CALL queen.wait_job(''exports'', ''00000000-0000-0000-0000-000000000000'', 5000);';
 REVOKE ALL ON PROCEDURE queen.wait_job(text, uuid, int, text, text) FROM PUBLIC;
 
+-- functions/inspect/backlog.sql
+
+-- Counts the messages that one consumer group still has to process, for example for an autoscaler.
+--
+-- If the group does not exist yet, all stored messages count as pending and due, so that its first worker gets started.
+-- A missing queue has no messages. Scheduled messages count once their time has come.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
+-- Result: pending messages wait, and processing ones are leased. due leaves out the pending ones that wait for a retry or
+--         for delayedProcessing, as in queen.depths.
+-- Errors: QN001 (invalid name).
+-- Example: SELECT * FROM queen.backlog('orders', 'billing');
+-- Tables: Those of depths.
+-- Locks: None.
+-- Read-only: yes
+-- Router: one; queen_shards.of_queue({queue})
+CREATE FUNCTION queen.backlog(
+    queue text,
+    consumer_group text DEFAULT NULL,
+    OUT pending bigint, OUT due bigint, OUT processing bigint
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_backlog';
+
+COMMENT ON FUNCTION queen.backlog(text, text) IS
+'Counts the messages that one consumer group still has to process, for example for an autoscaler.
+Example: SELECT * FROM queen.backlog(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.backlog(text, text) FROM PUBLIC;
+
 -- functions/inspect/blocking_transactions.sql
 
 -- Lists the transactions that have been open for a minute and hold up messages, each with the statement that ends it.
@@ -5070,7 +5101,7 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 -- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
 -- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
 --
--- A service needs the right declare, and may merge only the options that workers set: see docs/reference/rights.md.
+-- A service needs the right declare or manage, and may merge only some options: see docs/reference/rights.md.
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
@@ -5303,17 +5334,17 @@ REVOKE ALL ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) FROM PUBLI
 
 -- functions/admin/grant.sql
 
--- Allows a service to push to, consume or declare some queues. Returns the number of new grants.
+-- Allows a service to push to, consume, declare or manage some queues. Returns the number of new grants.
 --
 -- A service is a member of the role queen_service, and may do nothing without a grant. docs/reference/rights.md has the rules.
 -- The call warns if the role is not a service, if it also has a role that reaches all queues, or if the grant overlaps one of
 -- another service.
 --
 -- Arguments:
---   rights          One or more of push, consume and declare, separated by commas.
+--   rights          One or more of push, consume, declare and manage, separated by commas.
 --   queue           A queue's name, or a prefix followed by `*`. The queue need not exist.
 --   role            The exact name of a PostgreSQL role. Its members inherit the grant.
---   consumer_group  For consume and declare: a group's name, or a prefix followed by `*`. NULL means all groups.
+--   consumer_group  For all but push: a group's name, or a prefix followed by `*`. NULL means all groups.
 -- Errors: 22023 (unknown right, or a group for push alone); QN001 (invalid name); 42704 (no such role).
 -- Example: SELECT queen.grant('push', 'mail.*', 'queen_service');  -- to every service
 -- Tables: queen.queue_grant, queen.dlq_event, queen.setup_event (written).
@@ -5326,21 +5357,22 @@ CREATE FUNCTION queen.grant(rights text, queue text, role text, consumer_group t
     AS 'MODULE_PATHNAME', 'queen_grant';
 
 COMMENT ON FUNCTION queen.grant(text, text, text, text) IS
-'Allows a service to push to, consume or declare some queues. Returns the number of new grants.
+'Allows a service to push to, consume, declare or manage some queues. Returns the number of new grants.
 Example: SELECT queen.grant(''push'', ''mail.*'', ''queen_service'');  -- to every service';
 REVOKE ALL ON FUNCTION queen.grant(text, text, text, text) FROM PUBLIC;
 
 -- functions/admin/has_privilege.sql
 
--- Tells whether a role may push to, consume or declare a queue.
+-- Tells whether a role may push to, consume, declare or manage a queue.
 --
--- The answer includes inherited grants, and roles that reach all queues, such as queen_producer.
+-- The answer includes inherited grants, and roles that reach all queues, such as queen_producer. Of those, only
+-- queen_admin includes all of manage.
 --
 -- Arguments:
---   privilege       push, consume or declare.
+--   privilege       push, consume, declare or manage.
 --   queue           Queue name. The queue need not exist.
 --   role            The exact name of a role. NULL means the caller. For a role that does not exist, the answer is false.
---   consumer_group  For consume and declare. NULL means the group of consumers that do not name a group.
+--   consumer_group  For all but push. NULL means the group of consumers that do not name a group.
 -- Errors: 22023 (unknown right); QN001 (invalid name); 42501 (a service asks about another role).
 -- Example: SELECT queen.has_privilege('consume', 'orders', consumer_group => 'billing');
 -- Tables: queen.queue_grant (read).
@@ -5353,7 +5385,7 @@ CREATE FUNCTION queen.has_privilege(privilege text, queue text, role text DEFAUL
     AS 'MODULE_PATHNAME', 'queen_has_privilege';
 
 COMMENT ON FUNCTION queen.has_privilege(text, text, text, text) IS
-'Tells whether a role may push to, consume or declare a queue.
+'Tells whether a role may push to, consume, declare or manage a queue.
 Example: SELECT queen.has_privilege(''consume'', ''orders'', consumer_group => ''billing'');';
 REVOKE ALL ON FUNCTION queen.has_privilege(text, text, text, text) FROM PUBLIC;
 
@@ -5426,7 +5458,7 @@ REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
 -- created stay. The call warns if it finds no such grant, or if the role still has the right in another way.
 --
 -- Arguments:
---   rights          One or more of push, consume and declare, separated by commas.
+--   rights          One or more of push, consume, declare and manage, separated by commas.
 --   queue           The name or prefix, exactly as it was granted.
 --   role            The exact name of a PostgreSQL role.
 --   consumer_group  The name or prefix, exactly as it was granted. NULL means the grants for any group.
@@ -5945,98 +5977,8 @@ CREATE FUNCTION queen.dlq_discard(
     dry_run boolean DEFAULT false
 )
     RETURNS bigint
-    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-DECLARE
-    max_records constant int := 1000000;
-    me          constant uuid := queen.current_tenant();
-    open_states constant text[] := CASE WHEN filter IS NULL THEN ARRAY['pending', 'approved'] ELSE ARRAY['pending'] END;
-    audit_note  jsonb;
-    done bigint;
-    guarded text;
-BEGIN
-    IF (ids IS NULL) = (filter IS NULL) THEN
-        RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
-    END IF;
-    IF NOT coalesce(cause = ANY (ARRAY['obsolete', 'superseded', 'test', 'malformed', 'satisfied', 'unlawful']), false) THEN
-        RAISE EXCEPTION 'cause must be obsolete, superseded, test, malformed, satisfied or unlawful'
-              USING ERRCODE = '22023';
-    END IF;
-    IF btrim(coalesce(note, '')) = '' THEN
-        RAISE EXCEPTION 'note must not be blank' USING ERRCODE = '22023';
-    END IF;
-    PERFORM queen.check_note('note', note), queen.check_note('filter', filter::text);
-    -- dlq_tally has the counts for these keys, so the dry run reads no dead letters.
-    IF dry_run AND (CASE WHEN jsonb_typeof(filter) = 'object'
-                         THEN filter - ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] = '{}' END) THEN
-        -- This call only checks the filter.
-        PERFORM FROM queen.dlq_select(me, NULL, filter, 0);
-        SELECT coalesce(sum(t.n), 0) INTO done FROM queen.dlq_tally t
-         WHERE t.tenant = me AND t.status = 'pending'
-           AND filter <@ jsonb_build_object('queue', t.queue, 'consumerGroup', t.consumer_group, 'class', t.failure_class,
-                                            'code', t.error_code, 'fingerprint', t.fingerprint);
-        -- Only a rebuild, or a blocking group that has lost messages, can get a warning, which needs the dead letters.
-        IF done <= max_records AND NOT EXISTS (
-            SELECT FROM queen.queue q JOIN queen.subscription s ON s.qid = q.qid
-             WHERE q.tenant = me AND q.name = coalesce(filter ->> 'queue', q.name)
-               AND (s.options::jsonb ? 'rebuildOf' OR s.options::jsonb ? 'blockOnDeadLetter'
-                    AND EXISTS (SELECT FROM queen.missed_count m WHERE m.gid = s.gid AND m.cause = 'deleted_unread')))
-        THEN
-            PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
-            RETURN done;
-        END IF;
-    END IF;
-    IF filter IS NOT NULL THEN
-        ids := ARRAY(SELECT s.id FROM queen.dlq_select(me, NULL, filter, max_records + 1) s);
-        IF cardinality(ids) > max_records THEN
-            RAISE EXCEPTION 'the filter matches more than % dead letters', max_records
-                  USING ERRCODE = 'QN025', HINT = 'Narrow the filter, for example with from and to.';
-        END IF;
-        done := cardinality(ids);
-    ELSE
-        done := (SELECT count(*) FROM queen.dead_letter_record r
-                  WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states));
-    END IF;
-    PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
-    IF dry_run THEN
-        PERFORM queen.warn_of_discard(ARRAY(SELECT r.id FROM queen.dead_letter_record r
-                                             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)), cause);
-        RETURN done;
-    END IF;
-    PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND r.tenant = me ORDER BY r.id FOR UPDATE;
-    SELECT q.name INTO guarded
-      FROM (SELECT DISTINCT r.queue FROM queen.dead_letter_record r
-             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)) d
-      JOIN queen.queue q ON q.tenant = me AND q.name = d.queue
-     WHERE q.options::json ->> 'requireDiscardApproval' = 'true';
-    IF FOUND THEN
-        RAISE EXCEPTION 'a second person must approve discards in queue "%", which has requireDiscardApproval', guarded
-              USING ERRCODE = 'QN022', HINT = 'Ask with queen.dlq_request_discard, or with queen dlq discard --request.';
-    END IF;
-    audit_note := jsonb_strip_nulls(jsonb_build_object('cause', cause, 'note', note, 'filter', queen.recorded_filter(filter, ids)));
-    WITH discarded AS (
-        UPDATE queen.dead_letter_record r SET status = 'discarded'
-         WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)
-        RETURNING r.id, r.queue, r.consumer_group, r.message_id),
-    decision AS (
-        INSERT INTO queen.dlq_event (tenant, actor, action, queue, consumer_group, detail)
-        SELECT me, queen.actor(), 'discarded_by_filter',
-               CASE WHEN min(d.queue) = max(d.queue) THEN min(d.queue) END,
-               CASE WHEN min(d.consumer_group) = max(d.consumer_group) THEN min(d.consumer_group) END,
-               audit_note || jsonb_build_object('records', count(*))
-          FROM discarded d
-         WHERE filter IS NOT NULL HAVING count(*) > 0),
-    logged AS (
-        INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
-        SELECT me, queen.actor(), 'discarded', d.id, d.queue, d.consumer_group,
-               audit_note || jsonb_build_object('originalMessageId', d.message_id)
-          FROM discarded d)
-    SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
-    PERFORM queen.unblock_keys(ids, cause), queen.warn_of_discard(ids, cause);
-    RETURN done;
-END
-$$;
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_discard';
 
 COMMENT ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) IS
 'Marks dead letters as discarded, which means that they will not be replayed. They stay stored. Returns their number.
@@ -8457,7 +8399,7 @@ BEGIN
         (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule run_timers'),
         (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases process_once original_message pop_each'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
-        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
+        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths backlog messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase fail_jobs run_jobs_now run_now'),
         (6, 'Handle dead letters', 'dlq_list dlq_list_v2 dlq_count dlq_failures dlq_failures_v2 dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export dlq_export_v2'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
@@ -10657,6 +10599,33 @@ COMMENT ON FUNCTION queen.renew_lease_json(uuid, int) IS
 Example: SELECT queen.renew_lease_json(gen_random_uuid());';
 REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
 
+-- functions/sidecar/require_grant.sql
+
+-- Fails unless the service of queen.limit_to has a grant. The sidecar asks before it reads views for that service.
+--
+-- In a transaction without a limit, the call does nothing.
+--
+-- Arguments:
+--   privilege       As in queen.has_privilege.
+--   queue           Queue name. NULL means all queues, which no service may read.
+--   consumer_group  Name of the consumer group. NULL means all groups.
+-- Errors: 42501 (the grant is missing); 22023 (unknown right); QN001 (invalid name).
+-- Example: SELECT queen.require_grant('consume', 'orders', 'billing');
+-- Tables: queen.queue_grant (read).
+-- Locks: None.
+-- Read-only: yes
+-- Router: refused; it has no services
+-- Inherits: limit_to since 0.6.0
+CREATE FUNCTION queen.require_grant(privilege text, queue text, consumer_group text)
+    RETURNS void
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_require_grant';
+
+COMMENT ON FUNCTION queen.require_grant(text, text, text) IS
+'Fails unless the service of queen.limit_to has a grant. The sidecar asks before it reads views for that service.
+Example: SELECT queen.require_grant(''consume'', ''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.require_grant(text, text, text) FROM PUBLIC;
+
 -- functions/sidecar/set_actor_name.sql
 
 -- Stores the name that is shown beside the id of a person.
@@ -11097,6 +11066,115 @@ COMMENT ON FUNCTION queen.depth(bigint, bigint) IS
 'Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
 Example: SELECT pending FROM queen.depth(1, NULL);';
 REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
+
+-- functions/internal/discard_records.sql
+
+-- Part of dlq_discard: does its work, without checking the grants of a service.
+--
+-- Arguments: The same as in queen.dlq_discard.
+-- Result: The number of dead letters, or an error of the class QN, which would lose its SQLSTATE if it were raised through Rust.
+-- Example: SELECT queen.discard_records('{}', 'test', 'sent by the load test', NULL, false);
+-- Tables: Those of queen.dlq_discard.
+-- Locks: The dead letters, until the transaction ends.
+CREATE FUNCTION queen.discard_records(ids uuid[], cause text, note text, filter jsonb, dry_run boolean,
+                                      OUT done bigint, OUT error_state text, OUT error_message text, OUT error_hint text)
+    LANGUAGE plpgsql VOLATILE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    max_records constant int := 1000000;
+    me          constant uuid := queen.current_tenant();
+    open_states constant text[] := CASE WHEN filter IS NULL THEN ARRAY['pending', 'approved'] ELSE ARRAY['pending'] END;
+    audit_note  jsonb;
+    guarded text;
+BEGIN
+    IF (ids IS NULL) = (filter IS NULL) THEN
+        RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
+    END IF;
+    IF NOT coalesce(cause = ANY (ARRAY['obsolete', 'superseded', 'test', 'malformed', 'satisfied', 'unlawful']), false) THEN
+        RAISE EXCEPTION 'cause must be obsolete, superseded, test, malformed, satisfied or unlawful'
+              USING ERRCODE = '22023';
+    END IF;
+    IF btrim(coalesce(note, '')) = '' THEN
+        RAISE EXCEPTION 'note must not be blank' USING ERRCODE = '22023';
+    END IF;
+    PERFORM queen.check_note('note', note), queen.check_note('filter', filter::text);
+    -- dlq_tally has the counts for these keys, so the dry run reads no dead letters.
+    IF dry_run AND (CASE WHEN jsonb_typeof(filter) = 'object'
+                         THEN filter - ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] = '{}' END) THEN
+        -- This call only checks the filter.
+        PERFORM FROM queen.dlq_select(me, NULL, filter, 0);
+        SELECT coalesce(sum(t.n), 0) INTO done FROM queen.dlq_tally t
+         WHERE t.tenant = me AND t.status = 'pending'
+           AND filter <@ jsonb_build_object('queue', t.queue, 'consumerGroup', t.consumer_group, 'class', t.failure_class,
+                                            'code', t.error_code, 'fingerprint', t.fingerprint);
+        -- Only a rebuild, or a blocking group that has lost messages, can get a warning, which needs the dead letters.
+        IF done <= max_records AND NOT EXISTS (
+            SELECT FROM queen.queue q JOIN queen.subscription s ON s.qid = q.qid
+             WHERE q.tenant = me AND q.name = coalesce(filter ->> 'queue', q.name)
+               AND (s.options::jsonb ? 'rebuildOf' OR s.options::jsonb ? 'blockOnDeadLetter'
+                    AND EXISTS (SELECT FROM queen.missed_count m WHERE m.gid = s.gid AND m.cause = 'deleted_unread')))
+        THEN
+            PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
+            RETURN;
+        END IF;
+    END IF;
+    IF filter IS NOT NULL THEN
+        ids := ARRAY(SELECT s.id FROM queen.dlq_select(me, NULL, filter, max_records + 1) s);
+        IF cardinality(ids) > max_records THEN
+            RAISE EXCEPTION 'the filter matches more than % dead letters', max_records
+                  USING ERRCODE = 'QN025', HINT = 'Narrow the filter, for example with from and to.';
+        END IF;
+        done := cardinality(ids);
+    ELSE
+        done := (SELECT count(*) FROM queen.dead_letter_record r
+                  WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states));
+    END IF;
+    PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
+    IF dry_run THEN
+        PERFORM queen.warn_of_discard(ARRAY(SELECT r.id FROM queen.dead_letter_record r
+                                             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)), cause);
+        RETURN;
+    END IF;
+    PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND r.tenant = me ORDER BY r.id FOR UPDATE;
+    SELECT q.name INTO guarded
+      FROM (SELECT DISTINCT r.queue FROM queen.dead_letter_record r
+             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)) d
+      JOIN queen.queue q ON q.tenant = me AND q.name = d.queue
+     WHERE q.options::json ->> 'requireDiscardApproval' = 'true';
+    IF FOUND THEN
+        RAISE EXCEPTION 'a second person must approve discards in queue "%", which has requireDiscardApproval', guarded
+              USING ERRCODE = 'QN022', HINT = 'Ask with queen.dlq_request_discard, or with queen dlq discard --request.';
+    END IF;
+    audit_note := jsonb_strip_nulls(jsonb_build_object('cause', cause, 'note', note, 'filter', queen.recorded_filter(filter, ids)));
+    WITH discarded AS (
+        UPDATE queen.dead_letter_record r SET status = 'discarded'
+         WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)
+        RETURNING r.id, r.queue, r.consumer_group, r.message_id),
+    decision AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, queue, consumer_group, detail)
+        SELECT me, queen.actor(), 'discarded_by_filter',
+               CASE WHEN min(d.queue) = max(d.queue) THEN min(d.queue) END,
+               CASE WHEN min(d.consumer_group) = max(d.consumer_group) THEN min(d.consumer_group) END,
+               audit_note || jsonb_build_object('records', count(*))
+          FROM discarded d
+         WHERE filter IS NOT NULL HAVING count(*) > 0),
+    logged AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
+        SELECT me, queen.actor(), 'discarded', d.id, d.queue, d.consumer_group,
+               audit_note || jsonb_build_object('originalMessageId', d.message_id)
+          FROM discarded d)
+    SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
+    PERFORM queen.unblock_keys(ids, cause), queen.warn_of_discard(ids, cause);
+EXCEPTION WHEN SQLSTATE 'QN000' THEN
+    GET STACKED DIAGNOSTICS error_state = RETURNED_SQLSTATE, error_message = MESSAGE_TEXT, error_hint = PG_EXCEPTION_HINT;
+END
+$$;
+
+COMMENT ON FUNCTION queen.discard_records(uuid[], text, text, jsonb, boolean) IS
+'Part of dlq_discard: does its work, without checking the grants of a service.
+Example: SELECT queen.discard_records(''{}'', ''test'', ''sent by the load test'', NULL, false);';
+REVOKE ALL ON FUNCTION queen.discard_records(uuid[], text, text, jsonb, boolean) FROM PUBLIC;
 
 -- functions/internal/dlq_blocks_key.sql
 
@@ -14270,7 +14348,7 @@ SELECT DISTINCT ON (r.rolname, g.privilege, g.queue, g.consumer_group)
  ORDER BY r.rolname, g.privilege, g.queue, g.consumer_group, g.granted_at;
 COMMENT ON VIEW queen.grants IS 'What queen.grant has allowed the services of the current tenant. Roles that reach all queues are not listed.';
 COMMENT ON COLUMN queen.grants.role IS 'The role that has the grant. Its members inherit it.';
-COMMENT ON COLUMN queen.grants.privilege IS 'push, consume or declare.';
+COMMENT ON COLUMN queen.grants.privilege IS 'push, consume, declare or manage.';
 COMMENT ON COLUMN queen.grants.queue IS 'The name of a queue, or a prefix followed by a star.';
 COMMENT ON COLUMN queen.grants.consumer_group IS 'The name of a group, or a prefix followed by a star. NULL for push.';
 COMMENT ON COLUMN queen.grants.granted_by IS 'Who has granted it, as in the audit log.';
@@ -14426,15 +14504,16 @@ GRANT EXECUTE ON FUNCTION queen.push_to_flow(uuid, text, jsonb, text, text, uuid
 GRANT EXECUTE ON FUNCTION queen.seal_flow(uuid) TO queen_producer, queen_service;
 GRANT EXECUTE ON FUNCTION queen.set_progress(uuid, text, jsonb) TO queen_consumer, queen_sidecar, queen_service;
 GRANT EXECUTE ON PROCEDURE queen.wait_job(text, uuid, int, text, text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.backlog(text, text) TO queen_consumer, queen_viewer, queen_service;
 GRANT EXECUTE ON FUNCTION queen.blocking_transactions() TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.count_jobs(jsonb, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.count_jobs(jsonb, int, boolean) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.disk_space() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job(text, uuid, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job_counts(text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.jobs(text, text, text, text, int, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.message(uuid, text, boolean, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) TO queen_viewer, queen_sidecar;
@@ -14445,39 +14524,39 @@ GRANT EXECUTE ON FUNCTION queen.read(uuid, bigint, int) TO queen_viewer;
 GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.stalls(text[]) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar, queen_service;
-GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO queen_admin, queen_service;
+GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.erase(text, text, text, boolean, boolean) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.grant(text, text, text, text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.has_privilege(text, text, text, text) TO queen_viewer, queen_sidecar, queen_service;
-GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.revoke(text, text, text, text) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.run_now(text, uuid, text) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.set_subscription(text, timestamptz) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.actor() TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_ancestry(uuid) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_approve_discard(uuid) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_count(text, text, text, text, text, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_count(text, text, text, text, text, text) TO queen_viewer, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_delete(uuid, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_delete_row(uuid) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) TO queen_viewer, queen_sidecar, queen_service;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar, queen_service;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;
@@ -14559,6 +14638,7 @@ GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, in
    TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.push_batch_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.renew_lease_json(uuid, int) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.require_grant(text, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.set_actor_name(text, text, timestamptz) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.shorten_texts(jsonb, bigint) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.timers_json(text, text) TO queen_sidecar;

@@ -4,6 +4,7 @@ use crate::api::arguments;
 use crate::broker::inspect::behind::Backlog;
 use crate::broker::inspect::depth::{self, Depth, Wanted};
 use crate::broker::inspect::group_lag::{self, WorstFilter};
+use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
@@ -17,6 +18,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::workers::worker_report::{self, Living};
 use pgrx::pg_sys::Datum;
 use queen_core::defaults::Rule;
+use queen_core::names;
 
 fn columns(depth: &Depth) -> [Value<'static>; 11] {
     [
@@ -93,6 +95,33 @@ pub fn depth(call: &Call, args: DepthArguments) -> Result<Datum> {
         },
     };
     Ok(call.row(&columns(&depth)))
+}
+
+arguments! {
+    pub struct BacklogArguments<'a> {
+        queue: &'a str,
+        consumer_group: Option<&'a str>,
+    }
+}
+
+pub fn backlog(call: &Call, args: BacklogArguments<'_>) -> Result<Datum> {
+    names::check_queue(args.queue)?;
+    let (tables, name) = (Tables::default(), arguments::group(args.consumer_group)?);
+    rights::require_consume(args.queue, name)?;
+    let Some(queue) = queue::find(&tables, settings::tenant()?, args.queue)? else {
+        return Ok(call.row(&[Value::Int8(0); 3]));
+    };
+    let counts = match subscription::find(&tables, queue.qid, name) {
+        Some(group) => {
+            let depth = depth::with_backlog(&tables, &queue, &group)?;
+            [depth.pending, depth.backlog.due, depth.processing]
+        }
+        None => {
+            let stored = depth::of_queue(&tables, &queue)?.messages;
+            [stored, stored, 0]
+        }
+    };
+    Ok(call.row(&counts.map(Value::Int8)))
 }
 
 pub fn depths(call: &Call, _: NoArguments) -> Result<Datum> {

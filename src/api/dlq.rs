@@ -3,7 +3,7 @@
 use crate::api::arguments;
 use crate::api::payloads::{PayloadArguments, Payloads};
 use crate::broker::dead_letters::view::{PayloadReader, Redaction};
-use crate::broker::rights;
+use crate::broker::rights::{self, operate};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Timestamp, arguments};
 use crate::pg::calls::function_call::Call;
@@ -54,6 +54,7 @@ pub fn dlq(
     call: &Call,
     (args, payloads, more): (DlqArguments<'_>, PayloadArguments, MoreDlqArguments),
 ) -> Result<Datum> {
+    operate::require_manage(args.queue, args.consumer_group)?;
     let page = Page {
         limit: arguments::not_negative(args.max_rows, "max_rows", 100)?,
         skip: arguments::not_negative(args.skip, "skip", 0)?,
@@ -83,6 +84,7 @@ arguments! {
 
 impl<'a> FilterArguments<'a> {
     fn check(&self) -> Result<Filter<'a>> {
+        operate::require_manage(self.queue, self.consumer_group)?;
         if self.failure_class.is_some_and(|class| Class::parse(class).is_none()) {
             let allowed = Class::ALL.map(Class::as_str).join(", ");
             return Err(error(ErrorKind::InvalidArgument, format!("failure_class must be one of {allowed}")));

@@ -3,6 +3,7 @@
 use crate::broker::dead_letters::repair::{check_payload, repair};
 use crate::broker::dead_letters::replay::Destination;
 use crate::broker::dead_letters::{moves, order};
+use crate::broker::rights::{caller, operate};
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Json, Jsonb, arguments};
@@ -66,6 +67,10 @@ arguments! {
 }
 
 pub fn dlq_move_v1(call: &Call, (args, to): (DlqMoveArguments, DestinationArguments<'_>)) -> Result<Datum> {
+    // Another queue could show a payload that its own protects.
+    if caller::service().is_some() && to.to_queue.or(to.to_partition).is_some() {
+        return Err(operate::needs_role("choose the destination of a replay", "queen_operator"));
+    }
     let answer = moves::move_one(settings::tenant()?, args.dlq_id, to.check(args.dlq_id)?)?;
     Ok(call.value(Value::Jsonb(&answer.to_string())))
 }

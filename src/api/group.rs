@@ -5,6 +5,7 @@ use crate::broker::groups::drop::{self, Remains};
 use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::pause;
 use crate::broker::groups::seek::{self, Target};
+use crate::broker::rights::{caller, operate};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Timestamp, arguments};
 use crate::pg::calls::function_call::Call;
@@ -37,6 +38,7 @@ struct Seek<'a> {
 
 fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>> {
     let group = arguments::group(args.consumer_group)?;
+    operate::require_manage(Some(args.queue), Some(group))?;
     let target = match (args.to_end.unwrap_or(false), args.to_timestamp) {
         (true, None) => Target::End,
         (false, Some(Timestamp(time))) => Target::Time(time),
@@ -47,6 +49,9 @@ fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>>
             return Err(error(ErrorKind::SeekTarget, "seek needs a target: to_end => true or to_timestamp"));
         }
     };
+    if args.to_timestamp.is_some() {
+        operate::require_to_rewind(tables, args.queue)?;
+    }
     let queue = arguments::existing_queue(tables, args.queue)?;
     let partition = match args.partition {
         None => None,
@@ -61,6 +66,8 @@ fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>>
 pub fn seek(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
     let Seek { queue, group, partition, target } = check_seek(&tables, &args)?;
+    // The skipped jobs may belong to flows of other queues.
+    let _caller = caller::enter_as_queen();
     let warnings = moves::of_seek(&tables, &queue, group, partition.as_ref(), target);
     let moved = seek::seek(&tables, &queue, group, partition.as_ref(), target)?;
     gaps::tell(&warnings);
@@ -102,6 +109,10 @@ pub fn drop_consumer_group(call: &Call, args: DropConsumerGroupArguments<'_>) ->
     names::check_group(args.consumer_group)?;
     let remains = if args.delete_metadata.unwrap_or(true) { Remains::Nothing } else { Remains::Subscription };
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
+    operate::require_manage(args.queue, Some(args.consumer_group))?;
+    args.queue.map(|queue| operate::require_to_rewind(&tables, queue)).transpose()?;
+    // The group's jobs may belong to flows of other queues.
+    let _caller = caller::enter_as_queen();
     let deleted = drop::drop_group(&tables, tenant, args.consumer_group, args.queue, remains)?;
     Ok(call.value(Value::Int8(deleted)))
 }
@@ -109,6 +120,7 @@ pub fn drop_consumer_group(call: &Call, args: DropConsumerGroupArguments<'_>) ->
 /// Locks a consumer group until the transaction ends. Returns `None` if the queue has no consumer group with this name.
 fn lock_group(tables: &Tables, queue: &str, group: &str) -> Result<Option<(Queue, Subscription)>> {
     names::check_group(group)?;
+    operate::require_manage(Some(queue), Some(group))?;
     let queue = arguments::existing_queue(tables, queue)?;
     subscription::lock_group(queue.qid, group);
     Ok(subscription::find(tables, queue.qid, group).map(|group| (queue, group)))

@@ -3,6 +3,7 @@
 use crate::api::{arguments, times};
 use crate::broker::inspect::live_jobs::Search;
 use crate::broker::inspect::live_jobs::list::{Job, List};
+use crate::broker::rights::{self, caller, operate};
 use crate::broker::settle::bulk::{Action, Bulk};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
@@ -26,6 +27,21 @@ fn deadline(max_ms: i32) -> Result<Instant> {
     Ok(Instant::now() + Duration::from_millis(arguments::not_negative(Some(max_ms), "max_ms", 0)? as u64))
 }
 
+/// Begins a search in what the caller may see. Scheduled jobs are for all groups, and so belong to the producers.
+fn allowed_search<'a>(tables: &'a Tables, filter: &'a JobFilter, is_redacted: bool) -> Result<Search<'a>> {
+    operate::require_manage(filter.queue.as_deref(), filter.group.as_deref())?;
+    let mut search = Search::new(tables, settings::tenant()?, filter, is_redacted || caller::service().is_some())?;
+    if filter.has_state(LiveState::Scheduled)
+        && let Some(Err(refusal)) = filter.queue.as_deref().map(rights::require_push)
+    {
+        if !LiveState::ALL.into_iter().all(|state| filter.has_state(state)) {
+            return Err(refusal);
+        }
+        search.hides_timers = true;
+    }
+    Ok(search)
+}
+
 arguments! {
     pub struct ListArguments<'a> {
         filter: Jsonb<'a>,
@@ -45,7 +61,7 @@ pub fn list_jobs(call: &Call, args: ListArguments<'_>) -> Result<Datum> {
             format!("max_rows must be from 1 to {MAX_ROWS}, got {max_rows}"),
         ));
     }
-    let search = Search::new(&tables, settings::tenant()?, &filter, args.redacted.unwrap_or(false))?;
+    let search = allowed_search(&tables, &filter, args.redacted.unwrap_or(false))?;
     let after = args.after.map(JobCursor::parse).transpose()?;
     let list = List::read(search, after, max_rows as usize, deadline(args.max_ms.unwrap_or(2000))?)?;
     let workers = worker_report::holders(list.jobs.iter().filter_map(|job| job.span?.delivery.lease));
@@ -85,7 +101,7 @@ arguments! {
 
 pub fn count_jobs(call: &Call, args: CountArguments<'_>) -> Result<Datum> {
     let (tables, filter) = (Tables::default(), JobFilter::parse(args.filter.0, times::read)?);
-    let search = Search::new(&tables, settings::tenant()?, &filter, args.redacted.unwrap_or(false))?;
+    let search = allowed_search(&tables, &filter, args.redacted.unwrap_or(false))?;
     let (counts, is_complete) = search.count(args.max_ms.map(deadline).transpose()?)?;
     let mut result = json!({"total": counts.iter().sum::<u64>(), "isComplete": is_complete});
     for (state, count) in LiveState::ALL.into_iter().zip(counts) {
@@ -118,13 +134,16 @@ pub fn run_jobs_now(call: &Call, args: ActionArguments<'_>) -> Result<Datum> {
 fn act(call: &Call, args: &ActionArguments<'_>, action: Action) -> Result<Datum> {
     let filter = JobFilter::parse(args.filter.0, read_clear_time)?;
     let Some(queue) = filter.queue.as_deref() else {
+        operate::require_manage(None, None)?;
         return Err(error(ErrorKind::InvalidArgument, "the filter must name a queue to change jobs"));
     };
     limits::check_copied_note("reason", args.reason.unwrap_or_default(), Some(1))?;
     // A transaction that has flushed a unique push keeps a position locked, and may then wait for one of our rows.
     let tally = yielding(|| {
         let tables = Tables::default();
-        let search = Search::new(&tables, settings::tenant()?, &filter, args.redacted)?;
+        let search = allowed_search(&tables, &filter, args.redacted)?;
+        // The changed jobs may belong to flows of other queues.
+        let _caller = caller::enter_as_queen();
         Bulk { search, queue, action, is_dry_run: args.dry_run, reason: args.reason }.run()
     })?;
     let result =

@@ -14,6 +14,7 @@ pub mod cron;
 pub mod depth;
 pub mod dlq;
 pub mod dlq_delete;
+pub mod dlq_discard;
 pub mod dlq_json;
 pub mod dlq_move;
 pub mod events;

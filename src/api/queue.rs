@@ -6,7 +6,7 @@ use crate::broker::queues::configure::{Governance, configure as configure_queue}
 use crate::broker::queues::declare_jobs::{declare, describe};
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
 use crate::broker::queues::service_rights;
-use crate::broker::rights::{self, Right, caller};
+use crate::broker::rights::{self, Right, caller, operate};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
@@ -50,6 +50,7 @@ arguments! {
 }
 
 pub fn configure_json(call: &Call, args: ConfigureJsonArguments<'_>) -> Result<Datum> {
+    operate::require_manage(Some(args.queue), None)?;
     // The sidecar has checked that only its admin clients change governance options.
     let options = apply(args.queue, args.options, args.mode, Interface::QueenMq, Governance::Allowed)?;
     Ok(call.value(Value::Text(&options.to_json())))
@@ -67,6 +68,7 @@ arguments! {
 pub fn configure_group(call: &Call, args: ConfigureGroupArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let (tables, name) = (Tables::default(), crate::api::arguments::group(args.consumer_group)?);
+    operate::require_manage(Some(args.queue), Some(name))?;
     let changes = with_plain_numbers(args.options.map_or("{}", |options| options.0));
     let start = super::pop::start(args.subscription_mode.or(Some("all")), None)?;
     let (queue, group) = group_options::lock(&tables, settings::tenant()?, args.queue, name, start)?;

@@ -86,6 +86,19 @@ pub fn limit_to(_: &Call, args: LimitArguments<'_>) -> Result<Datum> {
     Ok(Datum::null())
 }
 
+arguments! {
+    pub struct SelectionArguments<'a> {
+        privilege: &'a str,
+        queue: Option<&'a str>,
+        consumer_group: Option<&'a str>,
+    }
+}
+
+pub fn require_grant(_: &Call, args: SelectionArguments<'_>) -> Result<Datum> {
+    rights::operate::require_for_selection(Right::parse(args.privilege)?, args.queue, args.consumer_group)?;
+    Ok(Datum::null())
+}
+
 /// The trigger function of `queen.queue_grant`.
 pub fn grants_changed(_: &Call, _: NoArguments) -> Result<Datum> {
     invalidation::grants_changed();

@@ -19,11 +19,13 @@ pub enum Right {
     Consume,
     /// Sets up the queue as a worker does.
     Declare,
+    /// Looks at and changes the jobs, dead letters, position and options of a group.
+    Manage,
 }
 
 impl Right {
     /// Each right.
-    pub const ALL: [Right; 3] = [Self::Push, Self::Consume, Self::Declare];
+    pub const ALL: [Right; 4] = [Self::Push, Self::Consume, Self::Declare, Self::Manage];
 
     /// Returns its name in SQL.
     pub fn as_str(self) -> &'static str {
@@ -31,6 +33,7 @@ impl Right {
             Self::Push => "push",
             Self::Consume => "consume",
             Self::Declare => "declare",
+            Self::Manage => "manage",
         }
     }
 
@@ -40,6 +43,7 @@ impl Right {
             Self::Push => "push",
             Self::Consume => "pop",
             Self::Declare => "declare_jobs",
+            Self::Manage => "configure_group",
         }
     }
 
@@ -47,7 +51,8 @@ impl Right {
     pub fn parse(word: &str) -> Result<Self, Error> {
         let word = word.trim();
         Self::ALL.into_iter().find(|right| right.as_str().eq_ignore_ascii_case(word)).ok_or_else(|| {
-            let problem = format!("unknown right {:?}; use push, consume or declare", cut(word, MAX_SHOWN_CHARS));
+            let problem =
+                format!("unknown right {:?}; use push, consume, declare or manage", cut(word, MAX_SHOWN_CHARS));
             Error::new(ErrorKind::InvalidArgument, problem)
         })
     }

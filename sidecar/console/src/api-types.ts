@@ -2083,7 +2083,7 @@ export interface Flow {
 }
 export interface Grant {
     role: string
-    privilege: "push" | "consume" | "declare"
+    privilege: "push" | "consume" | "declare" | "manage"
     queue: string
     consumerGroup: string | null
     grantedBy: string

@@ -11,6 +11,7 @@ use queen_core::compatibility::Compatibility;
 use queen_core::defaults::{Defaults, Rule};
 use queen_core::names;
 use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, QueueOptions};
+use queen_core::rights::Right;
 use serde_json::{Map, Value, json};
 
 const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
@@ -39,6 +40,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     let Some(queue) = body.get("queue").and_then(Value::as_str).map(str::to_owned) else {
         return Err(Problem::bad_request("queue is required"));
     };
+    context.require_grant(Right::Manage, Some(&queue), None).await?;
     let mode = match body.get("mode").unwrap_or(&Value::Null) {
         Value::Null => "merge",
         mode if mode == "merge" => "merge",

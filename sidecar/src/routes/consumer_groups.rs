@@ -13,6 +13,7 @@ use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use queen_core::input::number;
+use queen_core::rights::Right;
 use serde_json::{Value, json};
 
 const LAGGING: Statement = sql_file!("lagging.sql");
@@ -151,7 +152,9 @@ pub async fn resume(context: Context, Path((group, queue)): Path<(String, String
 /// Returns 404 if the consumer group does not exist, because pausing a group with a misspelt name must not seem to
 /// succeed.
 async fn check_group(context: &Context, queue: &str, group: &str) -> Result<(), Problem> {
-    context.find(GROUP, &[&queue, &group], "the queue has no such consumer group").await.map(drop)
+    context.require_grant(Right::Manage, Some(queue), Some(group)).await?;
+    let found = context.app.database.find(context.caller.tenant, GROUP, &[&queue, &group]).await?;
+    found.map(drop).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "the queue has no such consumer group"))
 }
 
 #[cfg(test)]

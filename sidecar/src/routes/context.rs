@@ -12,11 +12,14 @@ use axum::extract::{FromRequestParts, MatchedPath, Query};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use queen_core::rights::Right;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+const REQUIRE_GRANT: Statement = "SELECT queen.require_grant($1, $2, $3)::text";
 
 pub type HandlerResult = Result<Response, Problem>;
 pub type Params = HashMap<String, String>;
@@ -64,6 +67,15 @@ impl Context {
     /// Returns whether to redact sensitive payload fields: always for read-only clients, and for others on request.
     pub fn is_redacted(&self) -> Result<bool, Problem> {
         Ok(!self.caller.may_change || self.flag("redacted")?.unwrap_or(false))
+    }
+
+    /// Refuses a service that lacks a grant. A missing name stands for all. Call this before a query without the service's
+    /// limit, which must then read only that queue and group.
+    pub async fn require_grant(&self, right: Right, queue: Option<&str>, group: Option<&str>) -> Result<(), CallError> {
+        if self.caller.service.is_some() {
+            self.app.database.find(self.caller.scope(), REQUIRE_GRANT, &[&right.as_str(), &queue, &group]).await?;
+        }
+        Ok(())
     }
 
     pub async fn query(&self, statement: Statement, params: &[Param<'_>]) -> HandlerResult {

@@ -14,6 +14,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use queen_core::input::text::word;
+use queen_core::rights::Right;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -36,8 +37,14 @@ pub async fn filter(context: &Context, group: &str) -> Result<[Option<String>; 9
     Ok([queue, group, class, code, fingerprint, status, from, to, after])
 }
 
-pub async fn list(context: Context) -> HandlerResult {
+pub async fn list(mut context: Context) -> HandlerResult {
     let filter = filter(&context, "consumerGroup").await?;
+    let [queue, group, ..] = &filter;
+    context.require_grant(Right::Manage, queue.as_deref(), group.as_deref()).await?;
+    // The queries call functions that refuse services, so a service reads its selection as a read-only client.
+    if context.caller.service.take().is_some() {
+        context.caller.may_change = false;
+    }
     let (limit, is_redacted, payload) = (context.limit()?, context.is_redacted()?, context.text("payload"));
     let payload_chars = context.number::<i32>("payloadChars")?;
     let mut params: Vec<Param<'_>> = filter.iter().map(|value| value as Param<'_>).collect();

@@ -110,7 +110,7 @@ pub async fn replay_record(
 
 /// Builds the response for a failed attempt to replay a dead letter, saying whether the dead letter still exists.
 fn replay_failed(error: CallError) -> Problem {
-    if matches!(error, CallError::NoConnection) {
+    if matches!(error, CallError::NoConnection | CallError::Denied { .. }) {
         return error.into();
     }
     let (is_removed, message) = match error {

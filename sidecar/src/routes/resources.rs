@@ -13,6 +13,7 @@ use crate::metrics::tally::Tally;
 use crate::samples;
 use axum::extract::Path;
 use axum::http::StatusCode;
+use queen_core::rights::Right;
 use serde_json::{Value, json as value};
 
 /// Maximum number of partitions on one page of a queue's status.
@@ -46,7 +47,9 @@ pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult
 
 /// Responds with the number of messages that a consumer group still has to process.
 pub async fn depth(context: Context, Path(queue): Path<String>) -> HandlerResult {
-    let page = counts::page(&context, DEPTH, &[Some(queue), context.text("group")]).await?;
+    let group = context.text("group");
+    context.require_grant(Right::Consume, Some(&queue), group.as_deref()).await?;
+    let page = counts::page(&context, DEPTH, &[Some(queue), group]).await?;
     // Write the queue's totals before its partitions, because client scripts read the first JSON key `pending` as the
     // backlog of the whole queue.
     let totals = page["totals"].to_string();

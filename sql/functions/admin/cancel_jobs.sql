@@ -34,4 +34,4 @@ CREATE FUNCTION queen.cancel_jobs(
     AS 'MODULE_PATHNAME', 'queen_cancel_jobs';
 
 REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;

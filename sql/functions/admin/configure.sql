@@ -16,7 +16,7 @@
 -- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
 -- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
 --
--- A service needs the right declare, and may merge only the options that workers set: see docs/reference/rights.md.
+-- A service needs the right declare or manage, and may merge only some options: see docs/reference/rights.md.
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.

@@ -32,4 +32,4 @@ CREATE FUNCTION queen.configure_group(
     AS 'MODULE_PATHNAME', 'queen_configure_group';
 
 REVOKE ALL ON FUNCTION queen.configure_group(text, text, jsonb, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.configure_group(text, text, jsonb, text) TO queen_admin, queen_service;

@@ -30,4 +30,4 @@ CREATE FUNCTION queen.drop_consumer_group(
     AS 'MODULE_PATHNAME', 'queen_drop_consumer_group';
 
 REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar, queen_service;

@@ -39,4 +39,4 @@ CREATE FUNCTION queen.fail_jobs(
     AS 'MODULE_PATHNAME', 'queen_fail_jobs';
 
 REVOKE ALL ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;

@@ -1,14 +1,14 @@
--- Allows a service to push to, consume or declare some queues. Returns the number of new grants.
+-- Allows a service to push to, consume, declare or manage some queues. Returns the number of new grants.
 --
 -- A service is a member of the role queen_service, and may do nothing without a grant. docs/reference/rights.md has the rules.
 -- The call warns if the role is not a service, if it also has a role that reaches all queues, or if the grant overlaps one of
 -- another service.
 --
 -- Arguments:
---   rights          One or more of push, consume and declare, separated by commas.
+--   rights          One or more of push, consume, declare and manage, separated by commas.
 --   queue           A queue's name, or a prefix followed by `*`. The queue need not exist.
 --   role            The exact name of a PostgreSQL role. Its members inherit the grant.
---   consumer_group  For consume and declare: a group's name, or a prefix followed by `*`. NULL means all groups.
+--   consumer_group  For all but push: a group's name, or a prefix followed by `*`. NULL means all groups.
 -- Errors: 22023 (unknown right, or a group for push alone); QN001 (invalid name); 42704 (no such role).
 -- Example: SELECT queen.grant('push', 'mail.*', 'queen_service');  -- to every service
 -- Tables: queen.queue_grant, queen.dlq_event, queen.setup_event (written).

@@ -1,12 +1,13 @@
--- Tells whether a role may push to, consume or declare a queue.
+-- Tells whether a role may push to, consume, declare or manage a queue.
 --
--- The answer includes inherited grants, and roles that reach all queues, such as queen_producer.
+-- The answer includes inherited grants, and roles that reach all queues, such as queen_producer. Of those, only
+-- queen_admin includes all of manage.
 --
 -- Arguments:
---   privilege       push, consume or declare.
+--   privilege       push, consume, declare or manage.
 --   queue           Queue name. The queue need not exist.
 --   role            The exact name of a role. NULL means the caller. For a role that does not exist, the answer is false.
---   consumer_group  For consume and declare. NULL means the group of consumers that do not name a group.
+--   consumer_group  For all but push. NULL means the group of consumers that do not name a group.
 -- Errors: 22023 (unknown right); QN001 (invalid name); 42501 (a service asks about another role).
 -- Example: SELECT queen.has_privilege('consume', 'orders', consumer_group => 'billing');
 -- Tables: queen.queue_grant (read).

@@ -27,4 +27,4 @@ CREATE FUNCTION queen.pause_group(
     AS 'MODULE_PATHNAME', 'queen_pause_group';
 
 REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar, queen_service;

@@ -18,4 +18,4 @@ CREATE FUNCTION queen.resume_group(queue text, consumer_group text)
     AS 'MODULE_PATHNAME', 'queen_resume_group';
 
 REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar, queen_service;

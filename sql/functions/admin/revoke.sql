@@ -4,7 +4,7 @@
 -- created stay. The call warns if it finds no such grant, or if the role still has the right in another way.
 --
 -- Arguments:
---   rights          One or more of push, consume and declare, separated by commas.
+--   rights          One or more of push, consume, declare and manage, separated by commas.
 --   queue           The name or prefix, exactly as it was granted.
 --   role            The exact name of a PostgreSQL role.
 --   consumer_group  The name or prefix, exactly as it was granted. NULL means the grants for any group.

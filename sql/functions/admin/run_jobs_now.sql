@@ -32,4 +32,4 @@ CREATE FUNCTION queen.run_jobs_now(
     AS 'MODULE_PATHNAME', 'queen_run_jobs_now';
 
 REVOKE ALL ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar, queen_service;

@@ -38,4 +38,4 @@ CREATE FUNCTION queen.seek(
     AS 'MODULE_PATHNAME', 'queen_seek';
 
 REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar, queen_service;

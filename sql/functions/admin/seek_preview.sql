@@ -24,4 +24,4 @@ CREATE FUNCTION queen.seek_preview(
     AS 'MODULE_PATHNAME', 'queen_seek_preview';
 
 REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar, queen_service;

@@ -30,4 +30,4 @@ CREATE FUNCTION queen.dlq_count(
     AS 'MODULE_PATHNAME', 'queen_dlq_count';
 
 REVOKE ALL ON FUNCTION queen.dlq_count(text, text, text, text, text, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.dlq_count(text, text, text, text, text, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_count(text, text, text, text, text, text) TO queen_viewer, queen_sidecar, queen_service;

@@ -24,4 +24,4 @@ CREATE FUNCTION queen.dlq_move_all(queue text, consumer_group text DEFAULT NULL,
     AS 'MODULE_PATHNAME', 'queen_dlq_move_all';
 
 REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_all(text, text, jsonb) TO queen_operator, queen_sidecar, queen_service;

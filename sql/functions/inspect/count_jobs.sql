@@ -23,4 +23,4 @@ CREATE FUNCTION queen.count_jobs(
     AS 'MODULE_PATHNAME', 'queen_count_jobs';
 
 REVOKE ALL ON FUNCTION queen.count_jobs(jsonb, int, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.count_jobs(jsonb, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.count_jobs(jsonb, int, boolean) TO queen_viewer, queen_sidecar, queen_service;

@@ -42,4 +42,4 @@ CREATE FUNCTION queen.list_jobs(
     AS 'MODULE_PATHNAME', 'queen_list_jobs';
 
 REVOKE ALL ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) TO queen_viewer, queen_sidecar, queen_service;

@@ -4,6 +4,7 @@ use crate::broker::dead_letters::order;
 use crate::broker::dead_letters::replay::{Destination, Replayed, replay};
 use crate::broker::groups::gaps;
 use crate::broker::groups::gaps::decisions::Decisions;
+use crate::broker::rights::operate;
 use crate::error::Result;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
@@ -16,6 +17,7 @@ use std::collections::HashMap;
 pub fn move_one(tenant: u128, dlq_id: u128, to: Destination<'_>) -> Result<Value> {
     let unmoved = |result: &str| Ok(json!({"result": result, "dlqId": id::format(dlq_id)}));
     let Some(record) = dead_letter::lock(tenant, dlq_id) else { return unmoved("gone") };
+    operate::require_for_dead_letter(&record.queue, &record.group)?;
     let warning = order::warning(&record, to)?;
     let Some(replayed) = move_locked(&record, to)? else { return unmoved("redacted") };
     if replayed.duplicate {
@@ -41,6 +43,7 @@ pub struct Counts {
 
 /// Moves the pending dead letters that match a plan's filter back into their partitions.
 pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
+    operate::require_for_filter(filter)?;
     let ids = dead_letter_place::lock_in_order(tenant, &filter.to_string());
     let overtaken: HashMap<u128, i64> = order::overtaken(tenant, &ids)?.into_iter().collect();
     let to = Destination { queue: None, partition: None, group_queues: None };

@@ -5,6 +5,7 @@
 //! - In SQL, the roles `queen_operator`, `queen_admin` and `queen_sidecar` may replay and approve replays. The right to
 //!   replay is granted in `sql/functions/`: see `dlq_move_v1.sql`, `dlq_repair.sql`, `dlq_plan.sql`, `dlq_approve.sql`
 //!   and `dlq_run.sql`. `sql/00-guard-and-roles.sql` makes `queen_admin` a member of `queen_operator`.
+//! - A service may move the dead letters of the groups that it manages (`src/broker/rights/operate.rs`).
 //! - Over HTTP, replaying and approving need the access level `ReadWrite`, which tokens with the role `read-write` or
 //!   `admin` have (`sidecar/src/auth/roles.rs`). With `JWT_ENABLED` off, the default, the sidecar asks for no token.
 //! - If the dead letter's queue has the option `requireApproval`, even an admin needs an approved replay plan that
@@ -17,6 +18,7 @@ use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::broker::groups::gaps::decisions::{Decisions, Replay};
 use crate::broker::produce::message::Push;
 use crate::broker::produce::pending::append_behind;
+use crate::broker::rights::operate;
 use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
@@ -257,6 +259,9 @@ pub fn prepare(
     let stays = to.queue.is_none_or(|queue| queue == record.queue);
     let only_for =
         (check_approval(tables, record, to, repaired)? == ReplayTo::Group && stays).then(|| record.group.clone());
+    if only_for.is_none() {
+        operate::require_to_replay_to_all(&record.queue)?;
+    }
     if only_for.is_some() && subscription::find(tables, record.qid, &record.group).is_none() {
         let message =
             format!("nobody would get the replay, because the group \"{}\" is gone", names::cut(&record.group, 64));

@@ -1,5 +1,6 @@
 //! Decides how much of a dead letter's payload the caller may see.
 
+use crate::broker::rights::caller;
 use crate::broker::storage::encryption::Opener;
 use crate::error::Result;
 use crate::pg::calls::privilege;
@@ -15,7 +16,7 @@ use std::collections::HashMap;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Redaction {
     Always,
-    /// Redact the payload only for callers that have no right to replay dead letters.
+    /// Redact the payload only for services, and for callers that have no right to replay dead letters.
     ByPrivilege,
 }
 
@@ -60,6 +61,7 @@ impl PayloadReader {
 
     pub fn may_see_all(&self) -> bool {
         self.redaction == Redaction::ByPrivilege
+            && caller::service().is_none()
             && *self.may_replay.get_or_init(|| privilege::may_execute("dlq_move_v1"))
     }
 }

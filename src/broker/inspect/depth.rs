@@ -35,7 +35,7 @@ pub struct Depth {
     pub settled: i64,
     pub partitions_pending: i64,
     pub partitions_with_messages: i64,
-    /// Only [`of_queue_and_groups`] fills it, for the groups.
+    /// Only [`of_queue_and_groups`] and [`with_backlog`] fill it, for the groups.
     pub backlog: Backlog,
     /// Only [`Wanted::AllWithKeys`] fills it, for the groups.
     pub keys: TroubledKeys,
@@ -88,6 +88,12 @@ impl Depth {
 /// Counts the messages of a queue by state for one consumer group. Ignores partitions that the group does not read.
 pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<Depth> {
     let (_, mut of_groups) = count(tables, queue, std::slice::from_ref(group), Wanted::Groups)?;
+    Ok(of_groups.pop().unwrap_or_default())
+}
+
+/// Like [`of_group`], with the backlog.
+pub fn with_backlog(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<Depth> {
+    let (_, mut of_groups) = count(tables, queue, std::slice::from_ref(group), Wanted::All)?;
     Ok(of_groups.pop().unwrap_or_default())
 }
 

@@ -1,6 +1,6 @@
 //! What a service needs to set up a queue.
 
-use crate::broker::rights::{self, Right, caller};
+use crate::broker::rights::{self, Right, caller, operate};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::rows::table::Tables;
 use crate::settings;
@@ -8,7 +8,7 @@ use crate::tables::groups::{first_wait, subscription};
 use crate::tables::queues::queue;
 use queen_core::defaults::COPIES_SUFFIX;
 use queen_core::jobs::job_queue::Settings;
-use queen_core::options::{Mode, QueueOptions};
+use queen_core::options::{GOVERNANCE_OPTIONS, Mode, QueueOptions};
 use queen_core::rights::OPTIONS_OF_WORKERS;
 use serde_json::{Map, Value};
 
@@ -30,20 +30,28 @@ pub fn require_to_declare(queue: &str, group: &str, settings: &Settings) -> Resu
     require_to_copy(queue, settings.dead_letter_to.as_deref().unwrap_or_default())
 }
 
+/// `declare` allows the options of workers, and `manage` all but the governance options.
 pub fn require_to_configure(queue: &str, changes: &str, mode: Mode) -> Result<()> {
     if caller::service().is_none() {
         return Ok(());
     }
-    require_to_change(queue, None)?;
     let options = QueueOptions::default().merge(changes, Mode::Merge)?;
-    let is_for_workers = serde_json::from_str::<Map<String, Value>>(changes)
-        .is_ok_and(|named| named.keys().all(|name| OPTIONS_OF_WORKERS.contains(&name.as_str())));
-    if !is_for_workers || mode != Mode::Merge {
-        let problem =
-            format!("permission denied: a service may only merge the options {}", OPTIONS_OF_WORKERS.join(", "));
-        return Err(
-            error(ErrorKind::PermissionDenied, problem).with_hint("Call queen.configure as a member of queen_admin.")
-        );
+    let named: Map<String, Value> = serde_json::from_str(changes)
+        .map_err(|_| error(ErrorKind::InvalidOption, "the options must be a JSON object"))?;
+    let is_for_workers = |name: &String| OPTIONS_OF_WORKERS.contains(&name.as_str());
+    let is_governance = |name: &String| GOVERNANCE_OPTIONS.contains(&name.as_str());
+    if mode != Mode::Merge {
+        return Err(operate::needs_role("replace all options of a queue", "queen_admin"));
+    }
+    if let Some(name) = named.keys().find(|name| is_governance(name) && !is_for_workers(name)) {
+        return Err(operate::needs_role(&format!("set the option {name}"), "queen_admin"));
+    }
+    let manages = operate::require_manage(Some(queue), None);
+    if manages.is_err() && !named.keys().all(is_for_workers) {
+        return manages;
+    }
+    if manages.is_err() || named.keys().any(is_governance) {
+        require_to_change(queue, None)?;
     }
     require_to_copy(queue, &options.dead_letter_to)
 }

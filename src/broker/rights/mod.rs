@@ -4,6 +4,7 @@ mod cache;
 pub mod caller;
 mod hint;
 pub mod manage;
+pub mod operate;
 mod overlap;
 
 use crate::error::Result;

@@ -6,6 +6,7 @@ pub mod dead_letter_filter;
 pub mod dead_letter_place;
 pub mod dead_letter_record;
 pub mod dead_letter_state;
+pub mod discard;
 pub mod discard_request;
 pub mod dlq_event;
 pub mod dlq_tally;

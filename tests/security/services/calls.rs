@@ -6,18 +6,26 @@ use queen_tests::{Client, shared_cluster};
 use std::collections::BTreeSet;
 
 /// Each kind of service, with the rights, the queue and the group of its grant.
-const SERVICES: [(&str, &str, &str, &str); 6] = [
+const SERVICES: [(&str, &str, &str, &str); 8] = [
     ("nothing", "", "", ""),
-    ("other_queue", "push, consume, declare", "shop.other", "NULL"),
-    ("other_group", "consume, declare", "shop.secret", "'guest'"),
+    ("other_queue", "push, consume, declare, manage", "shop.other", "NULL"),
+    ("other_group", "consume, declare, manage", "shop.secret", "'guest'"),
     ("push", "push", "shop.secret", "NULL"),
     ("declare", "declare", "shop.secret", "NULL"),
     ("consume", "consume", "shop.secret", "'owner'"),
+    ("manage", "manage", "shop.secret", "'owner'"),
+    ("manage_all", "manage", "shop.secret", "NULL"),
 ];
+
+/// A service reaches these, like the `_json` functions, only through the sidecar.
+const FOR_TOKENS: [&str; 2] = ["dlq_move_v1", "require_grant"];
 
 /// Statements in their order, each with the placeholder that gets its result.
 const SETUP: &[(&str, &str)] = &[
-    ("", r#"SELECT queen.configure(q, '{"namespace": "shop"}') FROM unnest('{shop.secret,shop.other}'::text[]) q"#),
+    (
+        "",
+        r#"SELECT queen.configure(q, '{"namespace": "shop", "replayTo": "group"}') FROM unnest('{shop.secret,shop.other}'::text[]) q"#,
+    ),
     ("<message>", r#"SELECT message_id FROM queen.push('shop.secret', '"classified"', 'p', 'held')"#),
     (
         "<partition>",
@@ -32,6 +40,12 @@ const SETUP: &[(&str, &str)] = &[
         r#"SELECT '"partitionId": "<partition>", "transactionId": "held", "leaseId": "<lease>", "status": "completed"'"#,
     ),
     ("", r#"SELECT queen.push('shop.secret', '"classified"', 'free')"#),
+    ("", r#"SELECT queen.push('shop.secret', '"classified"', 'dead')"#),
+    (
+        "",
+        "SELECT queen.nack(lease_id, transaction_id, 'e', 'dlq') FROM queen.pop('shop.secret', 'owner', partition => 'dead')",
+    ),
+    ("<dead>", "SELECT id FROM queen.dlq('shop.secret')"),
     ("<timer>", "SELECT message_id FROM queen.push('shop.secret', '1', delay => '1 day', timer_key => 'later')"),
     ("", "SELECT queen.schedule('shop.secret', 'yearly', '0 0 29 2 *', '1')"),
     ("<empty_flow>", "SELECT queen.configure_flow(queen.open_flow('shop.secret', '1'), true)"),
@@ -114,7 +128,8 @@ impl Shop {
             (!is_procedure)
                 .then(|| (&self.sidecar, format!("BEGIN; SELECT queen.limit_to('<role>_{service}{suffix}')")))
         };
-        let ways = [(!case.function.ends_with("_json")).then_some(as_role), as_sidecar(""), as_sidecar("_wide")];
+        let is_for_tokens = case.function.ends_with("_json") || FOR_TOKENS.contains(&case.function);
+        let ways = [(!is_for_tokens).then_some(as_role), as_sidecar(""), as_sidecar("_wide")];
         for (client, switch) in ways.into_iter().flatten() {
             rows(client, &self.fill(&switch)).await;
             let sql = self.fill(&format!("{} -- after {switch}", case.sql));
@@ -160,6 +175,9 @@ async fn an_id_of_another_service_is_unknown_under_ones_own_names() {
         ("other_queue", "queen.cancel('shop.other', '<flow>', 'owner')", "unknown"),
         ("other_queue", "queen.cancel_timer('shop.other', 'later')", "f"),
         ("other_queue", "queen.unschedule('shop.other', 'yearly')", "f"),
+        ("other_queue", "count(*) FROM queen.dlq('shop.other', ids => '{<dead>}')", "0"),
+        ("other_group", "count(*) FROM queen.dlq('shop.secret', 'guest', ids => '{<dead>}')", "0"),
+        ("other_group", "count(*) FROM queen.dlq_list_v2('shop.secret', 'guest', partition => 'dead')", "0"),
         ("other_group", "success FROM queen.ack_batch('[{<ack>}]', 'guest')", "f"),
     ] {
         let sql = shop.fill(&format!("SET ROLE <role>_{service}; SELECT {call}; RESET ROLE"));
@@ -184,7 +202,7 @@ async fn each_function_that_a_service_can_reach_has_a_call_and_the_others_refuse
 
     // Not even a mistaken GRANT opens a function in Rust that has no checks.
     scene.admin("GRANT EXECUTE ON ALL ROUTINES IN SCHEMA queen TO queen_service").await;
-    scene.admin("SELECT queen.grant('push, consume, declare', '*', '<role>')").await;
+    scene.admin("SELECT queen.grant('push, consume, declare, manage', '*', '<role>')").await;
     let in_rust = scene.admin(&format!("{functions} AND probin IS NOT NULL AND NOT proisstrict")).await;
     for call in crate::calls::prepare(&scene.admin).await {
         let name = call.function.as_str();

@@ -3,6 +3,7 @@
 mod advice;
 mod calls;
 mod lifetime;
+mod manage;
 mod rules;
 
 use crate::rows;

@@ -13,7 +13,7 @@ export function Permissions({ queue }: { queue: string }) {
             <thead><tr><th scope="col">Service</th><th scope="col">May</th><th scope="col">Applies to</th><th scope="col" class="n">Granted</th></tr></thead>
             <tbody>{grants.map(grant => <tr key={JSON.stringify(grant)}>
                 <td class="first"><b>{visibleName(grant.role)}</b></td>
-                <td class="second">{grant.privilege}{grant.consumerGroup && ` as ${grant.consumerGroup === "*" ? "any group" : groupName(grant.consumerGroup)}`}</td>
+                <td class="second">{grant.privilege}{grant.consumerGroup && `${grant.privilege === "manage" ? "" : " as"} ${grant.consumerGroup === "*" ? "any group" : groupName(grant.consumerGroup)}`}</td>
                 <td class="first-right">{visibleName(grant.queue)}</td>
                 <td class="n second-right"><At at={grant.grantedAt} /> by {person(grant.grantedBy)}</td>
             </tr>)}</tbody>

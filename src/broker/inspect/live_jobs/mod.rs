@@ -36,6 +36,8 @@ pub struct Search<'a> {
     /// In the order of their keys.
     pub queues: Vec<Queue>,
     pub has_met_encryption: Cell<bool>,
+    /// Whether the caller lacks the right to scheduled jobs.
+    pub hides_timers: bool,
     is_redacted: bool,
     /// Whether the caller needs the content of messages even if the filter does not.
     is_list: bool,
@@ -72,7 +74,18 @@ impl<'a> Search<'a> {
         };
         queues.sort_unstable_by_key(|queue| queue.qid);
         let (opener, (has_met_encryption, has_warned)) = (Opener::new(), Default::default());
-        Ok(Self { tables, tenant, filter, queues, has_met_encryption, is_redacted, is_list: false, opener, has_warned })
+        Ok(Self {
+            tables,
+            tenant,
+            filter,
+            queues,
+            has_met_encryption,
+            hides_timers: false,
+            is_redacted,
+            is_list: false,
+            opener,
+            has_warned,
+        })
     }
 
     /// Returns the matches in each [`LiveState`], and whether the time was enough to count all.
@@ -201,6 +214,12 @@ impl<'a> Search<'a> {
         while filter.has_state(LiveState::Scheduled) && filter.up_to_offset.is_none() {
             let page = timer_selection::page(filter.queue.as_deref(), after, limit);
             let Some(last) = page.last() else { break };
+            if self.hides_timers {
+                pgrx::warning!(
+                    "scheduled jobs are left out, because they need the permission push; name other states in the filter"
+                );
+                break;
+            }
             (after, limit) = (Some((last.due_at, last.pushed_at, last.message_id)), MAX_TIMERS_PER_PAGE.min(limit * 2));
             for timer in &page {
                 let mut is_match = filter.partition.as_ref().is_none_or(|name| *name == timer.partition)
