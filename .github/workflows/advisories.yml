@@ -1,5 +1,5 @@
 # Looks up known vulnerabilities of the locked dependencies. The other workflows do not, so that their results depend only
-# on the commit. The package for Python locks none.
+# on the commit. The package for Python locks none for its users, so its job checks the versions that the tests use.
 name: advisories
 
 on:
@@ -31,3 +31,10 @@ jobs:
       - uses: actions/checkout@v6
       - run: npm audit --package-lock-only --omit=dev
         working-directory: ${{ matrix.folder }}
+
+  python:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v6
+      - run: pipx run --spec 'pip-audit==2.*' pip-audit --strict --no-deps --disable-pip -r clients/python/tests/constraints.txt
