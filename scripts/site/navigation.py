@@ -1,4 +1,4 @@
-"""The site's menu. It follows the table of pages in the README, so that a new page is listed in only one place."""
+"""The site's menu. It follows the table of pages in docs/README.md, so that a new page is listed in only one place."""
 
 import re
 from pathlib import Path
@@ -8,12 +8,13 @@ from pages import ROOT
 Entry = str | dict[str, "str | list[Entry]"]
 """A page under its own title, a page under another title, or a section."""
 
+CONTENTS = "docs/README.md"
 LINK = re.compile(r"\[([^]]+)\]\(([^)#]+)\)")
 
 
 def menu(pages: list[Path], libraries: list[Entry]) -> list[Entry]:
-    """Return the README's sections, the libraries, and then all other pages by their folders."""
-    sections = readme_sections() | {"Libraries": libraries}
+    """Return the manual's sections, the libraries, and then all other pages by their folders."""
+    sections = manual_sections() | {"Libraries": libraries}
     listed = {page for entries in sections.values() for page in pages_of(entries)}
     sections |= {"Examples": [], "Releases": [], "Contributing": []}
     for page in map(str, pages):
@@ -22,17 +23,16 @@ def menu(pages: list[Path], libraries: list[Entry]) -> list[Entry]:
     return [{title: entries} for title, entries in sections.items()]
 
 
-def readme_sections() -> dict[str, list[Entry]]:
-    entries: list[Entry] = [{"Overview": "README.md"}]
+def manual_sections() -> dict[str, list[Entry]]:
+    entries: list[Entry] = [{"Overview": "README.md"}, {"All pages": CONTENTS}]
     sections = {"Start": entries}
-    _, table = (ROOT / "README.md").read_text().split("\n## Manual\n")
-    for row in table.splitlines():
+    for row in (ROOT / CONTENTS).read_text().splitlines():
         if heading := re.match(r"\| \*\*(.+)\*\*", row):
             entries = sections[heading[1]] = []
         elif row.startswith("| ["):
             (title, page), *others = LINK.findall(row)
-            entries.append(with_chapters(title, page))
-            entries.extend(other for _, other in others)
+            entries.append(with_chapters(title, f"docs/{page}"))
+            entries.extend(f"docs/{other}" for _, other in others)
     return sections
 
 
@@ -54,7 +54,7 @@ def pages_of(entries: list[Entry]) -> list[str]:
 
 def section_of(page: str) -> str:
     if page.startswith(("docs/guides/", "docs/reference/")):
-        raise SystemExit(f'add {page} to the table under "Manual" in README.md')
+        raise SystemExit(f"add {page} to the table in {CONTENTS}")
     if page.startswith("examples/"):
         return "Examples"
     if page.startswith(("docs/releases/", "CHANGELOG", "SECURITY")):
