@@ -3,11 +3,10 @@
 -- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
 -- partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
--- In a queue with the defaults 0.5, no worker changes an option that you have set. null and the mode replace give an option
+-- With the recommended defaults, no worker changes an option that you have set. null and the mode replace give an option
 -- back to the workers: it gets their value if they have one, and otherwise the default.
 --
--- A queue needs no configuration: the first push creates it with the defaults, except that leaseTime is 60 seconds
--- instead of 300.
+-- A queue needs no configuration: the first push creates it with the defaults. See docs/reference/defaults.md.
 --
 -- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
 -- are refused until there is one.

@@ -1,5 +1,5 @@
 -- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
--- A new named group receives only messages that commit after its first pop, unless subscription_mode => 'all'.
+-- A new named group starts with the oldest stored message. In a queue without use_defaults, that needs subscription_mode => 'all'.
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition

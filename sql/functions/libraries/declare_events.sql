@@ -16,7 +16,7 @@
 --   settings        A JSON object with:
 --                   - handlers: a list of {"types", "batch"}. The type * stands for all without another handler. batch, 1 to
 --                     10000, is the most events of one call. Without it, the handler takes single events.
---                   - ignore: types that the group passes, although it has handled them before, or has *.
+--                   - ignore: types that the group ignores, although it has handled them before, or has *.
 --                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
 --                     ce-type or ce_type, else the payload's type, else its job_type. As in the HTTP binding of CloudEvents,
 --                     ce-type may have any case, and a quoted or percent-encoded value. A group that has a handler for the

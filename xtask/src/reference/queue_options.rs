@@ -12,7 +12,7 @@ const FIRST_OPTIONAL: &str = "rateLimit";
 /// `POST /api/v1/configure` returns these beside the options.
 const BESIDE_OPTIONS: [&str; 2] = ["namespace", "task"];
 
-/// The result of `queen_core::options::describe`.
+/// The output of the program `queen-options`.
 pub struct QueueOptions(Vec<Value>);
 
 impl QueueOptions {
@@ -117,15 +117,23 @@ fn stored_schema(schema: &Value) -> Value {
 }
 
 fn row(option: &Value) -> Vec<String> {
-    let default = match &option["default"] {
+    let default = match (option.get("recommended"), option["otherDefault"].as_str()) {
+        (Some(recommended), _) => format!("{} †", shown(recommended)),
+        (None, Some(other)) => format!("{}; {other}", shown(&option["default"])),
+        (None, None) => shown(&option["default"]),
+    };
+    let meaning = text(&option["description"]).trim_end_matches('.').replace(concat!("](options.md", "#"), "](#");
+    vec![format!("`{}`", text(&option["name"])), default, values(&option["schema"]), meaning]
+}
+
+/// Returns an option's value as Markdown.
+fn shown(value: &Value) -> String {
+    match value {
         Value::String(word) if word.is_empty() => "empty".to_owned(),
         Value::String(word) => format!("`{word}`"),
         list @ Value::Array(_) => format!("`{list}`"),
         other => other.to_string(),
-    };
-    let other_default = option["otherDefault"].as_str().map(|other| format!("; {other}")).unwrap_or_default();
-    let meaning = text(&option["description"]).trim_end_matches('.').replace(concat!("](options.md", "#"), "](#");
-    vec![format!("`{}`", text(&option["name"])), default + &other_default, values(&option["schema"]), meaning]
+    }
 }
 
 /// Says which values a schema allows.

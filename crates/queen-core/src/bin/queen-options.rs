@@ -1,7 +1,24 @@
-//! Prints the declarations of the queue options as JSON, for `cargo xtask schema`.
+//! Prints the declarations of the queue options as JSON, for `cargo xtask schema`. An option that the recommended defaults
+//! set also has that value, as `recommended`.
 
+use queen_core::defaults::Defaults;
+use queen_core::options::{QueueOptions, describe};
+use serde_json::json;
 use std::io::Write;
 
-fn main() -> std::io::Result<()> {
-    writeln!(std::io::stdout(), "{}", queen_core::options::describe())
+/// Namespace and task come from a queue's name. The page of the options names this example.
+const QUEUE: &str = "shop.orders";
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let original = json!(QueueOptions::default());
+    let recommended = json!(Defaults::RECOMMENDED.of_queue(QUEUE, &QueueOptions::default())?);
+    let listed = Defaults::RECOMMENDED.to_json();
+    let mut options = describe();
+    for option in options.as_array_mut().into_iter().flatten() {
+        let name = option["name"].as_str().unwrap_or_default().to_owned();
+        if recommended[&name] != original[&name] || listed["queue"].get(&name).is_some() {
+            option["recommended"] = recommended[&name].clone();
+        }
+    }
+    Ok(writeln!(std::io::stdout(), "{options}")?)
 }
