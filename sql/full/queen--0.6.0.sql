@@ -2811,8 +2811,8 @@ REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, 
 -- other consumers with it. When a message arrives in an empty queue, it waits 0.75 × gather_ms for more. Batches need
 -- less CPU time and disk space per message than single pops.
 --
--- Like queen.wait, it occupies its connection while it sleeps. A new named group gets only the messages that are stored
--- after its first call.
+-- Like queen.wait, it occupies its connection while it sleeps. A new group starts where queen.pop would start it: with
+-- the recommended defaults, at the oldest stored message.
 --
 -- Arguments:
 --   queue           The same as in queen.pop.
@@ -2890,7 +2890,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 -- functions/consume/pop.sql
 
 -- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
--- A new named group receives only messages that commit after its first pop, unless subscription_mode => 'all'.
+-- A new named group starts with the oldest stored message. In a queue without use_defaults, that needs subscription_mode => 'all'.
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
@@ -2980,7 +2980,7 @@ CREATE FUNCTION queen.pop(
 
 COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
 'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
-A new named group receives only messages that commit after its first pop, unless subscription_mode => ''all''.
+A new named group starts with the oldest stored message. In a queue without use_defaults, that needs subscription_mode => ''all''.
 A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop(''orders'', ''billing'', subscription_mode => ''all'');';
 REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
@@ -3219,7 +3219,8 @@ REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 -- because a function would hold a snapshot while it sleeps, and so hold back vacuum. If the library is preloaded, a
 -- commit wakes the call; otherwise it checks every 50 ms. It occupies its connection, also behind PgBouncer.
 --
--- It creates neither queue nor group, and holds back no retention. For a new group, it records the time of the first
+-- It creates neither queue nor group, but with the recommended defaults, retention waits for the group.
+-- For a new group, it records the time of the first
 -- wait: a first pop with the mode new gets the messages since then. A standby or a read-only transaction records
 -- nothing, and dropping the group or the queue deletes the record.
 --
@@ -5088,11 +5089,10 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 -- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
 -- partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
--- In a queue with the defaults 0.5, no worker changes an option that you have set. null and the mode replace give an option
+-- With the recommended defaults, no worker changes an option that you have set. null and the mode replace give an option
 -- back to the workers: it gets their value if they have one, and otherwise the default.
 --
--- A queue needs no configuration: the first push creates it with the defaults, except that leaseTime is 60 seconds
--- instead of 300.
+-- A queue needs no configuration: the first push creates it with the defaults. See docs/reference/defaults.md.
 --
 -- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
 -- are refused until there is one.
@@ -8772,7 +8772,7 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --   settings        A JSON object with:
 --                   - handlers: a list of {"types", "batch"}. The type * stands for all without another handler. batch, 1 to
 --                     10000, is the most events of one call. Without it, the handler takes single events.
---                   - ignore: types that the group passes, although it has handled them before, or has *.
+--                   - ignore: types that the group ignores, although it has handled them before, or has *.
 --                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
 --                     ce-type or ce_type, else the payload's type, else its job_type. As in the HTTP binding of CloudEvents,
 --                     ce-type may have any case, and a quoted or percent-encoded value. A group that has a handler for the
