@@ -2,15 +2,18 @@
 
 import os
 from dataclasses import dataclass
+from typing import Literal
 
 from database import pool
 from psycopg import Connection
 from queen_jobs import Subscriber, once
 
 BOOK = os.environ.get("BOOK", "ledger")
+# A rebuild refuses to start if events were deleted, as by an erasure. START=oldest accepts that.
+START: Literal["oldest"] | None = "oldest" if os.environ.get("START") == "oldest" else None
 
 # With the recommended defaults, a dead letter blocks the later events of its account.
-ledger = Subscriber("ledger_example", BOOK, rebuild_of=os.environ.get("REBUILD_OF"))
+ledger = Subscriber("ledger_example", BOOK, rebuild_of=os.environ.get("REBUILD_OF"), start=START)
 
 
 @dataclass

@@ -6,6 +6,9 @@ DROP SCHEMA IF EXISTS ledger_example CASCADE;
 CREATE SCHEMA ledger_example;
 SELECT queen.drop_queue('ledger_example');
 
+-- A rebuild needs all events, so keep them for ever.
+SELECT queen.configure('ledger_example', '{"completedRetentionSeconds": 0}');
+
 -- `book` is the consumer group, so a rebuild has rows of its own. Amounts are cents.
 CREATE TABLE account (book text, id int, price int NOT NULL, balance bigint NOT NULL DEFAULT 0, PRIMARY KEY (book, id));
 

@@ -8,6 +8,7 @@
 
 mod python_package;
 mod rollout;
+mod sixty_days;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use queen_tests::libraries::{CURRENT, Program};
@@ -137,6 +138,7 @@ fn main() -> ExitCode {
         trials.push(Trial::test(name, move || next_program_works(language, main)));
     }
     trials.extend(rollout::trials());
+    trials.extend(sixty_days::trials());
     trials.extend(python_package::trials());
     // It takes longest, and would otherwise run alone at the end.
     trials.sort_by_key(|trial| trial.name() != "python_package::test_examples");
