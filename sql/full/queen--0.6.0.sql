@@ -4781,7 +4781,7 @@ BEGIN
         (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
                     'kind', 'partitions_held', 'queue', h.queue, 'group', h."group", 'count', h.partitions,
                     'text', format('Retention keeps %s empty partitions of queue %s, because group %s pops them by name, and could '
-                                   'otherwise miss messages that another group has settled. Give it a queue of its own, or drop one of the groups.',
+                                   'otherwise miss messages that another group has settled. Give it a queue of its own, or drop a group that nobody uses.',
                                    h.partitions, h.queue, h."group"))
            FROM queen.maintenance m, jsonb_to_recordset(m.held_partitions) h(queue text, "group" text, partitions bigint)
           WHERE h.partitions >= 1000 ORDER BY h.partitions DESC LIMIT 10)
@@ -4809,7 +4809,8 @@ BEGIN
         (SELECT critical, m.messages, 2, m.since, json_build_object(
                     'kind', m.cause, 'queue', m.queue, 'group', m.consumer_group, 'count', m.messages, 'since', m.since,
                     'text', format('Group %s has got %s message(s) of queue %s still encrypted, because their key is not configured. '
-                                   'Add the key, and move the group back with queen.seek before retention deletes them.',
+                                   'Add the key, and move the group back with queen.seek before retention deletes them. '
+                                   'It then also gets the other messages since that time again; queen.seek_preview counts them.',
                                    m.consumer_group, m.messages, m.queue))
            FROM missed m WHERE m.cause = 'undecrypted' ORDER BY m.messages DESC, m.queue, m.consumer_group LIMIT 10)
          UNION ALL
@@ -8826,6 +8827,8 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 -- - A worker neither starts nor shortens retention beside a subscriber, or a group that has its order from queen.configure_group.
 --   With the defaults 0.5, that holds beside any other group. A note names each setting that is left out.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
+-- - A new group gets all stored jobs. If another group is done with some, a note counts them, or changes does while no
+--   job is older than an hour.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created.
@@ -8839,7 +8842,7 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. With the
 --                     defaults 0.5, a value from queen.configure wins.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
---         the call has changed a queue that existed. mode is one of:
+--         the call has changed a queue that existed, or the group is new. mode is one of:
 --         - parallel: several jobs may share a lease.
 --         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
 -- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).

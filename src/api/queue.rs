@@ -3,7 +3,7 @@
 use crate::broker::groups::options as group_options;
 use crate::broker::housekeeping::erase::{self, Run};
 use crate::broker::queues::configure::{Governance, configure as configure_queue};
-use crate::broker::queues::declare_jobs::{declare, describe};
+use crate::broker::queues::declare_jobs::{declare_at_start, describe};
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
 use crate::broker::queues::service_rights;
 use crate::broker::rights::{self, Right, caller, operate};
@@ -138,7 +138,7 @@ pub fn declare_jobs(call: &Call, args: DeclareJobsArguments<'_>) -> Result<Datum
     let group = crate::api::arguments::group(args.consumer_group)?;
     let wanted = Settings::parse(args.settings.map_or("{}", |given| given.0))?;
     service_rights::require_to_declare(args.queue, group, &wanted)?;
-    let answer = declare(&Tables::default(), settings::tenant()?, args.queue, group, &wanted)?;
+    let answer = declare_at_start(&Tables::default(), settings::tenant()?, args.queue, group, &wanted)?;
     Ok(call.value(Value::Jsonb(&serde_json::to_string(&answer).unwrap_or_default())))
 }
 

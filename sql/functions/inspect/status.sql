@@ -280,7 +280,7 @@ BEGIN
         (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
                     'kind', 'partitions_held', 'queue', h.queue, 'group', h."group", 'count', h.partitions,
                     'text', format('Retention keeps %s empty partitions of queue %s, because group %s pops them by name, and could '
-                                   'otherwise miss messages that another group has settled. Give it a queue of its own, or drop one of the groups.',
+                                   'otherwise miss messages that another group has settled. Give it a queue of its own, or drop a group that nobody uses.',
                                    h.partitions, h.queue, h."group"))
            FROM queen.maintenance m, jsonb_to_recordset(m.held_partitions) h(queue text, "group" text, partitions bigint)
           WHERE h.partitions >= 1000 ORDER BY h.partitions DESC LIMIT 10)
@@ -308,7 +308,8 @@ BEGIN
         (SELECT critical, m.messages, 2, m.since, json_build_object(
                     'kind', m.cause, 'queue', m.queue, 'group', m.consumer_group, 'count', m.messages, 'since', m.since,
                     'text', format('Group %s has got %s message(s) of queue %s still encrypted, because their key is not configured. '
-                                   'Add the key, and move the group back with queen.seek before retention deletes them.',
+                                   'Add the key, and move the group back with queen.seek before retention deletes them. '
+                                   'It then also gets the other messages since that time again; queen.seek_preview counts them.',
                                    m.consumer_group, m.messages, m.queue))
            FROM missed m WHERE m.cause = 'undecrypted' ORDER BY m.messages DESC, m.queue, m.consumer_group LIMIT 10)
          UNION ALL

@@ -12,6 +12,8 @@
 -- - A worker neither starts nor shortens retention beside a subscriber, or a group that has its order from queen.configure_group.
 --   With the defaults 0.5, that holds beside any other group. A note names each setting that is left out.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
+-- - A new group gets all stored jobs. If another group is done with some, a note counts them, or changes does while no
+--   job is older than an hour.
 --
 -- Arguments:
 --   queue           Queue name. A missing queue is created.
@@ -25,7 +27,7 @@
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. With the
 --                     defaults 0.5, a value from queen.configure wins.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
---         the call has changed a queue that existed. mode is one of:
+--         the call has changed a queue that existed, or the group is new. mode is one of:
 --         - parallel: several jobs may share a lease.
 --         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
 -- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).

@@ -174,7 +174,10 @@ impl<'a> Caller<'a> {
         let (queue, row) = options::lock(self.tables, self.tenant, self.queue, self.group, start)?;
         if row.conflation {
             let message = "the group has conflation, so an event of another type would replace those of a subscriber";
-            return Err(error(ErrorKind::InvalidOption, message).with_hint("Use a new group."));
+            return Err(error(ErrorKind::InvalidOption, message).with_hint(
+                "Use a new group. It gets all stored events again, unless the subscriber's option start is \"now\"; \
+                 for that, start it before you stop the old group's consumers, and let those catch up.",
+            ));
         }
         let mut group = Group { queue, types: event_type::of_group(self.tables, row.gid), row };
         for entry in self.living(&group).after_declaration(subscriber.terms(), session) {

@@ -61,8 +61,9 @@ fn of_group(tables: &Tables, queue: &Queue, group: &Subscription, subscriber: &S
     let among = if is_complete && read.is_ok() { String::new() } else { format!(" among the queue's newest {events}") };
     let note = |(name, count): (String, usize)| {
         format!(
-            "the group has already ignored {count} stored {} of its new type {:?}{among}; ignored events are delivered \
-             only after a queen.seek, or to a new group",
+            "the group has already ignored {count} stored {} of its new type {:?}{among}; a queen.seek back delivers \
+             ignored events, but after newer ones, and repeats all others unless their handlers use once; if the order \
+             matters, rebuild into a new table",
             if count == 1 { "event" } else { "events" },
             cut(&name, MAX_SHOWN_CHARS)
         )

@@ -78,9 +78,8 @@ pub fn configure(
         let message = "option parallel cannot be reduced: consumer groups have already received messages from parallel \
                        partitions, in any order";
         return Err(error(ErrorKind::InvalidOption, message).with_hint(
-            "Stop the producers, and the consumers when they have finished. Then drop each group with \
-             queen.drop_consumer_group, change the option, and call queen.seek(queue, group, to_end => true). Without \
-             the seek, a group may get all stored messages again.",
+            "Set the option for each group with queen.configure_group, while none of its messages is running or waiting \
+             for a retry. The groups keep their positions.",
         ));
     }
     let setup = setup.after_configure(changes, mode, &queue.options, &options);

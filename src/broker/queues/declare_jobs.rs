@@ -1,6 +1,7 @@
 //! Sets up a queue for a worker. [`queen_core::jobs::job_queue`] has the rules.
 
 use super::{configure, service_rights};
+use crate::broker::groups::gaps::new_group::{self, Line};
 use crate::broker::groups::options as group_options;
 use crate::broker::groups::subscribe;
 use crate::broker::position::parallel::least_option;
@@ -45,6 +46,7 @@ fn with_queue<T>(
         options,
         setup,
         neighbours: neighbours(tables, tenant, name, found.as_ref(), group),
+        group_name: group,
         group: find_own().map(|own| own.own_options()).unwrap_or_default(),
     };
     visit(found.as_ref(), before)
@@ -70,7 +72,22 @@ pub fn describe(
     })
 }
 
-pub fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
+/// Declares for a worker that starts, and tells it which jobs a new group repeats.
+pub fn declare_at_start(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
+    queue::lock_name(tables, tenant, name);
+    let history = queue::find(tables, tenant, name)?.and_then(|queue| new_group::of_worker(tables, &queue, group));
+    let mut answer = declare(tables, tenant, name, group, settings)?;
+    match history {
+        Some(Line::Warning(line)) => answer.notes.push(line),
+        Some(Line::Info(line)) => {
+            answer.changes = Some(answer.changes.into_iter().chain([line]).collect::<Vec<_>>().join("; "))
+        }
+        None => {}
+    }
+    Ok(answer)
+}
+
+fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
     queue::lock_name(tables, tenant, name);
     with_queue(tables, tenant, name, group, |found, before| set_up(tables, tenant, found, &before, group, settings))
 }

@@ -139,8 +139,9 @@ async fn a_new_type_is_told_once_how_many_stored_events_it_has_missed() {
     let new = subscriber(&["a", "b", "c"], true);
     assert_eq!(
         notes(&db, &new).await,
-        "the group has already ignored 2 stored events of its new type \"b\"; ignored events are delivered only after a \
-         queen.seek, or to a new group"
+        "the group has already ignored 2 stored events of its new type \"b\"; a queen.seek back delivers ignored events, \
+         but after newer ones, and repeats all others unless their handlers use once; if the order matters, rebuild into a \
+         new table"
     );
     assert_eq!(notes(&db, &new).await, "");
     let note = notes(&db, &subscriber(&["*"], true)).await;

@@ -14,7 +14,8 @@ export function warnOfDuplicateSubscribers(settings: Settings): () => void {
   if (type !== undefined) {
     settings.logger.warn(
       `two subscribers of the group \`${settings.group}\` handle \`${type}\` in this process, and each event reaches ` +
-        "only one of them; give each subscriber a group of its own",
+        "only one of them; give each subscriber a group of its own " +
+        "(a new group gets the stored events again, unless it starts now)",
     );
   }
   running.add(settings);

@@ -38,7 +38,7 @@ pub(crate) fn register(queue: String, group: String, handlers: BTreeMap<&'static
     if let Some(name) = running.iter().filter_map(Weak::upgrade).find_map(|other| own.contested_type(&other)) {
         tracing::warn!(
             target: LOG_TARGET, "two subscribers of the group `{}` handle `{name}` in this process, and each event reaches only one of them; \
-             give each subscriber a group of its own",
+             give each subscriber a group of its own (a new group gets the stored events again, unless it starts now)",
             own.group
         );
     }

@@ -1,19 +1,21 @@
-//! What a group gets and lacks that a subscriber creates.
+//! What a group gets and lacks that a subscriber or a worker creates.
 
 use super::history::{self, History};
-use super::the_group;
+use super::{moves, the_group};
+use crate::broker::groups::seek::Target;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::{event_type, subscription};
 use crate::tables::queues::queue::Queue;
 use queen_core::events::{StartAt, Subscriber};
+use queen_core::names::cut;
 use std::collections::BTreeSet;
 
 /// Services whose first starts lie within so many microseconds of the first event belong to one deployment.
 const FIRST_DEPLOYMENT: i64 = 3_600_000_000;
 
-/// A line for the subscriber's log.
+/// A line for the log of that process.
 pub enum Line {
     Info(String),
     Warning(String),
@@ -43,14 +45,41 @@ pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &S
         }
         None if !is_rebuild && looks_renamed(tables, queue, subscriber) => Line::Warning(format!(
             "{facts}. Another group has the same types: if this is its new name, the events are handled a second time, \
-             even with once, so stop this subscriber and keep the old name. For a new service, set the option start"
+             even with once, so stop this subscriber, drop the new group, and keep the old name. \
+             For a new service, set the option start"
         )),
         Some(StartAt::Oldest) | None => Line::Info(facts),
     }))
 }
 
+/// Says nothing if the group exists, or if no other group is past a stored job.
+pub fn of_worker(tables: &Tables, queue: &Queue, group: &str) -> Option<Line> {
+    let others = subscription::one_per_name(tables, queue.qid);
+    if others.is_empty() || others.iter().any(|other| other.name == group) {
+        return None;
+    }
+    let stored = History::of(tables, queue.qid).stored;
+    // Subscribers and workers do not replace each other.
+    let mut candidates = others.iter().filter(|other| !other.has_options_with(|own| own.is_of_subscriber()));
+    let (other, finished) = candidates.find_map(|other| {
+        let finished = stored - moves::preview(tables, queue, &other.name, None, Target::End).skipped;
+        (finished > 0).then(|| (cut(&other.name, 64), finished))
+    })?;
+    let line = format!(
+        "{} is new, and starts with {stored} stored job(s), of which the group \"{other}\" is done with {finished}. If this \
+         is its new name, those run a second time, even with once, so stop this worker, drop the new group, and keep \
+         the old name",
+        the_group(&queue.name, group)
+    );
+    Some(if is_established(tables, queue) { Line::Warning(line) } else { Line::Info(line) })
+}
+
+fn is_established(tables: &Tables, queue: &Queue) -> bool {
+    history::has_message_before(tables, queue.qid, clock::now() - FIRST_DEPLOYMENT)
+}
+
 fn looks_renamed(tables: &Tables, queue: &Queue, subscriber: &Subscriber) -> bool {
     let types: BTreeSet<String> = subscriber.types().cloned().collect();
     subscription::of_queue(tables, queue.qid).iter().any(|other| event_type::of_group(tables, other.gid) == types)
-        && history::has_message_before(tables, queue.qid, clock::now() - FIRST_DEPLOYMENT)
+        && is_established(tables, queue)
 }

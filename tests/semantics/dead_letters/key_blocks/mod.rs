@@ -1,6 +1,7 @@
 //! The option `blockOnDeadLetter`. The queue is `q`, the group `g`, and the key `k`. An event's name is its transaction id and
 //! the member `n` of its payload, which a replay keeps.
 
+mod advice;
 mod endings;
 mod failures;
 mod gaps;

@@ -13,7 +13,8 @@ def warn_of_duplicate(worker: Worker, other: Worker) -> None:
         if ours and theirs and ours.function != theirs.function:
             warn_once(
                 "two subscribers of the group `%s` handle `%s` in this process, and each event reaches only one of "
-                "them; give each subscriber a group of its own",
+                "them; give each subscriber a group of its own (a new group gets the stored events again, unless it "
+                "starts now)",
                 worker.group,
                 name,
             )

@@ -77,7 +77,9 @@ pub struct JobQueue<'a> {
     pub setup: Setup,
     /// The other groups that read the queue or wait for it.
     pub neighbours: Vec<Neighbour>,
-    /// The own options of the worker's group.
+    /// The name of the worker's group.
+    pub group_name: &'a str,
+    /// That group's own options.
     pub group: GroupOptions,
 }
 
@@ -102,11 +104,7 @@ impl JobQueue<'_> {
             self.group.declare("parallel", Parallel::Default);
         }
         match (settings.ordered, is_parallel(self)) {
-            (true, true) => notes.push(format!(
-                "the group reads the queue `{}` with parallel = all, so the jobs of a partition may run in any order; for \
-                 order, use a new group",
-                self.name
-            )),
+            (true, true) => notes.push(self.way_to_order()),
             (true, false) if !is_guest => {}
             (_, false) => notes.push(self.cause_of_order()),
             (false, true) => {}
@@ -135,6 +133,17 @@ impl JobQueue<'_> {
     fn host(&self) -> Option<&str> {
         self.neighbour_with_order_of_queue()
             .filter(|_| self.options.parallel != Parallel::All && !self.setup.is_for_jobs())
+    }
+
+    /// A new group would have order, too, but would run the finished jobs again.
+    fn way_to_order(&self) -> String {
+        let [queue, group] = [self.name, self.group_name].map(|name| name.replace('\'', "''"));
+        format!(
+            "the group reads the queue `{}` with parallel = all, so the jobs of a partition may run in any order; for order, \
+             wait until no job is running or waiting for a retry, and run: \
+             SELECT queen.configure_group('{queue}', '{group}', '{{\"parallel\": \"default\"}}')",
+            self.name
+        )
     }
 
     fn cause_of_order(&self) -> String {
