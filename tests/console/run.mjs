@@ -23,6 +23,7 @@ import { jobScenarios } from "./jobs.mjs"
 import { lateAnswerScenarios } from "./late-answers.mjs"
 import { outcomeScenarios } from "./outcomes.mjs"
 import { webhookScenarios } from "./webhooks.mjs"
+import { warningScenarios } from "./warnings.mjs"
 
 const require = createRequire(new URL("../../sidecar/console/package.json", import.meta.url))
 const { chromium } = require("playwright-core")
@@ -894,6 +895,7 @@ const scenarios = {
     ...jobScenarios({ address, assert, person }),
 
     ...outcomeScenarios({ address, assert, person, until }),
+    ...warningScenarios({ address, assert, person }),
 
     ...lateAnswerScenarios({ address, assert, call, failedMessages, person, until }),
 

@@ -136,8 +136,17 @@ export const get = async <Operation extends keyof Responses>(path: string, query
 /** Gets a redacted answer, in which payloads, headers and the data of traces stay JSON text. */
 const getKeeping = async <T>(path: string, query: object = {}) =>
     parseKeeping(await (await send(address(path, { ...query, redacted: true }))).text(), "data", "headers") as T
-export const post = async <Operation extends keyof Responses>(path: string, body: string): Promise<Responses[Operation]> =>
+const postQuietly = async <Operation extends keyof Responses>(path: string, body: string): Promise<Responses[Operation]> =>
     (await send(path, { method: "POST", body, headers: { "Content-Type": "application/json" } })).json()
+/** What consumer groups repeat, skip or lack because of the user's changes. */
+export const warningsOfChanges = signal<string[]>([])
+/** Makes a change, and keeps its warnings. Those of a dry run belong into its form. */
+export async function post<Operation extends keyof Responses>(path: string, body: string) {
+    const answer = await postQuietly<Operation>(path, body)
+    const warnings = (answer as { warnings?: string[] } | null)?.warnings
+    if (warnings?.length) warningsOfChanges.value = [...new Set([...warningsOfChanges.value, ...warnings])]
+    return answer
+}
 /** Returns the JSON text of headers, or null if there are none. */
 const someHeaders = (text: JsonText | null) => (/^(null|\{\s*\})$/.test(text ?? "null") ? null : text)
 
@@ -170,8 +179,10 @@ export const getPlanRecords = (id: string, state?: string, after?: string) =>
 export const DEFAULT_MAX_RECORDS = 100_000
 export const HIGHEST_MAX_RECORDS = 1_000_000
 export const planReplay = (plan: PlanRequest) => post<"planReplay">("api/v1/dlq/plans", JSON.stringify(plan))
-export const tryPlan = async (plan: PlanRequest) =>
-    await post<"planReplay">("api/v1/dlq/plans", JSON.stringify({ ...plan, maxRecords: HIGHEST_MAX_RECORDS, dryRun: true })) as PlannedReplay
+export async function tryPlan(plan: PlanRequest, repair?: JsonText) {
+    const request = { ...plan, maxRecords: HIGHEST_MAX_RECORDS, dryRun: true }
+    return await postQuietly<"planReplay">("api/v1/dlq/plans", repair ? withJson(request, "repair", repair) : JSON.stringify(request)) as PlannedReplay
+}
 /** Plans a repair. The payload is sent as the given text, because the approval is for exactly this text. */
 export const planRepair = (id: string, payload: string, reason: string, remediation: string) =>
     post<"planReplay">("api/v1/dlq/plans", withJson({ ids: [id], reason, remediation }, "repair", payload))
@@ -180,8 +191,10 @@ export const repair = (id: string, payload: string, reason: string) =>
 
 export const stepPlan = (id: string, step: "approve" | "run" | "widen" | "pause" | "resume" | "cancel", body: object = {}) =>
     post<"runReplayPlan">(`api/v1/dlq/plans/${encodeURIComponent(id)}/${step}`, JSON.stringify(body))
-export const discard = (request: Selection & { cause: string; note: string; dryRun?: boolean }) =>
+export const discard = (request: Selection & { cause: string; note: string }) =>
     post<"discardDeadLetters">("api/v1/dlq/discard", JSON.stringify(request))
+export const tryDiscard = (selection: Selection, cause: string) =>
+    postQuietly<"discardDeadLetters">("api/v1/dlq/discard", JSON.stringify({ ...selection, cause, note: "dry run", dryRun: true }))
 export const setNote = ({ fingerprint, queue, group }: FailureGroup, note: string) =>
     post("api/v1/dlq/notes", JSON.stringify({ fingerprint, queue, group, note }))
 export const setPaused = (queue: string, group: string, paused: boolean, reason?: string) =>
@@ -205,7 +218,7 @@ export const deleteQueue = (queue: string) => send(queuePath(queue), { method: "
 export type Position = { toEnd: true } | { timestamp: string }
 export const seek = (queue: string, group: string, position: Position) => post<"seek">(`${groupPath(queue, group)}/seek`, JSON.stringify(position))
 export const trySeek = async (queue: string, group: string, position: Position) =>
-    await post<"seek">(`${groupPath(queue, group)}/seek`, JSON.stringify({ ...position, dryRun: true })) as SeekPreview
+    await postQuietly<"seek">(`${groupPath(queue, group)}/seek`, JSON.stringify({ ...position, dryRun: true })) as SeekPreview
 
 /** Lists have only the beginning of each payload. */
 const PREVIEW = { redacted: true, payloadChars: 300 }

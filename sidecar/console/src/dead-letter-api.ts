@@ -1,6 +1,6 @@
 // The routes for planned repairs, exports and requests to discard. Their types come from the OpenAPI document.
 import type { Api } from "./api-types.ts"
-import { type Filter, RequestError, type Selection, send } from "./api.ts"
+import { type Filter, RequestError, type Selection, post, send } from "./api.ts"
 import { parseKeeping } from "./json.ts"
 import { withPayloadPath } from "./payload-filter.ts"
 
@@ -13,7 +13,7 @@ const planPath = (id: string) => `api/v1/dlq/plans/${encodeURIComponent(id)}`
 export const getPlannedRepair = async (id: string, { redacted }: { redacted: boolean }): Promise<PlannedRepair> =>
     (await send(`${planPath(id)}/repair?redacted=${redacted}`)).json()
 
-export const sendPlannedRepair = (id: string) => send(`${planPath(id)}/send-repair`, { method: "POST" })
+export const sendPlannedRepair = (id: string) => post(`${planPath(id)}/send-repair`, "")
 
 /** Returns the whole payload of an open dead letter as JSON text. The audit log records the reader. */
 export async function revealDeadLetter(id: string) {
@@ -27,9 +27,9 @@ export const getDiscardRequests = async (queue: string): Promise<Api["responses"
     (await send(`${DISCARD_REQUESTS}?${new URLSearchParams({ queue })}`)).json()
 
 export const requestDiscard = (request: Selection & { cause: string; note: string }) =>
-    send(DISCARD_REQUESTS, { method: "POST", body: JSON.stringify(request), headers: { "Content-Type": "application/json" } })
+    post(DISCARD_REQUESTS, JSON.stringify(request))
 
-export const decideDiscard = (id: string, decision: "approve" | "reject") => send(`${DISCARD_REQUESTS}/${id}/${decision}`, { method: "POST" })
+export const decideDiscard = (id: string, decision: "approve" | "reject") => post(`${DISCARD_REQUESTS}/${id}/${decision}`, "")
 
 /** More than the length of the line that ends a complete export. */
 const END_LINE_BYTES = 64

@@ -12,6 +12,7 @@ import { Link, Problem } from "./parts/basics.tsx"
 import { Confirm } from "./parts/confirm.tsx"
 import { Find } from "./parts/find.tsx"
 import { ProxySignIn } from "./parts/proxy-sign-in.tsx"
+import { WarningsOfChanges } from "./parts/warnings.tsx"
 import { Audit } from "./pages/audit.tsx"
 import { DeadLetterPage } from "./pages/dead-letter.tsx"
 import { DeadLetters } from "./pages/dead-letters.tsx"
@@ -55,7 +56,7 @@ function App() {
         <TopBar help={() => setHelp(true)} />
         <main ref={main} tabIndex={-1}>
             {signedOut && (entersToken() ? <SignIn again={me.value !== null} /> : refused.value && <ProxySignIn />)}
-            {me.value ? <><Notices /><Page /></> : !signedOut && sampleError.value && <Problem text={sampleError.value.text} since={sampleError.value.since} />}
+            {me.value ? <><Notices /><WarningsOfChanges /><Page /></> : !signedOut && sampleError.value && <Problem text={sampleError.value.text} since={sampleError.value.since} />}
         </main>
         {help && <Confirm title="Keys" button="Close" close={() => setHelp(false)}>
             <dl class="facts">{KEYS.map(([keys, meaning]) => <div key={keys}><dt><kbd>{keys}</kbd></dt><dd>{meaning}</dd></div>)}</dl>

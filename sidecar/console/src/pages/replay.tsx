@@ -21,6 +21,7 @@ import { Pager } from "../parts/pager.tsx"
 import { Examples, effectOf, orderOf } from "../parts/plan-form.tsx"
 import { RepairChanges, usePlannedRepair } from "../parts/planned-repair.tsx"
 import { waitsForApproval } from "./replays.tsx"
+import { Warnings } from "../parts/warnings.tsx"
 
 type Step = Parameters<typeof stepPlan>[1]
 type RecordList = ReturnType<typeof useList<Awaited<ReturnType<typeof getPlanRecords>>>>
@@ -85,8 +86,13 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
     const selection: Selection | null = "ids" in plan.selection ? (records.length ? { ids: records.map(record => record.dlqId) } : null)
         // Leave out dead letters that are newer than the plan.
         : { filter: { to: plan.plannedAt, ...Object.fromEntries(Object.entries(plan.selection).filter(([, value]) => value !== null)) } }
+    const destination = {
+        toQueue: plan.toQueue ?? undefined, toPartition: plan.toPartition ?? undefined,
+        replayTo: plan.replayTo === "all" || plan.replayTo === "group" ? plan.replayTo : undefined,
+    }
     const check = useLoaded(selection && !readOnlyReason() ? `check of ${plan.planId}` : null,
-        () => tryPlan({ ...selection!, reason: "review", remediation: "review" }))
+        // The approver may not know the repair's hidden values, so an empty payload stands in for it.
+        () => tryPlan({ ...selection!, ...destination, reason: "review", remediation: "review" }, plan.repairHash ? "{}" : undefined))
     const first = plan.canary.size
     const repair = usePlannedRepair(plan)
     return <>
@@ -104,6 +110,7 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
                     ["Order", check.data && orderOf(check.data)],
                     ["Effect", check.data && effectOf(check.data)],
                 ]} />
+                <Warnings of={check.data?.warnings} />
                 <OnlyFailedGroups of={plan} />
                 <OtherGroups of={plan.otherGroups} />
                 {plan.repairHash && <RepairChanges plan={plan} loaded={repair} />}

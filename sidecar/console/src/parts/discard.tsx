@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { open } from "../address.ts"
-import { RequestError, type Selection, discard } from "../api.ts"
+import { RequestError, type Selection, discard, tryDiscard } from "../api.ts"
 import { discardCommands } from "../commands.ts"
 import { decideDiscard, getDiscardRequests, requestDiscard } from "../dead-letter-api.ts"
 import { count, failedSpan, shortId, visible, visibleName } from "../format.ts"
@@ -11,6 +11,7 @@ import { sampleNow } from "../sample.ts"
 import { Facts, Link } from "./basics.tsx"
 import { Confirm } from "./confirm.tsx"
 import { CopyAs } from "./copy-as.tsx"
+import { Warnings } from "./warnings.tsx"
 
 const CAUSES: [string, string][] = [
     ["obsolete", "The business no longer needs its effect"],
@@ -34,7 +35,9 @@ function DiscardDialog({ selection, done, close }: { selection: Selection; done:
     const [cause, setCause] = useState("")
     const [note, setNote] = useState("")
     const [needsApproval, setNeedsApproval] = useState(false)
-    const { data, error } = useLoaded(JSON.stringify(selection), () => discard({ ...selection, cause: "test", note: "dry run", dryRun: true }))
+    // Only this cause has other warnings, because a rebuild still gets the message.
+    const triedCause = cause === "satisfied" ? cause : "test"
+    const { data, error } = useLoaded(JSON.stringify(selection), () => tryDiscard(selection, triedCause), 0, triedCause)
     const messages = data ? count(data.matching ?? 0, "message") : "the messages"
     const span = failedSpan(selection.filter)
     return <Confirm title={`Discard ${messages}`} button={needsApproval ? "Ask for approval" : `Discard ${messages}`} disabled={!data?.matching} close={close}
@@ -55,6 +58,7 @@ function DiscardDialog({ selection, done, close }: { selection: Selection; done:
         <p>They will not be replayed. They stay in the database with your decision.</p>
         {span && <p>{span}</p>}
         {error && <p class="dead">{error.text}</p>}
+        <Warnings of={data?.warnings} />
         <label>Cause
             <select required value={cause} onChange={event => setCause(event.currentTarget.value)}>
                 <option value="">Choose a cause</option>
@@ -84,6 +88,7 @@ function DecisionDialog({ queue, id, decision, close }: { queue: string; id: str
     const { data, error } = useLoaded(id, () => getDiscardRequests(queue))
     const request = data?.requests.find(one => one.requestId === id)
     const messages = request ? count(request.records, "message") : "the messages"
+    const check = useLoaded(request && decision === "approve" ? id : null, () => tryDiscard({ ids: request!.firstIds }, request!.cause))
     const verb = decision === "approve" ? "Discard" : "Keep"
     return <Confirm title={`${verb} ${messages} of ${visibleName(queue)}`} button={`${verb} ${messages}`} disabled={!request} close={close}
         action={async () => {
@@ -100,5 +105,7 @@ function DecisionDialog({ queue, id, decision, close }: { queue: string; id: str
             [request.records > request.firstIds.length ? `The first ${request.firstIds.length}` : "Dead letters",
                 request.firstIds.map(record => <div key={record}><Link to={{ page: "dead-letter", params: { id: record } }}>{shortId(record)}</Link></div>)],
         ]} />}
+        <Warnings of={check.data?.warnings} />
+        {check.data && request && request.records > request.firstIds.length && <p class="quiet">Only these {request.firstIds.length} were checked for warnings.</p>}
     </Confirm>
 }

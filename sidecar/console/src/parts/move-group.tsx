@@ -1,11 +1,12 @@
 import { useState } from "preact/hooks"
-import { BEGINNING, type Position, seek, trySeek } from "../api.ts"
+import { type Position, seek, trySeek } from "../api.ts"
 import { seekCommands } from "../commands.ts"
 import { count, exactTime, groupName, localTime, visibleName } from "../format.ts"
 import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { Confirm } from "./confirm.tsx"
 import { CopyAs } from "./copy-as.tsx"
+import { Warnings } from "./warnings.tsx"
 
 /** Moves the position of a consumer group in a queue, after the server has counted what that means. */
 export function MoveButton({ queue, group, done }: { queue: string; group: string; done: Reload }) {
@@ -19,7 +20,7 @@ export function MoveButton({ queue, group, done }: { queue: string; group: strin
 function MoveDialog({ queue, group, done, close }: { queue: string; group: string; done: Reload; close: () => void }) {
     const [to, setTo] = useState("end")
     const [time, setTime] = useState(() => localTime(new Date(Date.now() - 3600_000).toISOString()))
-    const position: Position | null = to === "end" ? { toEnd: true } : to === "beginning" ? { timestamp: BEGINNING } : time ? { timestamp: new Date(time).toISOString() } : null
+    const position: Position | null = to === "end" ? { toEnd: true } : to === "beginning" ? { timestamp: "-infinity" } : time ? { timestamp: new Date(time).toISOString() } : null
     const { data, error, fresh } = useLoaded(position && JSON.stringify(position), () => trySeek(queue, group, position!))
     const choice = (value: string, text: string) =>
         <label class="check"><input type="radio" name="to" value={value} checked={to === value} onChange={() => setTo(value)} />{text}</label>
@@ -41,6 +42,7 @@ function MoveDialog({ queue, group, done, close }: { queue: string; group: strin
             {data.again > 0 && `${count(data.again, "message")} will be delivered again, in ${count(data.partitions, "partition")}. `}
             {data.skipped > 0 && `The group will never get ${count(data.skipped, "message")}.`}
         </>}</p>
+        {fresh && <Warnings of={data?.warnings} />}
         {position && <CopyAs commands={seekCommands(queue, group, position)} />}
     </Confirm>
 }

@@ -2,7 +2,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks"
 import { open } from "../address.ts"
 import { DEFAULT_MAX_RECORDS, HIGHEST_MAX_RECORDS, type PlanRequest, type PlannedReplay, type Selection, getPlans, planReplay, tryPlan } from "../api.ts"
 import { planCommands } from "../commands.ts"
-import { count, duration, failedSpan, number, sentence, visible, visibleName } from "../format.ts"
+import { count, duration, failedSpan, number, visible, visibleName } from "../format.ts"
 import { useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { sample } from "../sample.ts"
@@ -11,6 +11,7 @@ import { Link, Problem } from "./basics.tsx"
 import { freedKeys } from "./blocked-keys.tsx"
 import { CopyAs } from "./copy-as.tsx"
 import { ConflatingGroups, OnlyFailedGroups, OtherGroups } from "./other-groups.tsx"
+import { Warnings } from "./warnings.tsx"
 
 const TYPING_PAUSE = 400
 /** The default of `queen dlq replay --blocking`, because each blocked key waits for its turn. */
@@ -109,7 +110,7 @@ function PlanSummary({ result, request, children }: { result: PlannedReplay; req
         <h3>What this does</h3>
         <p><b>{count(planned, "message")}</b> {planned === 1 ? "goes" : "go"} {target}{rate > 0 && `, ${number(rate)} a second: about ${duration(Math.max(1, planned / rate))}`}.</p>
         {freedKeys(result) && <p>{freedKeys(result)}</p>}
-        {result.warnings?.map(warning => <p key={warning} class="hold">{sentence(warning)}</p>)}
+        <Warnings of={result.warnings} />
         {span && <p>{span}</p>}
         {first > 0 && first < planned && <p>{number(first)} {first === 1 ? "goes" : "go"} first. Then the replay stops until a person continues it.</p>}
         <p>{needsApproval ? "Another person has to approve it." : "Nothing moves before you start it."}</p>

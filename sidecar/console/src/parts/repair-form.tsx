@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks"
+import { useEffect, useState } from "preact/hooks"
 import { change, open } from "../address.ts"
 import { type DeadLetter, planRepair, repair, tryPlan } from "../api.ts"
 import { revealDeadLetter } from "../dead-letter-api.ts"
@@ -10,6 +10,7 @@ import { readOnlyReason } from "../me.ts"
 import { Link, Problem } from "./basics.tsx"
 import { OtherGroups } from "./other-groups.tsx"
 import { LONGEST, PayloadField } from "./payload.tsx"
+import { Warnings } from "./warnings.tsx"
 
 interface RepairProps {
     record: DeadLetter
@@ -70,6 +71,7 @@ export function RepairForm({ record, done }: RepairProps) {
             <summary>What changes</summary>
             <pre class="payload">{visible(changes.join("\n"))}</pre>
         </details>}
+        {!wrong && text !== before && <RepairWarnings of={record} payload={text} />}
         <label>Reason, for the audit log
             <input required value={fields.reason} onInput={event => setFields({ ...fields, reason: event.currentTarget.value })} />
         </label>
@@ -83,6 +85,19 @@ export function RepairForm({ record, done }: RepairProps) {
             <button type="button" data-key="Escape" onClick={() => change({ repair: undefined })}>Back</button>
         </p>
     </form>
+}
+
+const TYPING_PAUSE_MILLISECONDS = 400
+
+function RepairWarnings({ of: record, payload }: { of: DeadLetter; payload: string }) {
+    const [typed, setTyped] = useState(payload)
+    useEffect(() => {
+        const timer = setTimeout(() => setTyped(payload), TYPING_PAUSE_MILLISECONDS)
+        return () => clearTimeout(timer)
+    }, [payload])
+    const { data } = useLoaded(readOnlyReason() || record.status !== "pending" ? null : record.id,
+        () => tryPlan({ ids: [record.id], reason: "check", remediation: "check" }, typed), 0, typed)
+    return <Warnings of={data?.warnings} />
 }
 
 /** Says where the repair comes among the events of its key. */

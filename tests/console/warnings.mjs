@@ -1,0 +1,79 @@
+// Each decision shows what a group will repeat, skip or lack. run.mjs runs these scenarios with its helpers.
+import { execFileSync } from "node:child_process"
+
+const { PLANNER_TOKEN, APPROVER_TOKEN, PSQL = "psql" } = process.env
+
+const sql = (...statements) =>
+    execFileSync(PSQL, ["-XqAt", "-v", "ON_ERROR_STOP=1", ...statements.flatMap(statement => ["-c", statement])], { encoding: "utf8", stdio: "pipe" }).trim()
+
+const declare = (group, settings) => `SELECT queen.declare_events('books', '${group}', '${JSON.stringify({ handlers: [{ types: ["Paid"] }], ...settings })}')`
+const letterOf = key => sql(`SELECT dlq_id FROM queen.blocked_keys WHERE (queue, partition) = ('books', '${key}')`)
+const UNFOLLOWED = 'The group "rebuilt" of the queue "books" is a rebuild that has begun already'
+
+/** Leaves the blocked keys 1 and 2 with a waiting event each, and a rebuild. */
+const prepare = options => sql(
+    "SELECT queen.drop_queue('books')", `SELECT queen.configure('books', '${JSON.stringify({ replayTo: "group", ...options })}')`,
+    declare("ledger", { blockOnDeadLetter: true }), `SELECT queen.push('books', '{"type": "Paid"}', key) FROM unnest('{1,1,2,2}'::text[]) key`,
+    ...Array(2).fill("SELECT queen.nack(lease_id, transaction_id, 'no account', 'dlq') FROM queen.pop('books', 'ledger')"),
+    declare("rebuilt", { rebuildOf: "ledger" }))
+
+export function warningScenarios({ address, assert, person }) {
+    /** Expects a warning before the click and after it. */
+    async function decide(one, button, warning) {
+        await one.page.getByRole("status").getByText(warning).waitFor()
+        assert(await one.button("Dismiss").count() === 0, "a dry run counts as a change")
+        await one.button(button).click()
+        await one.page.getByRole("alert").getByText(warning).waitFor()
+        await one.page.getByRole("dialog").waitFor({ state: "hidden" })
+    }
+
+    return {
+        async "warnings: a repair and a move show them before and after"(browser) {
+            prepare({})
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address(`dead-letter?id=${letterOf(1)}&repair=1`))
+            await ada.page.locator("textarea").fill('{"type": "Payed"}')
+            await ada.page.getByLabel("Reason").fill("a typo")
+            await decide(ada, "Send corrected message", "has no handler for the type of the repaired event")
+            await ada.check("warnings-after")
+            await ada.page.goto(address("queue?name=books"))
+            await ada.page.getByRole("row", { name: /^rebuilt/ }).getByRole("button", { name: "Move…" }).click()
+            await decide(ada, "Move and skip 4 messages", "skips 4 message(s) that it has not handled")
+            await ada.button("Dismiss").click()
+            await ada.page.getByText("Warnings about your changes").waitFor({ state: "hidden" })
+            await ada.leave()
+            sql("SELECT queen.drop_queue('books')")
+        },
+
+        async "warnings: both people see those of a discard and of a plan"(browser) {
+            prepare({ requireApproval: true, requireDiscardApproval: true })
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address(`dead-letter?id=${letterOf(1)}`))
+            await ada.button("Discard…").click()
+            await ada.see(UNFOLLOWED)
+            await ada.check("warnings-before")
+            await ada.page.getByLabel("Cause").selectOption("satisfied")
+            await ada.page.getByText(UNFOLLOWED).waitFor({ state: "hidden" })
+            await ada.page.getByLabel("Cause").selectOption("obsolete")
+            await ada.page.getByLabel("Explanation").fill("sent back")
+            ada.expectRefusals(403)
+            await ada.button("Discard 1 message").click()
+            await decide(ada, "Ask for approval", UNFOLLOWED)
+            await ada.leave()
+
+            const bob = await person(browser, APPROVER_TOKEN)
+            await bob.page.goto(address(""))
+            await bob.button("Review…").click()
+            await decide(bob, "Discard 1 message", UNFOLLOWED)
+            for (const change of ["to_partition => 'other'", `repair => '{"type": "Paid", "cents": 1}'`]) {
+                const plan = sql(`SELECT queen.dlq_plan('wrong', 'corrected', '{${letterOf(2)}}', ${change}) ->> 'planId'`)
+                await bob.page.goto(address(`replay?id=${plan}`))
+                await bob.see(UNFOLLOWED)
+                sql(`SELECT queen.dlq_cancel_plan('${plan}')`)
+            }
+            await bob.leave()
+            // The queue cannot be dropped with an open dead letter.
+            sql(`SELECT queen.configure('books', '{"requireApproval": false}')`, "SELECT queen.dlq_move_all('books')", "SELECT queen.drop_queue('books')")
+        },
+    }
+}
