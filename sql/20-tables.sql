@@ -53,6 +53,7 @@ ALTER TABLE queen.segment ALTER COLUMN data SET STORAGE EXTERNAL;
 
 -- The highest offset that retention has removed from a partition. If a partition has several rows, the highest offset
 -- is valid. A partition without a row has lost no messages. The pid -qid stands for all removed partitions of a queue.
+-- The pid qid - 2^63 counts its erased messages in the same way.
 -- Bounded by: with a retention, empty partitions go, unless an open dead letter, a canary or a reader by name needs them
 -- Dumped: yes
 CREATE TABLE queen.trimmed (
@@ -775,7 +776,7 @@ CREATE TABLE queen.processed_message (
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
 
 -- The messages for which process_once has returned true in a call with a group. Each group has its own row, so that no
--- group waits for another.
+-- group waits for another. A row whose consumer begins with a line feed tells up to when a group's rows are deleted.
 -- Bounded by: queen.processed_message_days, or the retention of the group's queues
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.processed_in_group (

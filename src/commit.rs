@@ -47,7 +47,7 @@ fn finish(phase: TransactionPhase) -> Result<()> {
         }
         transaction::run_at_end(|| {
             if !pending_timers::is_empty() {
-                transaction::write_over_newest(pending_timers::write_all);
+                transaction::write_deferred(pending_timers::write_all);
             }
             if pause::has_failures() {
                 pause::pause_failing_groups(&Tables::default());

@@ -738,6 +738,7 @@ ALTER TABLE queen.segment ALTER COLUMN data SET STORAGE EXTERNAL;
 
 -- The highest offset that retention has removed from a partition. If a partition has several rows, the highest offset
 -- is valid. A partition without a row has lost no messages. The pid -qid stands for all removed partitions of a queue.
+-- The pid qid - 2^63 counts its erased messages in the same way.
 -- Bounded by: with a retention, empty partitions go, unless an open dead letter, a canary or a reader by name needs them
 -- Dumped: yes
 CREATE TABLE queen.trimmed (
@@ -1460,7 +1461,7 @@ CREATE TABLE queen.processed_message (
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
 
 -- The messages for which process_once has returned true in a call with a group. Each group has its own row, so that no
--- group waits for another.
+-- group waits for another. A row whose consumer begins with a line feed tells up to when a group's rows are deleted.
 -- Bounded by: queen.processed_message_days, or the retention of the group's queues
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.processed_in_group (
@@ -2200,10 +2201,11 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 --   queen.timers has the cause in last_error.
 -- - For a task that repeats, schedule the next message in the transaction that acknowledges the current one.
 --
--- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins, at every isolation
--- level. The status tells whether the key had a timer at the time of the call; that timer can still fire before the
+-- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
+-- that commit fail with 40001, like the update of a row.
+-- The status tells whether the key had a timer at the time of the call; that timer can still fire before the
 -- commit. queen.timer, job_state and job_result find the new timer at once, but views, lists and queen.job do not. These
--- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels one of them,
+-- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels any timer,
 -- one that stores messages at once (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
 -- drop_queue.
 --
@@ -5562,8 +5564,8 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
 -- to_timestamp.
 --
--- A warning counts the unhandled messages that an existing group skips, also in a seek to a past time. Others count those that
--- are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
+-- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
+-- Others count the messages that are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
 --
 -- Arguments:
 --   queue           Queue name.
@@ -8788,6 +8790,7 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
 --                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
+--                     The first subscriber of an existing group gets a note if the group stands elsewhere.
 --                   - refuseGap (false): such a rebuild fails instead, and creates no group.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 --         For a new group, changes says how many events are stored and deleted.

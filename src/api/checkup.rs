@@ -1,6 +1,7 @@
 //! The part of `queen.checkup` that judges queues. [`queen_core::checkup`] has the rules.
 
 use crate::broker::groups::mark_lifetime::{self, Lifetime, Lifetimes};
+use crate::broker::storage::find_message;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::NoArguments;
 use crate::pg::calls::function_call::Call;
@@ -13,6 +14,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::settle::processed_mark;
 use pgrx::pg_sys::Datum;
 use queen_core::checkup::{self, Finding};
+use queen_core::id::PartitionTag;
 
 pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
     let tables = Tables::default();
@@ -43,7 +45,17 @@ fn short_marks(tables: &Tables, tenant: u128, queues: &[Queue]) -> Option<(Strin
     }
     let needed = Lifetimes::of_queues(tables, queues);
     let owners = processed_mark::recent_owners(tables, tenant).into_iter();
-    let longest = owners.map(|owner| (needed.of_group(tenant, &owner), owner)).max();
+    let need_of = |owner: &str, message_id: u128| {
+        if needed.has_group(tenant, owner) {
+            return Some(needed.of_group(tenant, owner));
+        }
+        // Only its message tells what such a consumer reads. The search for an id without a tag would read every partition.
+        PartitionTag::of(message_id)?;
+        let mut long = queues.iter().filter(|queue| Lifetime::of_messages(queue) > Lifetime::shortest());
+        long.find(|queue| matches!(find_message::in_queue(tables, queue.qid, message_id), Ok(Some(_))))
+            .map(Lifetime::of_messages)
+    };
+    let longest = owners.filter_map(|(owner, message_id)| Some((need_of(&owner, message_id)?, owner))).max();
     let (lifetime, owner) = longest?;
     let days = lifetime.days().unwrap_or(settings::MAX_PROCESSED_MESSAGE_DAYS.unsigned_abs());
     let remembered = Lifetime::shortest().days().filter(|&remembered| remembered < days)?;

@@ -3,7 +3,8 @@
 use queen_tests::session::{Session, sqlstate};
 use queen_tests::shared_cluster;
 
-const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+/// The levels at which a debounce never fails.
+const LEVELS: [&str; 2] = ["READ COMMITTED", "REPEATABLE READ"];
 const TIMERS: &str = "SELECT string_agg(timer_key || '=' || payload, ' ' ORDER BY tenant, timer_key) FROM queen.timer";
 
 async fn sessions<const N: usize>() -> [Session; N] {
@@ -42,7 +43,7 @@ async fn has_written(session: &Session) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_commit_wins_at_every_isolation_level_and_all_ids_lead_to_its_job() {
+async fn the_last_commit_wins_and_all_ids_lead_to_its_job() {
     let [a, b] = sessions().await;
     for level in LEVELS {
         a.run("SELECT queen.drop_queue('q')").await;
@@ -104,7 +105,7 @@ async fn eight_clients_that_debounce_and_update_a_row_all_commit() {
             let start = |(client, session): (usize, &Session)| {
                 let n = round * 8 + client;
                 let [x, y, z] = [n, n ^ 1, n * 7].map(|key| enqueue(&(key % 50).to_string(), "reindex"));
-                // At the other levels, PostgreSQL itself fails one of two updates.
+                // At the other level, PostgreSQL itself fails one of two updates.
                 let write = if level == "READ COMMITTED" {
                     format!("UPDATE product SET edits = edits + 1 WHERE id = {}", n % 5)
                 } else {
@@ -120,7 +121,7 @@ async fn eight_clients_that_debounce_and_update_a_row_all_commit() {
             }
         }
     }
-    assert_eq!(first.number("SELECT sum(edits) FROM product").await, 240);
+    assert_eq!(first.number("SELECT sum(edits) FROM product").await, 160);
     first.run(r#"SELECT queen.run_jobs_now('{"queue": "q"}')"#).await;
     first.run("CALL queen.run_timers(60000)").await;
     let mut jobs: Vec<usize> = first.stored_ids("q").await["Default"].iter().map(|key| key.parse().unwrap()).collect();
@@ -131,7 +132,7 @@ async fn eight_clients_that_debounce_and_update_a_row_all_commit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_takes_its_keys_in_order_and_waits_for_a_prepared_transaction() {
     let [a, b, observer] = sessions().await;
-    for (level, verb) in LEVELS.into_iter().zip(["ROLLBACK", "COMMIT", "COMMIT"]) {
+    for (level, verb) in [(LEVELS[0], "ROLLBACK"), (LEVELS[0], "COMMIT"), (LEVELS[1], "COMMIT")] {
         let begin = format!("BEGIN ISOLATION LEVEL {level}");
         a.run(&format!("{begin}; SELECT {}, {}; PREPARE TRANSACTION 'debounce'", push("a", 1), push("c", 1))).await;
         b.run(&format!("{begin}; SELECT {}, {}", push("b", 2), push("a", 2))).await;
@@ -210,7 +211,7 @@ async fn other_calls_of_the_transaction_have_the_same_results_as_with_older_defa
     }
     a.run(&format!("BEGIN; SELECT {}", push("k", 4))).await;
     a.run("SELECT queen.cancel_timer('q', 'other'), queen.cancel('q', gen_random_uuid())").await;
-    assert_eq!(a.one(TIMERS).await, "k=3", "calls on other timers write nothing");
+    assert_eq!(a.one(TIMERS).await, "k=3", "calls that find no timer write nothing");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -315,4 +316,53 @@ async fn the_payloads_of_many_keys_do_not_stay_in_memory() {
     let growth = a.number(peak).await - before;
     assert!(growth < 20_000, "{growth} kB for 60 MB of payloads");
     assert_eq!(a.number("SELECT count(*) FROM queen.timer WHERE payload LIKE '_' || timer_key || 'y%'").await, 2000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn serializable_transactions_conflict_through_timers_as_through_a_table() {
+    let [a, b] = sessions().await;
+    let begin = "BEGIN ISOLATION LEVEL SERIALIZABLE";
+    a.run("CREATE TABLE booking (n bigint)").await;
+    a.run(&format!("{begin}; SELECT count(*) FROM booking; SELECT {}", push("skew", 1))).await;
+    b.run(&format!("{begin}; INSERT INTO booking SELECT count(*) FROM queen.timers; COMMIT")).await;
+    assert_eq!(sqlstate(&a.try_rows("COMMIT").await.unwrap_err()), "40001");
+    for (key, fails) in [("a", true), ("b", false)] {
+        a.run(&format!("{begin}; SELECT {}", push(key, 1))).await;
+        b.run(&format!("{begin}; SELECT {}; COMMIT", push("a", 2))).await;
+        assert_eq!(a.try_rows("COMMIT").await.is_err_and(|error| sqlstate(&error) == "40001"), fails);
+    }
+    assert_eq!(a.one(TIMERS).await, "a=2 b=1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_can_become_read_only_after_a_debounce() {
+    let [a] = sessions().await;
+    a.run(&format!("BEGIN; SELECT {}; SET TRANSACTION READ ONLY", push("k", 1))).await;
+    a.run("COMMIT AND CHAIN").await;
+    assert_eq!(a.one(TIMERS).await, "k=1");
+    assert_eq!(sqlstate(&a.try_rows(&format!("SELECT {}", push("k", 2))).await.unwrap_err()), "25006");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn debounces_and_cancels_in_the_order_of_their_keys_do_not_deadlock() {
+    let [a, b, observer] = sessions().await;
+    for call in ["cancel_timer('q', 'b')", "cancel('q', ':id')", "run_now('q', ':id')"] {
+        debounce(&a, "a", 0).await;
+        let call = call.replace(":id", &debounce(&a, "b", 0).await);
+        a.run(&format!("BEGIN; SELECT {}; SELECT queen.{call}", push("a", 1))).await;
+        let other = format!("SELECT queen.cancel_timer('q', 'a'), {}", push("b", 2));
+        let (second, _) = b.start_and_watch(&observer, &other).await;
+        a.run("COMMIT").await;
+        second.result().await;
+        assert_eq!(a.one(TIMERS).await, "b=2", "{call}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_bulk_enqueue_of_the_libraries_writes_no_debounce_early() {
+    let [a] = sessions().await;
+    a.run(&format!("BEGIN; SELECT {}", enqueue("k", "mail"))).await;
+    let items = [r#"{"queue": "q", "payload": 1}, {"queue": "q", "payload": 1, "delaySeconds": 3600}"#; 600].join(",");
+    a.run(&format!("SELECT count(*) FROM queen.push_items('[{items}]')")).await;
+    assert_eq!(a.number("SELECT count(*) FROM queen.timer WHERE timer_key = 'k'").await, 0);
 }

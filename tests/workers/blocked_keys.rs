@@ -85,8 +85,17 @@ pub async fn a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accide
     let scene = Scene::new(language).await;
     scene.use_defaults().await;
     scene.publish("gone", "a1").await;
+    let keep_for =
+        |seconds: i32| format!(r#"SELECT queen.configure('{QUEUE}', '{{"maxWaitTimeSeconds": {seconds}}}')"#);
+    scene.session.run(&keep_for(1)).await;
+    for _ in 0..300 {
+        scene.session.run("SELECT pg_sleep(0.2), queen.maintain()").await;
+        if scene.session.number("SELECT count(*) FROM queen.trimmed").await > 0 {
+            break;
+        }
+    }
+    scene.session.run(&keep_for(0)).await;
     scene.publish("one", "a2").await;
-    scene.session.run(&format!("SELECT queen.erase('{QUEUE}', 'gone', 'test')")).await;
     let run_quietly = async |settings| {
         let mut subscriber = scene.subscriber(with(settings, json!({"until_empty": true})));
         assert!(subscriber.exit().await.success() && subscriber.warnings().is_empty(), "{}", subscriber.log());

@@ -4,8 +4,8 @@
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
 -- to_timestamp.
 --
--- A warning counts the unhandled messages that an existing group skips, also in a seek to a past time. Others count those that
--- are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
+-- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
+-- Others count the messages that are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
 --
 -- Arguments:
 --   queue           Queue name.

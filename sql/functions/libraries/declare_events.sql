@@ -31,6 +31,7 @@
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
 --                     event, and a note warns of a rebuild that lacks deleted events, or of a group that seems renamed.
+--                     The first subscriber of an existing group gets a note if the group stands elsewhere.
 --                   - refuseGap (false): such a rebuild fails instead, and creates no group.
 -- Result: {"mode", "notes", "changes"}, as in queen.declare_jobs. mode is the one that holds once the other versions have stopped.
 --         For a new group, changes says how many events are stored and deleted.

@@ -25,10 +25,11 @@
 --   queen.timers has the cause in last_error.
 -- - For a task that repeats, schedule the next message in the transaction that acknowledges the current one.
 --
--- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins, at every isolation
--- level. The status tells whether the key had a timer at the time of the call; that timer can still fire before the
+-- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
+-- that commit fail with 40001, like the update of a row.
+-- The status tells whether the key had a timer at the time of the call; that timer can still fire before the
 -- commit. queen.timer, job_state and job_result find the new timer at once, but views, lists and queen.job do not. These
--- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels one of them,
+-- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels any timer,
 -- one that stores messages at once (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
 -- drop_queue.
 --

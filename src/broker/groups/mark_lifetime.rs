@@ -3,8 +3,7 @@
 //! A mark names its group, but no queue. So it follows the longest retention among the tenant's queues that have a group of
 //! this name. If none has, as between a drop and a rebuild, it may belong to any queue.
 
-use crate::error::Result;
-use crate::pg::process::{clock, interrupts};
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::database::compatible_release;
@@ -54,20 +53,6 @@ pub fn follows_retention() -> bool {
         && !settings::is_processed_message_days_chosen()
 }
 
-/// Returns the time from which on a group still has all its marks, or `i64::MIN`. A mark is younger than its message, so
-/// `once` can repeat only messages that were stored before this time. It reads all queues of the tenant.
-pub fn remembered_since(tables: &Tables, tenant: u128, group: &str) -> Result<i64> {
-    let queues = if follows_retention() { queue::of_tenant(tables, tenant)? } else { Vec::new() };
-    let lifetime = Lifetimes::of_queues(tables, &queues).of_group(tenant, group);
-    let limit = lifetime.limit_at(clock::now());
-    if lifetime == Lifetime::shortest() {
-        return Ok(limit);
-    }
-    // New defaults bring no mark back.
-    let chosen_at = compatible_release::rule_chosen_at(tenant, Rule::MarksFollowRetention);
-    Ok(chosen_at.map_or(limit, |at| limit.max(Lifetime::shortest().limit_at(at))))
-}
-
 /// The lifetimes of marks, by tenant.
 #[derive(Default)]
 pub struct Lifetimes(HashMap<u128, OfTenant>);
@@ -80,7 +65,7 @@ struct OfTenant {
 impl Lifetimes {
     pub fn of_database(tables: &Tables) -> Self {
         let mut lifetimes = Self::default();
-        let first = queue::next_qid(tables, 0).filter(|_| follows_retention());
+        let (first, follows) = (queue::next_qid(tables, 0), follows_retention());
         for qid in std::iter::successors(first, |qid| queue::next_qid(tables, qid + 1)) {
             let (tenant, retention) = match queue::by_qid(tables, qid) {
                 Ok(Some(queue)) => (Some(queue.tenant), Lifetime::of_messages(&queue)),
@@ -88,7 +73,7 @@ impl Lifetimes {
                 _ => (queue::name_of(tables, qid).map(|(tenant, _)| tenant), Lifetime::Unlimited),
             };
             if let Some(tenant) = tenant {
-                lifetimes.add(tables, tenant, qid, retention);
+                lifetimes.add(tables, tenant, qid, if follows { retention } else { Lifetime::shortest() });
             }
         }
         lifetimes
@@ -110,6 +95,10 @@ impl Lifetimes {
             let longest = known.groups.entry(group.name).or_insert(lifetime);
             *longest = lifetime.max(*longest);
         }
+    }
+
+    pub fn has_group(&self, tenant: u128, group: &str) -> bool {
+        self.0.get(&tenant).is_some_and(|known| known.groups.contains_key(group))
     }
 
     pub fn of_group(&self, tenant: u128, group: &str) -> Lifetime {

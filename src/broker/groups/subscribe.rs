@@ -86,6 +86,14 @@ pub fn for_options(tables: &Tables, queue: &Queue, name: &str, start: Start) -> 
     })
 }
 
+/// Creates a missing group for a subscriber that has chosen to skip the stored messages, and so needs no notice of them.
+pub fn for_start_now(tables: &Tables, queue: &Queue, name: &str) {
+    if name != QUEUE_MODE && find_or_lock(tables, queue, name).is_none() {
+        let start = start::earlier_start(tables, queue, name).map_or(Start::New, Start::NewSince);
+        create(tables, queue, name, NewSubscription { start, ..FROM_OLDEST });
+    }
+}
+
 /// Returns the group that a seek moves. The caller sets the cursors of a new group, and writes its delivery hints.
 pub fn for_seek(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
     let group = find_or_lock(tables, queue, name).unwrap_or_else(|| create(tables, queue, name, new));

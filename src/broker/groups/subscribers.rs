@@ -1,7 +1,7 @@
 //! Gives a group what its living subscribers claim. [`queen_core::events`] has the rules.
 
 use crate::broker::groups::gaps::new_group::{self, Line};
-use crate::broker::groups::{blocking, options, rebuild};
+use crate::broker::groups::{blocking, options, rebuild, subscribe};
 use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::{clock, guc};
@@ -162,14 +162,21 @@ impl<'a> Caller<'a> {
         // A rebuild receives the repairs that were made for its source.
         subscriber.rebuild_of.iter().try_for_each(|source| rights::require_consume(self.queue, source))?;
         queue::lock_name(self.tables, self.tenant, self.queue);
-        let is_new = self.find()?.is_none();
-        // A pop has no session here, and nobody would read its answer.
-        let history = match queue::find(self.tables, self.tenant, self.queue)? {
-            Some(queue) if is_new && session.is_some() => {
-                new_group::of_subscriber(self.tables, &queue, self.group, subscriber)?
+        let before = self.find()?;
+        let is_new = before.is_none();
+        // A pop has no session here, and nobody would read its answer. It can still be refused.
+        let is_heard = session.is_some() || (subscriber.refuse_gap && subscriber.rebuild_of.is_some());
+        let stored_queue = queue::find(self.tables, self.tenant, self.queue)?;
+        let history = match (stored_queue.as_ref().filter(|_| is_heard), before, subscriber.start) {
+            (Some(queue), None, _) => new_group::of_subscriber(self.tables, queue, self.group, subscriber)?,
+            (Some(queue), Some(group), Some(start)) if group.types.is_empty() => {
+                new_group::of_prepared(self.tables, queue, self.group, start).map(Line::Warning)
             }
             _ => None,
         };
+        if let (Some(queue), Some(StartAt::Now)) = (&stored_queue, subscriber.start) {
+            subscribe::for_start_now(self.tables, queue, self.group);
+        }
         let start = if subscriber.start == Some(StartAt::Now) { Start::New } else { Start::All };
         let (queue, row) = options::lock(self.tables, self.tenant, self.queue, self.group, start)?;
         if row.conflation {

@@ -24,7 +24,7 @@ use crate::tables::groups::subscription;
 use crate::tables::housekeeping::erasure::Scope;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::{self, Partition};
-use crate::tables::storage::segment;
+use crate::tables::storage::{erased_messages, segment};
 use queen_core::headers::{Headers, ORIGINAL_QUEUE};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names;
@@ -137,31 +137,32 @@ impl<'a> Erasure<'a> {
     /// Returns the number of deleted messages.
     fn empty(&mut self, scope: Scope<'_>, queue: &Queue, partitions: &[Partition]) -> Result<i64> {
         let (tables, actor) = (&self.tables, settings::actor()?);
+        let dead = scope.open_dead_letters();
         for group in subscription::of_queue(tables, queue.qid) {
             let (mut pids, mut unread) = (Vec::new(), 0);
-            let mut blocking = 0;
             for partition in partitions {
                 let first_pop = position::lock_one(tables, &group, partition.pid);
                 // A position would make a group that pops by name a reader. The locks of a whole queue may not fit into the lock table.
                 first_pop.filter(|_| !group.registered && scope.partition.is_some()).into_iter().for_each(Guard::keep);
                 let reader = Consumer { tables, queue, partition, group: &group };
-                let progress = reader.progress(clock::now());
-                if progress.is_read {
-                    blocking += i64::from(
-                        progress.ordered.is_some_and(|cursor| reader.blocking_dead_letter(&cursor).is_some()),
-                    );
+                if reader.progress(clock::now()).is_read {
                     pids.push(partition.pid);
                     unread += count_unread(&reader)?;
                 }
             }
             seek::move_to(tables, queue, &group, &pids, Target::End, (Outcome::Cancelled, &actor));
-            self.warnings.extend(moves::of_erasure(queue, &group, unread + blocking));
+            self.warnings.extend(moves::of_erasure(
+                queue,
+                &group,
+                unread + dead.get(&group.name).copied().unwrap_or(0),
+            ));
             if unread > 0 {
                 missed_count::add(tables, group.gid, Cause::Erased, unread);
             }
         }
         transaction::wake_consumers(queue.qid);
         let messages = partitions.iter().map(|partition| retention::delete_all(tables, queue, partition)).sum();
+        erased_messages::add(tables, queue.qid, messages);
         self.dead_letters += scope.delete_dead_letters(deletable_with(&queue.options), self.reason)?;
         partitions.iter().for_each(|partition| substitute::remove_of_partition(tables, queue.qid, partition.pid));
         Ok(messages)

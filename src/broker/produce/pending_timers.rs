@@ -1,13 +1,14 @@
 //! Keeps a transaction's timers that have a key until it commits, and then writes them in the order of their keys. So a
 //! debounce holds no lock while the application takes its own.
 //!
-//! A call that changes such a timer, or that locks a partition, writes all of them first. One that reads it finds it here.
+//! A call that locks any timer or a partition writes all of them first. One that reads such a timer finds it here.
 
 use crate::broker::produce::message::Push;
 use crate::broker::produce::push_log::{self, PushLog};
 use crate::pg::commit::transaction::nest_level;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::process::{interrupts, out_of_memory};
+use crate::pg::rows::table::Tables;
 use crate::pg::values::sorter::Sorter;
 use crate::tables::produce::timer::{self, NewTimer, Timer};
 use std::cell::RefCell;
@@ -132,21 +133,20 @@ pub fn is_empty() -> bool {
     PENDING.with_borrow(|p| p.written == p.entries.len())
 }
 
-/// Must be called before the timer with this key is changed.
+/// Must be called before the timer with this key is deleted.
 pub fn write_for_key(tenant: u128, queue: &str, key: &str) {
-    if find(tenant, queue, key).is_some() {
+    if !is_empty() && (find(tenant, queue, key).is_some() || timer::exists_now(&Tables::default(), tenant, queue, key))
+    {
         write_all();
     }
 }
 
 /// Must be called before the timer with this message id is changed.
 pub fn write_for_message(tenant: u128, queue: &str, message_id: u128) {
-    if find_message(tenant, queue, message_id).is_some() {
-        write_all();
-    } else if !is_empty()
-        && let Some(key) = timer::key_of_message(tenant, queue, message_id)
+    if !is_empty()
+        && (find_message(tenant, queue, message_id).is_some() || timer::has_message(tenant, queue, message_id))
     {
-        write_for_key(tenant, queue, &key);
+        write_all();
     }
 }
 

@@ -135,8 +135,8 @@ pub fn schedule(
     }
     let replaced = match (key, writing) {
         (None, _) => timer::put(&new),
-        (Some(key), Writing::Now) => {
-            pending_timers::write_for_key(push.tenant, &push.queue, key);
+        (Some(_), Writing::Now) => {
+            pending_timers::write_all();
             timer::put(&new)
         }
         (Some(key), Writing::AtCommit) => {

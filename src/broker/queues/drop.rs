@@ -92,7 +92,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
             "DELETE FROM queen.segment s USING queen.partition p WHERE p.qid = $1 AND s.pid = p.pid",
             "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
-            "DELETE FROM queen.trimmed WHERE pid = -$1",
+            "DELETE FROM queen.trimmed WHERE pid IN (-$1, (1::bigint << 63) + $1)",
             "DELETE FROM queen.substitute WHERE qid = $1",
             "DELETE FROM queen.subscription WHERE qid = $1",
             "DELETE FROM queen.dropped_duplicate WHERE qid = $1",

@@ -381,20 +381,26 @@ pub fn run_at_end<T>(work: impl FnOnce() -> T) -> T {
     outcome
 }
 
-/// Runs the SQL statements of `write` as in READ COMMITTED, so that they replace a newer row instead of raising 40001.
-/// Serializable readers of that row still notice the conflict.
+/// Runs SQL statements for writes that were accepted earlier, even if the transaction has become read-only since.
+///
+/// In REPEATABLE READ, they replace a newer row instead of raising 40001. SERIALIZABLE keeps its level, because PostgreSQL's
+/// search for conflicts relies on the transaction's snapshot.
 ///
 /// Only for use within [`run_at_end`], because the transaction keeps the newer snapshot.
-pub fn write_over_newest(write: impl FnOnce()) {
-    struct Isolation(i32);
-    impl Drop for Isolation {
+pub fn write_deferred(write: impl FnOnce()) {
+    struct Mode(i32, bool);
+    impl Drop for Mode {
         fn drop(&mut self) {
-            // SAFETY: `XactIsoLevel` is a global variable of this process, which has only one thread.
-            unsafe { pg_sys::XactIsoLevel = self.0 };
+            // SAFETY: both are global variables of this process, which has only one thread.
+            unsafe { (pg_sys::XactIsoLevel, pg_sys::XactReadOnly) = (self.0, self.1) };
         }
     }
+    // SAFETY: as above.
+    let original = unsafe { Mode(pg_sys::XactIsoLevel, pg_sys::XactReadOnly) };
+    let level =
+        if original.0 == pg_sys::XACT_SERIALIZABLE as i32 { original.0 } else { pg_sys::XACT_READ_COMMITTED as i32 };
     // SAFETY: as above. `run_at_end` has made sure that the transaction has its first snapshot, which stays registered.
-    let _original = Isolation(unsafe { (&raw mut pg_sys::XactIsoLevel).replace(pg_sys::XACT_READ_COMMITTED as i32) });
+    unsafe { (pg_sys::XactIsoLevel, pg_sys::XactReadOnly) = (level, false) };
     write();
     // The statements may have deferred triggers.
     with(|s| s.has_triggers = true);

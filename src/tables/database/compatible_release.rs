@@ -31,18 +31,6 @@ pub fn defaults() -> Option<Defaults> {
     choices().1
 }
 
-/// Returns when the database has moved to defaults with this rule, if the tenant's audit log or that of the default tenant says so.
-pub fn rule_chosen_at(tenant: u128, rule: Rule) -> Option<i64> {
-    let statement = "SELECT at, detail ->> 'from' FROM queen.dlq_event \
-        WHERE tenant IN ($1, $2) AND queue IS NULL AND action = 'defaults_chosen'";
-    let tenants = [tenant, crate::settings::DEFAULT_TENANT].map(|id| spi::uuid(id).into());
-    let times = spi::select("reading the audit log", statement, &tenants, |row| {
-        let before = row[2].value::<String>()?.and_then(|version| Defaults::parse(&version).ok());
-        Ok(spi::read_time(&row[1])?.filter(|_| !rule.holds_with(before)))
-    });
-    times.into_iter().flatten().max()
-}
-
 fn choices() -> Choices {
     let generation = compatibility_generation();
     if let Some((_, choices)) = CACHED.get().filter(|(read_in, _)| *read_in == generation) {

@@ -7,6 +7,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::substitute::Substitutes;
 use crate::tables::groups::subscription::Subscription;
+use crate::tables::storage::segment;
 use std::ops::RangeInclusive;
 
 /// Takes queue, partition, offset and group of messages that this transaction has appended.
@@ -40,6 +41,17 @@ pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
     std::iter::from_fn(|| scan.forward().map(|row| (row.text(3) == group.name).then(|| (row.int8(1), row.int8(2)))))
         .flatten()
         .collect()
+}
+
+/// Counts the stored replays of a queue that are for other groups than this.
+pub fn count_for_others(tables: &Tables, qid: i64, group: &str) -> i64 {
+    let table = tables.group_replay().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+    let mut count = 0;
+    while let Some(row) = scan.forward() {
+        count += i64::from(row.text(3) != group && row.int8(2) > segment::trimmed(tables, row.int8(1)));
+    }
+    count
 }
 
 /// This rarely reads a row.

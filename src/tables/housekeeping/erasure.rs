@@ -8,7 +8,7 @@ use crate::tables::outcomes::kept_outcome;
 use crate::tables::storage::partition;
 use pgrx::datum::DatumWithOid;
 use queen_core::id::PartitionTag;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Rows name their partition, because they can outlive it.
 const IN_SCOPE: &str = "tenant = $1 AND queue = $2 AND ($3 IS NULL OR partition = $3)";
@@ -50,6 +50,18 @@ impl<'a> Scope<'a> {
         self.texts(&format!(
             "SELECT substr(timer_key, 2) FROM queen.timer WHERE {IN_SCOPE} AND cron IS NOT NULL ORDER BY 1"
         ))
+    }
+
+    /// Counts the open dead letters of each group.
+    pub fn open_dead_letters(self) -> BTreeMap<String, i64> {
+        let statement = format!(
+            "SELECT consumer_group::text, count(*) FROM queen.dead_letter_record \
+              WHERE {IN_SCOPE} AND status IN ('pending', 'approved') GROUP BY 1"
+        );
+        let counts: Vec<(String, i64)> = spi::query("erasing messages", &statement, &self.values(), |row| {
+            Ok((row[1].value()?.unwrap_or_default(), row[2].value()?.unwrap_or_default()))
+        });
+        counts.into_iter().collect()
     }
 
     /// Deletes the dead letters with their planned repairs, and audits each.

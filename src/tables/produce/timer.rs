@@ -280,12 +280,6 @@ pub fn has_message(tenant: u128, queue: &str, message_id: u128) -> bool {
     spi::first_row_now::<0>("looking for a timer", statement, &args).is_some()
 }
 
-pub fn key_of_message(tenant: u128, queue: &str, message_id: u128) -> Option<String> {
-    let statement = format!("SELECT timer_key FROM queen.timer WHERE {IS_MESSAGE}");
-    let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into()];
-    spi::query("looking for a timer", &statement, &values, |row| row[1].value()).pop()?
-}
-
 /// Returns whether a message of the queue is due, but not stored yet.
 pub fn has_due(tenant: u128, queue: &str, now: i64) -> bool {
     let statement = "SELECT FROM queen.timer WHERE tenant::text || queue = $1::text || $2 AND due_at <= $3 \

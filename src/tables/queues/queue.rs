@@ -291,3 +291,7 @@ pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<i64> {
     }
     written.into_iter().filter(|&qid| name_of(tables, qid).is_none()).min()
 }
+
+pub fn created_at(tables: &Tables, qid: i64) -> Option<i64> {
+    tables.queue().borrow().find(1, &[eq(1, Value::Int8(qid))], |row| row.int8(3))
+}

@@ -6,9 +6,10 @@ use crate::pg::rows::index_scan::{Compare, InProgress, Key, Visibility, cmp, eq}
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row};
+use crate::tables::settle::mark_horizon::AFTER_CONSUMERS;
 use pgrx::pg_sys::TEXTARRAYOID;
 use std::cell::Ref;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Says that a consumer has processed a message.
@@ -68,7 +69,7 @@ pub fn insert(tables: &Tables, mark: Mark<'_>) {
     };
 }
 
-const BY_TIME: usize = 1;
+pub(super) const BY_TIME: usize = 1;
 
 /// The owner of a mark is its group. That of a mark for all groups is the group with its consumer's name.
 #[derive(Clone, Copy)]
@@ -107,9 +108,20 @@ impl MarkTable {
         }
     }
 
-    pub fn has_any_before(self, tables: &Tables, time: i64) -> bool {
+    fn message_id(self, row: &Row<'_>) -> u128 {
+        match self {
+            Self::ForAllGroups => row.uuid(2),
+            Self::ForOneGroup => row.uuid(1),
+        }
+    }
+
+    /// Returns the time of the oldest mark, if that is before `time`.
+    pub fn oldest_before(self, tables: &Tables, time: i64) -> Option<i64> {
         let keys = [cmp(1, Compare::Less, Value::Time(time))];
-        self.open(tables).scan(BY_TIME, &keys, Visibility::CommittedNow).forward().is_some()
+        self.open(tables)
+            .scan(BY_TIME, &keys, Visibility::CommittedNow)
+            .forward()
+            .map(|row| self.owner_and_time(&row).1)
     }
 
     /// Reads about `size` marks from the start of `times`, and deletes those before the limit of their tenant and owner.
@@ -119,6 +131,7 @@ impl MarkTable {
         times: Range<i64>,
         size: i64,
         limit_of: impl Fn(u128, &str) -> i64,
+        mut on_deleted: impl FnMut(u128, &str, i64),
     ) -> Batch {
         let table = self.open(tables);
         let keys =
@@ -131,8 +144,9 @@ impl MarkTable {
             if deleted >= size || (read >= size && at > times.start) {
                 return Batch { deleted, next: Some(at) };
             }
-            if at < limit_of(row.uuid(0), owner) {
-                deleted += i64::from(table.delete_unless_locked(row.tid));
+            if at < limit_of(row.uuid(0), owner) && table.delete_unless_locked(row.tid) {
+                on_deleted(row.uuid(0), owner, at);
+                deleted += 1;
             }
             read += 1;
             interrupts::check();
@@ -141,22 +155,26 @@ impl MarkTable {
     }
 }
 
-/// Returns the owners of the marks for each consumer's newest messages. No index finds all owners.
-pub fn recent_owners(tables: &Tables, tenant: u128) -> BTreeSet<String> {
+/// Returns the owners of the marks for each consumer's newest messages, each with one of these messages. No index finds all owners.
+pub fn recent_owners(tables: &Tables, tenant: u128) -> BTreeMap<String, u128> {
     const MARKS_PER_CONSUMER: usize = 5000;
     const MAX_CONSUMERS: usize = 200;
     let tenant = eq(1, Value::Uuid(tenant));
-    let mut owners = BTreeSet::new();
+    let mut owners = BTreeMap::new();
     for kind in MarkTable::ALL {
         let table = kind.open(tables);
         let consumer_after = |name: &str| {
             let keys = [tenant, cmp(2, Compare::Greater, Value::Text(name))];
             table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| kind.consumer(&row).to_owned())
         };
-        for consumer in std::iter::successors(consumer_after(""), |name| consumer_after(name)).take(MAX_CONSUMERS) {
+        for consumer in
+            std::iter::successors(consumer_after(AFTER_CONSUMERS), |name| consumer_after(name)).take(MAX_CONSUMERS)
+        {
             let mut scan = table.scan(0, &[tenant, eq(2, Value::Text(&consumer))], Visibility::CommittedNow);
-            let newest = std::iter::from_fn(|| scan.backward().map(|row| kind.owner_and_time(&row).0.to_owned()));
-            owners.extend(newest.take(MARKS_PER_CONSUMER));
+            for _ in 0..MARKS_PER_CONSUMER {
+                let Some(row) = scan.backward() else { break };
+                owners.entry(kind.owner_and_time(&row).0.to_owned()).or_insert(kind.message_id(&row));
+            }
             interrupts::check();
         }
     }

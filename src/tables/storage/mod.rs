@@ -2,6 +2,7 @@
 
 pub mod changed_partition;
 pub mod delivery_hint;
+pub mod erased_messages;
 pub mod overlap;
 pub mod partition;
 pub mod partition_cache;

@@ -47,7 +47,7 @@ async fn no_row_has_an_erased_payload_and_other_partitions_keep_all() {
     }
     let mut answer = json!({"messages": 5, "scheduled": 2, "deadLetters": 1, "copies": 1, "traces": 1, "stays": []});
     answer["warnings"] = json!([
-        "the group \"__QUEUE_MODE__\" of the queue \"q\" loses 3 message(s) that it has not handled; if one of them asks \
+        "the group \"__QUEUE_MODE__\" of the queue \"q\" loses 4 message(s) that it has not handled; if one of them asks \
          it to delete data, that data stays"
     ]);
     for (is_dry, left) in [(true, before.as_str()), (false, "")] {

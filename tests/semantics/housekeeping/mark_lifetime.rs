@@ -3,7 +3,7 @@
 use super::bounds::run_round;
 use crate::support::Db;
 
-const OWNERS: &str = "SELECT string_agg(DISTINCT consumer_group, ' ') FROM queen.processed_in_group";
+const OWNERS: &str = "SELECT string_agg(DISTINCT consumer_group, ' ') FROM queen.processed_in_group WHERE isfinite(at)";
 const FINDING: &str = "SELECT statement FROM queen.checkup() WHERE kind = 'once_forgets'";
 
 async fn with_defaults(version: &str) -> Db {
@@ -113,7 +113,7 @@ async fn housekeeping_reads_few_of_the_marks_that_stay_and_follows_a_shorter_ret
     }
     run_round(&db).await;
     pass_days(&db, 2).await;
-    let count = "SELECT count(*) FROM queen.processed_in_group";
+    let count = "SELECT count(*) FROM queen.processed_in_group WHERE isfinite(at)";
     assert_eq!(db.rows(count).await, "32503");
 
     let read = async || -> i64 {
@@ -130,4 +130,67 @@ async fn housekeeping_reads_few_of_the_marks_that_stay_and_follows_a_shorter_ret
     keep_for(&db, "year", 7).await;
     run_round(&db).await;
     assert_eq!(db.rows(count).await, "3");
+}
+
+fn is_warned(db: &Db, group: &str) -> bool {
+    let said = db.notices(&format!("SELECT queen.seek_preview('q', '{group}', to_timestamp => '-infinity')"));
+    assert!(!said.contains("ERROR"), "{said}");
+    said.contains("may be done twice")
+}
+
+#[tokio::test]
+async fn a_longer_lifetime_does_not_hide_that_marks_are_deleted() {
+    for (version, change) in [
+        ("0.5", "ALTER DATABASE :db SET queen.processed_message_days = 36500"),
+        ("0.5", "SELECT queen.use_defaults('0.6')"),
+        ("0.6", r#"SELECT queen.configure('q', '{"completedRetentionSeconds": 0}')"#),
+    ] {
+        let db = with_defaults(version).await;
+        book_new(&db, "q", 7, "ledger").await;
+        db.run("SELECT queen.configure_group('q', 'slow', '{}'), queen.pop('q', 'plain', auto_ack => true)").await;
+        pass_days(&db, 40).await;
+        db.run(&change.replace(":db", &db.rows("SELECT quote_ident(current_database())").await)).await;
+        assert!(is_warned(&db, "ledger") && !is_warned(&db, "plain"), "{change}");
+    }
+}
+
+#[tokio::test]
+async fn each_group_has_one_horizon_and_marks_of_unknown_groups_count_for_all() {
+    let db = with_defaults("0.5").await;
+    book_new(&db, "q", 0, "ledger").await;
+    db.run("SELECT queen.pop('q', 'plain', auto_ack => true)").await;
+    let rows = "SELECT count(*) FROM queen.processed_in_group";
+    for _ in 0..2 {
+        add_marks(&db, "ledger", 2500, "clock_timestamp()").await;
+        pass_days(&db, 31).await;
+        assert_eq!([db.rows(rows).await, db.rows(FINDING).await], ["1", ""]);
+    }
+    db.run("SELECT queen.drop_consumer_group('ledger'), queen.process_once('unknown', gen_random_uuid())").await;
+    pass_days(&db, 31).await;
+    assert!(is_warned(&db, "plain"));
+    assert_eq!(db.rows(rows).await, "1");
+}
+
+#[tokio::test]
+async fn an_older_release_may_have_deleted_the_marks_before_the_oldest() {
+    let db = with_defaults("0.6").await;
+    add_marks(&db, "ledger", 1, "now() - interval '1 day'").await;
+    book_new(&db, "q", 0, "ledger").await;
+    pass_days(&db, 40).await;
+    db.run("UPDATE queen.version_history SET updated_from = '0.5.0', at = now()").await;
+    assert!(!is_warned(&db, "ledger"));
+    db.run("DELETE FROM queen.processed_in_group").await;
+    assert!(is_warned(&db, "ledger"));
+}
+
+#[tokio::test]
+async fn the_checkup_judges_a_consumer_without_a_group_by_its_messages() {
+    let db = with_defaults("0.5").await;
+    keep_for(&db, "week", 7).await;
+    keep_for(&db, "ever", 0).await;
+    for queue in ["week", "ever"] {
+        db.push(queue, "a").await;
+        db.run(&format!("SELECT queen.process_once('of {queue}', message_id) FROM queen.pop('{queue}', 'g')")).await;
+        assert_eq!(db.rows(FINDING).await.is_empty(), queue == "week");
+    }
 }

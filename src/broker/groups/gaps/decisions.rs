@@ -13,6 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::options::ReplayTo;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 /// What a group has in the place of its dead message after a decision.
@@ -131,9 +132,10 @@ impl Decisions {
     /// Counts a replay that also reaches the other groups of its queue, which have had the original since `stored_at`.
     fn add_replay_to_all(&mut self, tables: &Tables, letter: &Address, stored_at: i64) {
         let Some((queue, tallies)) = self.of_queue(tables, letter.qid) else { return };
+        let forgotten = LazyCell::new(|| marks::Forgotten::of(tables, queue.tenant));
         for tally in tallies.iter_mut().filter(|one| one.group.name != letter.group && one.group.start_at <= stored_at)
         {
-            let since = *tally.marks_since.get_or_insert_with(|| marks::kept_since(tables, queue, &tally.group.name));
+            let since = *tally.marks_since.get_or_insert_with(|| forgotten.kept_since(tables, &tally.group.name));
             tally.forgotten += i64::from(stored_at < since);
         }
     }

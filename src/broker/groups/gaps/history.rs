@@ -4,11 +4,11 @@ use crate::broker::position::progress::StoredRange;
 use crate::broker::storage::survey::Survey;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
-use crate::tables::storage::removed_messages;
+use crate::tables::storage::{erased_messages, removed_messages};
 
 pub(super) struct History {
     pub stored: i64,
-    /// By retention or `erase`, also in partitions that are removed.
+    /// By retention, also in partitions that are removed. No group is meant to get what was erased.
     pub deleted: i64,
 }
 
@@ -25,6 +25,7 @@ impl History {
         }
         // Read last, so that a partition which is removed meanwhile cannot hide a gap.
         history.deleted += removed_messages::of_queue(tables, qid);
+        history.deleted = (history.deleted - erased_messages::of_queue(tables, qid)).max(0);
         history
     }
 }

@@ -1,15 +1,39 @@
 //! How far back `once` protects a group from handling a message twice.
 
-use crate::broker::groups::mark_lifetime::{self, Lifetime};
+use crate::broker::groups::mark_lifetime::Lifetime;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::queues::queue::Queue;
+use crate::tables::database::version_history;
+use crate::tables::settle::mark_horizon::{self, ANY_GROUP};
+use crate::tables::settle::processed_mark::MarkTable;
 
-/// Returns the time before which housekeeping deletes the group's marks. A mark is never older than its message.
-pub(super) fn kept_since(tables: &Tables, queue: &Queue, group: &str) -> i64 {
-    // Another queue with damaged options must not stop a seek or a replay.
-    mark_lifetime::remembered_since(tables, queue.tenant, group)
-        .unwrap_or_else(|_| Lifetime::shortest().limit_at(clock::now()))
+/// What housekeeping has deleted of a tenant's marks.
+pub(super) struct Forgotten {
+    tenant: u128,
+    /// Any group may have lost marks before this time.
+    common_limit: i64,
+}
+
+impl Forgotten {
+    pub fn of(tables: &Tables, tenant: u128) -> Self {
+        Self { tenant, common_limit: unrecorded_limit(tables).max(recorded_limit(tables, tenant, ANY_GROUP)) }
+    }
+
+    /// Returns the time from which on the group has all its marks. A mark is never older than its message.
+    pub fn kept_since(&self, tables: &Tables, group: &str) -> i64 {
+        self.common_limit.max(recorded_limit(tables, self.tenant, group))
+    }
+}
+
+fn recorded_limit(tables: &Tables, tenant: u128, group: &str) -> i64 {
+    mark_horizon::find(tables, tenant, group).map_or(i64::MIN, |at| at.saturating_add(1))
+}
+
+/// Releases before 0.6.0 have deleted the oldest marks of all groups without a record, by default after 30 days.
+fn unrecorded_limit(tables: &Tables) -> i64 {
+    let updated_at = version_history::reached("0.6.0").unwrap_or_else(clock::now);
+    let limit = Lifetime::shortest().min(Lifetime::Days(30)).limit_at(updated_at);
+    MarkTable::ALL.into_iter().filter_map(|table| table.oldest_before(tables, limit)).fold(limit, i64::min)
 }
 
 pub(super) fn warning(subject: &str, messages: i64) -> String {

@@ -2,14 +2,15 @@
 
 use super::history::History;
 use super::{marks, the_group};
+use crate::broker::groups::mark_lifetime::Lifetime;
 use crate::broker::groups::seek::{Target, committed_after, visit_affected};
 use crate::broker::position::progress::StoredRange;
 use crate::broker::position::{Consumer, blocked};
 use crate::broker::storage::survey::Survey;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
-use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
-use crate::tables::queues::queue::Queue;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::Partition;
 
 /// The predicted effect of a seek.
@@ -21,26 +22,52 @@ pub struct Effect {
     pub again: i64,
     /// Number of messages that the group still has to process, but would skip.
     pub skipped: i64,
+    /// How many of `skipped` are in partitions that the group reads. A new group reads none.
+    unhandled: i64,
+    /// The blocked keys that go on without their dead messages.
+    freed_keys: i64,
     /// How many of `again` are older than the group's marks.
     forgotten: i64,
-    /// At least so many messages behind the target are deleted.
-    deleted: i64,
     pub warnings: Vec<String>,
 }
 
 impl Effect {
     /// To get messages again is the purpose of a seek back, so that alone causes no warning.
     fn describe(&self, subject: &str) -> Vec<String> {
-        let Effect { skipped, forgotten, deleted, .. } = *self;
+        let Effect { unhandled, freed_keys, forgotten, .. } = *self;
+        let skips = (unhandled > 0).then(|| format!("skips {unhandled} message(s) that it has not handled"));
+        let frees =
+            (freed_keys > 0).then(|| format!("goes on without the dead letters of {freed_keys} blocked key(s)"));
+        let losses: Vec<String> = skips.into_iter().chain(frees).collect();
         let warnings = [
-            (skipped > 0).then(|| format!("{subject} skips {skipped} message(s) that it has not handled")),
+            (!losses.is_empty()).then(|| format!("{subject} {}", losses.join(", and "))),
             (forgotten > 0).then(|| marks::warning(subject, forgotten)),
-            (deleted > 0).then(|| {
-                format!("{subject} cannot go back that far: retention or erase has deleted at least {deleted} of the messages")
-            }),
         ];
         warnings.into_iter().flatten().collect()
     }
+}
+
+/// Says what retention has deleted of the messages since `time`. They leave no times, so only the ages of the queue and of its
+/// partitions make that certain: `of_younger` were in partitions that are younger than `time`.
+fn describe_deleted(
+    tables: &Tables,
+    queue: &Queue,
+    only: Option<&Partition>,
+    time: i64,
+    of_younger: i64,
+) -> Option<String> {
+    let wants_all = queue::created_at(tables, queue.qid).is_some_and(|at| time <= at);
+    let is_beyond_retention = time < Lifetime::of_messages(queue).limit_at(clock::now());
+    let at_most = only.map_or(i64::MAX, |partition| StoredRange::read(tables, partition.pid).first);
+    if at_most == 0 || !(wants_all || is_beyond_retention || of_younger > 0) {
+        return None;
+    }
+    let deleted = History::of(tables, queue.qid).deleted.min(at_most);
+    let certain = if wants_all { deleted } else { of_younger.min(deleted) };
+    (deleted > 0).then(|| match certain {
+        0 => format!("goes back further than the retention, so it lacks up to {deleted} deleted message(s)"),
+        _ => format!("cannot go back that far: retention has deleted at least {certain} of the messages"),
+    })
 }
 
 /// Returns what a seek with the same arguments would do.
@@ -48,9 +75,11 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
     let group = subscription::find(tables, queue.qid, group_name);
     let mut effect = Effect::default();
     let marks_since = match target {
-        Target::Time(time) => Some(marks::kept_since(tables, queue, group_name)).filter(|&since| time < since),
+        Target::Time(time) => Some(marks::Forgotten::of(tables, queue.tenant).kept_since(tables, group_name))
+            .filter(|&since| time < since),
         Target::End => None,
     };
+    let mut deleted = 0;
     let mut add = |partition: &Partition| {
         let stored = &StoredRange::read(tables, partition.pid);
         let upto = committed_after(tables, partition.pid, target, stored);
@@ -58,10 +87,15 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
         let old_upto =
             marks_since.map_or(upto, |since| committed_after(tables, partition.pid, Target::Time(since), stored));
         let mut old = old_upto - upto;
+        let mut is_read = false;
         let unsettled = match &group {
             Some(group) => {
                 let consumer = Consumer { tables, queue, partition, group };
                 let (progress, foreign) = (consumer.progress(clock::now()), consumer.foreign_replays());
+                is_read = progress.is_read;
+                let passed = progress.ordered.as_ref().filter(|cursor| cursor.committed <= upto);
+                effect.freed_keys +=
+                    i64::from(passed.is_some_and(|cursor| consumer.blocking_dead_letter(cursor).is_some()));
                 ahead -= foreign.count(upto + 1..=stored.last);
                 if old > 0 {
                     old -= foreign.count(upto + 1..=old_upto);
@@ -87,10 +121,12 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
         effect.partitions += i64::from(again + skipped > 0);
         effect.again += again;
         effect.skipped += skipped;
-        effect.forgotten += (old - count(upto + 1, old_upto)).max(0);
-        // Deleted messages leave no times, so only the partition's age tells that they were behind the target.
+        if is_read {
+            effect.unhandled += skipped;
+            effect.forgotten += (old - count(upto + 1, old_upto)).max(0);
+        }
         if matches!(target, Target::Time(time) if time <= partition.created_at) {
-            effect.deleted += stored.first;
+            deleted += stored.first;
         }
     };
     if let Some(partition) = only {
@@ -103,25 +139,31 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
             let idle = survey.idle_totals();
             effect.partitions += idle.partitions_with_messages;
             effect.skipped += idle.messages;
-        } else if matches!(target, Target::Time(BEGINNING)) {
-            effect.deleted = History::of(tables, queue.qid).deleted;
         }
     }
-    if group.is_some() {
-        effect.warnings = effect.describe(&the_group(&queue.name, group_name));
+    let subject = the_group(&queue.name, group_name);
+    effect.warnings = effect.describe(&subject);
+    if let Target::Time(time) = target {
+        effect
+            .warnings
+            .extend(describe_deleted(tables, queue, only, time, deleted).map(|text| format!("{subject} {text}")));
     }
     effect
 }
 
-/// A group that the seek creates has nothing to lose or to repeat.
+/// A group that the seek creates at the end has nothing to lose, repeat or lack.
 pub fn of_seek(tables: &Tables, queue: &Queue, group: &str, only: Option<&Partition>, target: Target) -> Vec<String> {
     let exists = subscription::find(tables, queue.qid, group).is_some();
-    if exists { preview(tables, queue, group, only, target).warnings } else { Vec::new() }
+    if exists || matches!(target, Target::Time(_)) {
+        preview(tables, queue, group, only, target).warnings
+    } else {
+        Vec::new()
+    }
 }
 
 /// Returns a warning if a dropped group leaves work behind.
 pub fn of_drop(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<String> {
-    let unhandled = preview(tables, queue, &group.name, None, Target::End).skipped;
+    let unhandled = preview(tables, queue, &group.name, None, Target::End).unhandled;
     let blocked = match blocked::count_keys(tables, group.gid) {
         0 if unhandled == 0 => return None,
         0 => String::new(),

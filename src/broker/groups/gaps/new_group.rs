@@ -6,6 +6,7 @@ use crate::broker::groups::seek::Target;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
+use crate::tables::dead_letters::group_replay;
 use crate::tables::groups::{event_type, subscription};
 use crate::tables::queues::queue::Queue;
 use queen_core::events::{StartAt, Subscriber};
@@ -21,13 +22,30 @@ pub enum Line {
     Warning(String),
 }
 
+/// Returns a warning if a group that exists before its first subscriber does not stand at that subscriber's `start`.
+pub fn of_prepared(tables: &Tables, queue: &Queue, group: &str, start: StartAt) -> Option<String> {
+    let seek = |target| moves::preview(tables, queue, group, None, target);
+    let (verb, events) = match start {
+        StartAt::Now => ("gets", seek(Target::End).skipped),
+        StartAt::Oldest => ("is past", seek(Target::Time(subscription::BEGINNING)).again),
+    };
+    (events > 0).then(|| {
+        format!(
+            "{} existed before its first subscriber, so the option start does not apply: it {verb} {events} stored \
+             event(s). Only queen.seek moves an existing group",
+            the_group(&queue.name, group)
+        )
+    })
+}
+
 /// Ask before the group exists. Fails for a rebuild that refuses its gap.
 pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &Subscriber) -> Result<Option<Line>> {
     let History { stored, deleted } = History::of(tables, queue.qid);
+    let stored = (stored - group_replay::count_for_others(tables, queue.qid, group)).max(0);
     let subject = the_group(&queue.name, group);
     let mut facts = format!("{subject} is new, and starts with {stored} stored event(s)");
     if deleted > 0 {
-        facts += &format!("; it lacks {deleted} that retention or erase has deleted");
+        facts += &format!("; it lacks {deleted} that retention has deleted");
     }
     let is_rebuild = subscriber.rebuild_of.is_some();
     Ok(Some(match subscriber.start {
@@ -35,8 +53,9 @@ pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &S
         Some(StartAt::Now) => Line::Info(format!("{subject} is new, and starts after {stored} stored event(s)")),
         None if is_rebuild && deleted > 0 => {
             let warning = format!(
-                "{subject} cannot be a complete rebuild: retention or erase has deleted {deleted} event(s), and {stored} \
-                 are stored. If those are enough, as after a new snapshot, set the subscriber's option start to \"oldest\""
+                "{subject} cannot be a complete rebuild: retention has deleted {deleted} event(s), and {stored} \
+                 are stored. If those are enough, as after a new snapshot, set the subscriber's option start to \"oldest\" \
+                 (libraries from 0.6 on)"
             );
             if subscriber.refuse_gap {
                 return Err(error(ErrorKind::InvalidOption, warning));
@@ -46,7 +65,7 @@ pub fn of_subscriber(tables: &Tables, queue: &Queue, group: &str, subscriber: &S
         None if !is_rebuild && looks_renamed(tables, queue, subscriber) => Line::Warning(format!(
             "{facts}. Another group has the same types: if this is its new name, the events are handled a second time, \
              even with once, so stop this subscriber, drop the new group, and keep the old name. \
-             For a new service, set the option start"
+             For a new service, set the option start (libraries from 0.6 on)"
         )),
         Some(StartAt::Oldest) | None => Line::Info(facts),
     }))

@@ -9,6 +9,7 @@ use crate::broker::groups::mark_lifetime::{Lifetime, Lifetimes};
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::housekeeping::maintenance_bookmarks::MarkSearch;
+use crate::tables::settle::mark_horizon::{ANY_GROUP, Horizons};
 use crate::tables::settle::processed_mark::MarkTable;
 use std::cell::LazyCell;
 
@@ -17,15 +18,17 @@ pub fn delete_some(searches: &mut [MarkSearch; 2]) -> Deleted {
     let (tables, now) = (Tables::default(), clock::now());
     let lifetimes = LazyCell::new(|| Lifetimes::of_database(&tables));
     let mut deleted = Deleted::default();
+    let mut horizons = Horizons::default();
     for (table, search) in MarkTable::ALL.into_iter().zip(searches) {
-        if table.has_any_before(&tables, Lifetime::shortest().limit_at(now)) {
-            let part = search_table(&tables, table, search, &lifetimes, now);
+        if table.oldest_before(&tables, Lifetime::shortest().limit_at(now)).is_some() {
+            let part = search_table(&tables, table, search, &lifetimes, now, &mut horizons);
             deleted.rows += part.rows;
             deleted.has_more |= part.has_more;
         } else {
             *search = MarkSearch::default();
         }
     }
+    horizons.store(&tables, |tenant, group| lifetimes.has_group(tenant, group));
     deleted
 }
 
@@ -35,8 +38,13 @@ fn search_table(
     search: &mut MarkSearch,
     lifetimes: &Lifetimes,
     now: i64,
+    horizons: &mut Horizons,
 ) -> Deleted {
     let limit_of = |tenant, group: &str| lifetimes.of_group(tenant, group).limit_at(now);
+    let mut note = |tenant: u128, owner: &str, at: i64| {
+        let is_unknown = matches!(table, MarkTable::ForAllGroups) && !lifetimes.has_group(tenant, owner);
+        horizons.add(tenant, if is_unknown { ANY_GROUP } else { owner }, at);
+    };
     let mut distinct = lifetimes.distinct();
     // If no old mark stays, the patrol alone deletes them from the start.
     if distinct.len() == 1 {
@@ -48,7 +56,7 @@ fn search_table(
     for days in distinct.into_iter().filter_map(Lifetime::days) {
         let limit = Lifetime::Days(days).limit_at(now);
         let frontier = search.frontiers.entry(days).or_insert(limit);
-        let batch = table.delete_expired(tables, *frontier..limit, BATCH, limit_of);
+        let batch = table.delete_expired(tables, *frontier..limit, BATCH, limit_of, &mut note);
         *frontier = batch.next.unwrap_or(limit);
         rows += batch.deleted;
         if batch.next.is_some() {
@@ -56,7 +64,7 @@ fn search_table(
         }
     }
     let old = search.patrol.unwrap_or(i64::MIN)..Lifetime::shortest().limit_at(now);
-    let batch = table.delete_expired(tables, old, BATCH, limit_of);
+    let batch = table.delete_expired(tables, old, BATCH, limit_of, &mut note);
     // A patrol that has begun in the middle goes on at the start.
     let has_more = batch.deleted > 0 && batch.next.or(search.patrol).is_some();
     search.patrol = batch.next;

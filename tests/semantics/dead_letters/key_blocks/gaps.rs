@@ -61,6 +61,19 @@ async fn a_rebuild_counts_deleted_events_also_in_idle_and_removed_keys() {
     let answer = db.rows(&declaration("s", json!({"rebuildOf": "g", "refuseGap": true, "start": "oldest"}))).await;
     assert!(answer.contains(r#""notes": []"#) && answer.contains("it lacks 4"), "{answer}");
     assert_seek_warns(&db, "to_timestamp => '-infinity'", "deleted at least 4 ");
+    assert_seek_warns(&db, "to_timestamp => '2020-01-01'", "deleted at least 4 ");
+    assert_warns(&db, "SELECT queen.seek('q', 'new', to_timestamp => '-infinity')", "deleted at least 4 ");
+    for (days, text) in [(30, "lacks up to 4 "), (6, "")] {
+        assert_warns(
+            &db,
+            &format!("SELECT queen.seek('q', 'new', to_timestamp => now() - interval '{days} days')"),
+            text,
+        );
+    }
+    let settings = subscriber(json!({"rebuildOf": "g", "refuseGap": true}));
+    assert_eq!(db.sqlstate(&format!("SELECT queen.pop_events('q', 'popped', '{settings}')")).await, "QN006");
+    db.run("SELECT queen.erase('q', 'k', 'request')").await;
+    assert_seek_warns(&db, "to_timestamp => '-infinity'", "deleted at least 4 ");
 }
 
 #[tokio::test]
@@ -134,6 +147,7 @@ async fn a_seek_or_a_replay_counts_what_is_older_than_the_marks() {
     let db = Db::new().await;
     publish(&db, "k", "a b").await;
     drain(&db, "g").await;
+    db.run("SELECT queen.process_once('c', gen_random_uuid(), 'g')").await;
     db.run("SELECT queen.seek('q', 'failing', to_timestamp => '-infinity')").await;
     db.run("SELECT queen.configure_group('q', 'failing', '{\"parallel\": \"all\"}')").await;
     fail_next(&db, "failing").await;
@@ -159,6 +173,7 @@ async fn a_late_rewind_is_silent_if_the_marks_follow_the_retention() {
     db.run("SELECT queen.use_defaults('0.6')").await;
     start(&db, r#"{"completedRetentionSeconds": 0}"#).await;
     drain(&db, "g").await;
+    db.run("SELECT queen.process_once('c', gen_random_uuid(), 'g')").await;
     pass_days(&db, 40).await;
     assert_seek_warns(&db, "to_timestamp => '-infinity'", "");
 }
@@ -192,4 +207,82 @@ async fn a_decision_warns_of_an_ignored_repair_and_of_a_rebuild_that_has_begun()
         assert_warns(&db, sql, r#""r" of the queue "q" is a rebuild"#);
     }
     [MOVE.to_owned(), plan("")].iter().chain(&discards("satisfied")).for_each(|sql| assert_warns(&db, sql, ""));
+}
+
+#[tokio::test]
+async fn erased_events_are_no_gap() {
+    let db = Db::new().await;
+    start(&db, "{}").await;
+    publish(&db, "other", "x").await;
+    db.run("SELECT queen.erase('q', 'k', 'request')").await;
+    assert_eq!(declare(&db, "r", json!({"rebuildOf": "g", "refuseGap": true})).await, "[]");
+    assert_seek_warns(&db, "to_timestamp => '-infinity'", "");
+    assert_seek_warns(&db, "to_timestamp => '-infinity', partition => 'k'", "");
+    db.verify().await;
+    db.run("SELECT queen.drop_queue('q')").await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.trimmed").await, "0");
+}
+
+#[tokio::test]
+async fn a_dead_letter_without_followers_counts_as_unhandled() {
+    let db = Db::new().await;
+    db.run("SET queen.summary_min_partitions = 1").await;
+    let erase = "SELECT queen.erase('q', 'k', 'request')";
+    for (blocks, of_seek) in [("true", "without the dead letters of 1 blocked key(s)"), ("false", "")] {
+        db.run(&format!("SELECT queen.drop_queue('q'); {}", set_blocking(blocks))).await;
+        publish(&db, "k", "a").await;
+        fail_next(&db, "g").await;
+        pass_days(&db, 1).await;
+        assert_seek_warns(&db, "to_timestamp => now()", of_seek);
+        assert_seek_warns(&db, "to_timestamp => '-infinity'", "");
+        assert_warns(&db, erase, "loses 1 message(s)");
+        db.run(&discard("test")).await;
+        assert_warns(&db, erase, "");
+    }
+}
+
+#[tokio::test]
+async fn the_first_subscriber_is_warned_if_its_prepared_group_stands_elsewhere() {
+    let db = Db::new().await;
+    publish(&db, "k", "a b").await;
+    for (mode, start, text) in [
+        ("all", "now", "gets 2 stored"),
+        ("new", "oldest", "is past 2 stored"),
+        ("all", "oldest", "[]"),
+        ("new", "now", "[]"),
+    ] {
+        let (group, settings) = (format!("{mode} {start}"), json!({"start": start, "blockOnDeadLetter": true}));
+        db.run(&format!("SELECT queen.configure_group('q', '{group}', subscription_mode => '{mode}')")).await;
+        assert!(declare(&db, &group, settings.clone()).await.contains(text), "{group}");
+        assert_eq!(declare(&db, &group, settings).await, "[]");
+    }
+    assert!(!db.notices(&declaration("late", json!({"start": "now"}))).contains("queen.seek"));
+}
+
+#[tokio::test]
+async fn messages_that_a_group_would_never_get_do_not_count() {
+    let db = Db::new().await;
+    start_blocked(&db, "{}").await;
+    db.run(MOVE).await;
+    assert!(db.rows(&declaration("new", json!({}))).await.contains("starts with 3 stored"));
+    publish(&db, "own", "x y").await;
+    for text in ["abandons 1 ", ""] {
+        db.run("SELECT queen.pop('q', 'named', 1, 'own', auto_ack => true, subscription_mode => 'all')").await;
+        assert_warns(&db, "SELECT queen.drop_consumer_group('named')", text);
+    }
+}
+
+#[tokio::test]
+async fn a_replay_to_all_groups_reads_no_other_queue() {
+    let db = Db::new().await;
+    db.run("SELECT queen.use_defaults('0.6')").await;
+    start_blocked(&db, r#"{"replayTo": "all"}"#).await;
+    db.run("SELECT queen.configure('q' || n), queen.configure_group('q', 'g' || n % 5) FROM generate_series(1, 60) n")
+        .await;
+    let scans = "SELECT pg_stat_get_xact_numscans('queen.subscription_qid_name_key'::regclass)";
+    db.run("BEGIN").await;
+    let before = db.rows(scans).await;
+    db.run(MOVE).await;
+    assert_eq!(db.rows(&format!("{scans} - {before} < 60")).await, "t");
+    db.run("COMMIT").await;
 }
