@@ -182,7 +182,7 @@ impl<'a> Caller<'a> {
         if row.conflation {
             let message = "the group has conflation, so an event of another type would replace those of a subscriber";
             return Err(error(ErrorKind::InvalidOption, message).with_hint(
-                "Use a new group. It gets all stored events again, unless the subscriber's option start is \"now\"; \
+                "Use a new group. It gets all stored events again, unless the subscriber's option start is \"now\" (libraries from 0.6 on); \
                  for that, start it before you stop the old group's consumers, and let those catch up.",
             ));
         }
