@@ -541,6 +541,8 @@ END $$;
 CREATE INDEX dead_letter_record_failed_at_idx ON queen.dead_letter_record (tenant, failed_at, id);
 -- The function dlq_list reads each kind of dead letter that matches its filter from this index, newest first.
 CREATE INDEX dead_letter_record_kind_idx ON queen.dead_letter_record (kind, status, failed_at, id);
+-- The filter by key needs the name, because a closed dead letter outlives its partition.
+CREATE INDEX dead_letter_record_key_idx ON queen.dead_letter_record (partition, queue);
 CREATE INDEX dead_letter_record_message_id_idx ON queen.dead_letter_record (message_id);
 
 -- The counts of dead letters. The number of dead letters of each kind and status is the sum of n. Each change of a dead

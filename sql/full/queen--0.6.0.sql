@@ -1226,6 +1226,8 @@ END $$;
 CREATE INDEX dead_letter_record_failed_at_idx ON queen.dead_letter_record (tenant, failed_at, id);
 -- The function dlq_list reads each kind of dead letter that matches its filter from this index, newest first.
 CREATE INDEX dead_letter_record_kind_idx ON queen.dead_letter_record (kind, status, failed_at, id);
+-- The filter by key needs the name, because a closed dead letter outlives its partition.
+CREATE INDEX dead_letter_record_key_idx ON queen.dead_letter_record (partition, queue);
 CREATE INDEX dead_letter_record_message_id_idx ON queen.dead_letter_record (message_id);
 
 -- The counts of dead letters. The number of dead letters of each kind and status is the sum of n. Each change of a dead
@@ -4025,7 +4027,7 @@ REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
 -- or the retries in a partition. The list misses a pop whose transaction is still open. list_jobs has more filters.
--- For a job that was given back and has not failed, error is the reason for its wait.
+-- With the defaults 0.6, the error of a job that was given back and has not failed is the reason for its wait.
 --
 -- Arguments:
 --   state           scheduled, running or retrying.
@@ -4563,7 +4565,8 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
 --   limit lets the last of them through. Otherwise it is critical from 1000 messages, or after an hour.
 --   In a queue with several keys, lateKeys of `keys` have a message that is unsettled after 5 minutes, and partition and
---   partitionId name the one in which most wait. fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
+--   partitionId name the one in which most wait. keysText can say that in a sentence, which with the defaults 0.6 is also the text.
+--   fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
 --   a warning. With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
@@ -4965,14 +4968,16 @@ BEGIN
                     -- At most a hundred years, which every client can read.
                     'endsAt', CASE g.reason WHEN 'rate_limit' THEN now + make_interval(secs => least(
                                   ceil(g.due / nullif((g.options::json ->> 'rateLimit')::numeric, 0))
-                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}'))::json
+                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}')
+                    || CASE WHEN k.keys ->> 'keysText' IS NOT NULL AND queen.defaults() ->> 'version' NOT IN ('0.4', '0.5')
+                            THEN jsonb_build_object('text', k.keys -> 'keysText') ELSE '{}' END)::json
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.severity, w.harm DESC, w.rank) AS place
                    FROM late w) g
            LEFT JOIN LATERAL (
                 SELECT jsonb_build_object(
                            'keys', g.partitions, 'lateKeys', g.late_keys, 'fewKeysLate', g.few_keys_late,
                            'partition', p.name, 'partitionId', p.partition_id,
-                           'text', CASE WHEN g.reason IN ('slow', 'retry_pause') THEN format(
+                           'keysText', CASE WHEN g.reason IN ('slow', 'retry_pause') THEN format(
                                'Messages are late in %s of %s keys; most in %s. %s', g.late_keys, g.partitions, p.name,
                                CASE WHEN g.few_keys_late THEN 'The other keys flow.'
                                     WHEN g.unserved_keys > 0 THEN 'The workers do not keep up.'
@@ -5300,6 +5305,9 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 -- autoPauseCount. The call warns if the queue redacts dead letters. A call that changes something writes one audit event,
 -- jobs_failed.
 --
+-- In a partition that is returning from parallel delivery to order, the call takes only the messages that the group has
+-- received, and leaves the others as busy. These dead letters block nothing, so a blocking group gets a warning.
+--
 -- Arguments:
 --   filter    As in queen.list_jobs. It must name a queue, and a consumerGroup if the queue has several.
 --   dry_run   If true, only count what the call would change.
@@ -5310,7 +5318,7 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 --         - waiting: it waits, and the filter has no state.
 --         - leased: another message of its ordered partition is running. Call again.
 --         - ordered: an earlier message of its ordered partition stays.
---         - ignored: the group will not get it, usually because of its event type.
+--         - ignored: the group will not get it, usually because of its event type or conflation.
 --         - limit: the call has made 10,000 dead letters. Call again.
 --         - busy, noGroup: as in queen.cancel_jobs.
 -- Errors: Those of cancel_jobs; 22023 (several groups and no consumerGroup, or a queue that keeps no dead letters); 40001
@@ -6133,8 +6141,59 @@ CREATE FUNCTION queen.dlq_export(
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
+DECLARE
+    page_bytes constant int := 2097152;
+    path     constant jsonpath := queen.payload_filter(payload);
+    reveals  constant boolean := redacted IS NOT TRUE AND has_function_privilege('queen.dlq_move_v1(uuid, text, text)', 'EXECUTE');
+    listed   queen.dead_letter;
+    revealed uuid[] := '{}';
+    -- Batches begin small, because a page may have room for only a few payloads.
+    batch    int := 4;
+    in_batch int;
+    checked  bigint := 0;
+    bytes    bigint := 0;
+    is_full  boolean := false;
 BEGIN
-    RETURN QUERY SELECT * FROM queen.dlq_export_v2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13);
+    page_cursor := after;
+    LOOP
+        in_batch := 0;
+        FOR listed IN SELECT * FROM queen.dlq_list($1, $2, $3, $4, $5, $6, $7, $8, page_cursor, batch, redacted) LOOP
+            page_cursor := listed.page_cursor;
+            in_batch := in_batch + 1;
+            -- The line is also NULL if the dead letter was deleted just now.
+            line := CASE WHEN num_nonnulls(job, error, path) = 0 OR queen.dlq_matches(listed, job, error, path)
+                         THEN queen.dlq_record_json(listed.id, redacted) END;
+            IF line IS NOT NULL THEN
+                -- JSON has line breaks only between its tokens.
+                line := replace(replace(line, E'\n', ' '), E'\r', ' ');
+                IF listed.payload_text ~ E'[\n\r]|^[ \t]|[ \t]$' THEN
+                    line := left(line, -1) || ',"payloadText":' || to_json(listed.payload_text) || '}';
+                END IF;
+                IF reveals AND listed.redaction = 'encrypted' THEN
+                    revealed := revealed || listed.id;
+                END IF;
+                RETURN NEXT;
+            END IF;
+            checked := checked + 1;
+            bytes := bytes + coalesce(octet_length(line), 0);
+            is_full := after IS NOT NULL AND (checked >= 1020 OR bytes >= page_bytes);
+            EXIT WHEN is_full;
+        END LOOP;
+        IF cardinality(revealed) >= 10000 OR cardinality(revealed) > 0 AND (is_full OR in_batch < batch) THEN
+            PERFORM queen.dlq_record_reveal(revealed);
+            revealed := '{}';
+        END IF;
+        EXIT WHEN is_full OR in_batch < batch;
+        batch := least(batch * 2, 512);
+    END LOOP;
+    -- An empty export must not hide a misspelt name.
+    IF checked = 0 AND $1 IS NOT NULL AND NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue = $1) THEN
+        RAISE EXCEPTION 'there is no queue %', left($1, 64) USING ERRCODE = 'QN013';
+    END IF;
+    IF is_full THEN
+        line := NULL;
+        RETURN NEXT;
+    END IF;
 END
 $$;
 
@@ -6165,7 +6224,7 @@ REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, time
 -- Result: As in queen.dlq_export.
 -- Errors: Those of queen.dlq_export.
 -- Example: SELECT line FROM queen.dlq_export_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_export; queen.partition (read).
+-- Tables: Those of queen.dlq_export.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: refused; call it on the queue's shard
@@ -6190,6 +6249,7 @@ CREATE FUNCTION queen.dlq_export_v2(
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
+-- dlq_export has the same body. It cannot call this function, because logins with single grants may lack the right.
 DECLARE
     page_bytes constant int := 2097152;
     path     constant jsonpath := queen.payload_filter(payload);
@@ -6427,7 +6487,7 @@ REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, ti
 -- Result: As in queen.dlq_failures.
 -- Errors: Those of queen.dlq_failures.
 -- Example: SELECT pending, error FROM queen.dlq_failures_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_failures; queen.partition (read).
+-- Tables: Those of queen.dlq_failures.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: refused; call it on the queue's shard
@@ -6455,7 +6515,7 @@ CREATE FUNCTION queen.dlq_failures_v2(
 DECLARE
     this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
     previous    constant text[] := regexp_match(after, '^([0-9]+)-(.*)$');
-    partition_ids uuid[];
+    me          constant uuid := queen.current_tenant();
 BEGIN
     IF $11 IS NULL THEN
         RETURN QUERY SELECT * FROM queen.dlq_failures($1, $2, $3, $4, $5, $6, $7, $8, $9, $10);
@@ -6463,13 +6523,12 @@ BEGIN
     END IF;
     -- This call only checks the arguments.
     PERFORM FROM queen.dlq_failures($1, $2, $3, $4, $5, nullif($6, 'blocking'), NULL, NULL, $9, least($10, 0));
-    partition_ids := queen.partitions_named(queen.current_tenant(), $1, $11);
     RETURN QUERY
     WITH of_key AS MATERIALIZED (
         SELECT r.id, r.kind, r.status, r.failed_at,
                CASE WHEN $6 IS NULL THEN r.status IN ('pending', 'approved') ELSE $6 IN ('all', 'blocking', r.status) END AS is_chosen
           FROM queen.dead_letter_record r
-         WHERE r.partition_id = ANY (partition_ids)
+         WHERE r.partition = $11 AND r.tenant = me AND ($1 IS NULL OR r.queue = $1)
            AND ($2 IS NULL OR r.consumer_group = $2) AND ($3 IS NULL OR r.failure_class = $3)
            AND ($4 IS NULL OR r.error_code = $4) AND ($5 IS NULL OR r.fingerprint = $5)),
     failure AS (
@@ -6583,7 +6642,7 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 -- Result: As in queen.dlq_list.
 -- Errors: Those of queen.dlq_list.
 -- Example: SELECT failed_at, error FROM queen.dlq_list_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_list; queen.partition (read).
+-- Tables: Those of queen.dlq_list.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: refused; call it on the queue's shard
@@ -7576,9 +7635,10 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_repair(uuid, boolean) FROM PUBLIC;
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
 --           "settled", "stillPending"}, for the messages of the canary. failedAgain has all that have ended without a
 --           completion, also by a seek, a cancel or retention.
---         - canaryRetries: up to 10 messages of the canary that are being retried, as {"dlqId", "queue", "partition",
---           "consumerGroup", "attempt", "error", "dueAt"}. They count as stillPending. error is redacted as in dead letters,
+--         - canaryRetries: up to 10 messages of the canary that are being retried or are blocked, as {"dlqId", "queue", "partition",
+--           "consumerGroup", "attempt", "error", "dueAt", "blockedBy"}. They count as stillPending. error is redacted as in dead letters,
 --           and dueAt is null during an attempt. To go on without them, call queen.dlq_widen, or run `queen dlq widen --force`.
+--           blockedBy is null unless the message waits behind that dead letter of its key. Then error says so, and attempt is 0.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 --         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.
@@ -9112,8 +9172,8 @@ REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, json
 -- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
 --
 -- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
---   none of the rate. After about 5000, it returns, perhaps without a row. So it does after 1000 keys that had nothing for
---   the group, for example only replays for another one. queen.has_work tells whether events are left.
+--   none of the rate. After about 5000, it returns, perhaps without a row. With the defaults 0.6, so it does after 1000 keys that had
+--   nothing for the group, for example only replays for another one. queen.has_work tells whether events are left.
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
 --   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
@@ -9398,7 +9458,7 @@ BEGIN
               FROM (SELECT queen.job_json(j) AS job FROM found f CROSS JOIN queen.scheduled_job(f.queue, f.timer_key, redacted) j
                      ORDER BY j.due_at LIMIT 5) j),
         'retrying', (
-            SELECT coalesce(json_agg(queen.job_json(j)), '[]')
+            SELECT coalesce(json_agg(queen.job_with_reason(j)), '[]')
               FROM queen.received_jobs('retrying', search => needle, max_rows => 5, redacted => redacted) j
              WHERE needle IS NOT NULL AND (EXISTS (SELECT FROM queen.failed_attempt) OR EXISTS (SELECT FROM queen.wait_reason))),
         'schedules', (
@@ -11388,7 +11448,6 @@ DECLARE
     bad   text;
     path  jsonpath;
     kinds uuid[];
-    partition_ids uuid[];
     since timestamptz;
     until timestamptz;
 BEGIN
@@ -11424,10 +11483,8 @@ BEGIN
         RAISE NOTICE 'the filter selects failures from % to %', to_json(coalesce(since, '-infinity')) #>> '{}',
               to_json(coalesce(until, 'infinity')) #>> '{}';
     END IF;
-    -- Translate the filter into ids of partitions or kinds of dead letters, because only these have an index.
-    IF filter ? 'partition' THEN
-        partition_ids := queen.partitions_named(of_tenant, filter ->> 'queue', filter ->> 'partition');
-    ELSIF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+    -- Translate the filter into kinds of dead letters, because only these and the keys have an index.
+    IF NOT filter ? 'partition' AND filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
         kinds := ARRAY(
             SELECT DISTINCT t.kind FROM queen.dlq_tally t
              WHERE t.tenant = of_tenant
@@ -11444,7 +11501,7 @@ BEGIN
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
-           AND (partition_ids IS NULL OR r.partition_id = ANY (partition_ids))
+           AND (filter ->> 'partition' IS NULL OR r.partition = filter ->> 'partition')
            AND (kinds IS NULL OR r.kind = ANY (kinds))
            AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
            AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')
@@ -11896,7 +11953,7 @@ REVOKE ALL ON FUNCTION queen.job_type_of(jsonb) FROM PUBLIC;
 
 -- functions/internal/job_with_reason.sql
 
--- Part of job and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
+-- Part of job, find_jobs and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
 --
 -- Arguments:
 --   job  A row of queen.jobs.
@@ -11923,7 +11980,7 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.job_with_reason(queen.job_entry) IS
-'Part of job and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
+'Part of job, find_jobs and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
 Example: SELECT queen.job_with_reason(j) FROM queen.jobs(''retrying'') j;';
 REVOKE ALL ON FUNCTION queen.job_with_reason(queen.job_entry) FROM PUBLIC;
 
@@ -12328,42 +12385,6 @@ COMMENT ON FUNCTION queen.overdue_leases() IS
 Example: SELECT queen.overdue_leases();';
 REVOKE ALL ON FUNCTION queen.overdue_leases() FROM PUBLIC;
 
--- functions/internal/partitions_named.sql
-
--- Part of the filters of dead letters: returns the ids of the partitions with a name.
---
--- Dead letters have an index on this id, but none on the name. A partition stays as long as it has a dead letter.
--- Releases before 0.3.0 did not keep it, so the function also reads the dead letters of that time.
---
--- Arguments:
---   of_tenant  Tenant of the partitions.
---   queue      Only this queue. NULL means all queues.
---   partition  The name.
--- Example: SELECT queen.partitions_named(queen.current_tenant(), 'orders', 'Default');
--- Tables: queen.queue, queen.partition, queen.version_history, queen.dead_letter_record (read).
--- Locks: None.
-CREATE FUNCTION queen.partitions_named(of_tenant uuid, queue text, partition text)
-    RETURNS uuid[]
-    LANGUAGE sql STABLE
-    SET search_path = pg_catalog, pg_temp
-    SET enable_seqscan = off
-    SET jit = off
-    AS $$
-    SELECT ARRAY(SELECT p.partition_id
-                   FROM queen.queue q
-                  CROSS JOIN LATERAL (SELECT w.partition_id FROM queen.partition w WHERE w.qid = q.qid AND w.name = $3 OFFSET 0) p
-                  WHERE q.tenant = $1 AND ($2 IS NULL OR q.name = $2)
-                  UNION
-                 SELECT r.partition_id FROM queen.dead_letter_record r
-                  WHERE r.tenant = $1 AND r.partition = $3 AND ($2 IS NULL OR r.queue = $2)
-                    AND r.failed_at < (SELECT min(h.at) FROM queen.version_history h WHERE h.version !~ '^0[.][012][.]'))
-$$;
-
-COMMENT ON FUNCTION queen.partitions_named(uuid, text, text) IS
-'Part of the filters of dead letters: returns the ids of the partitions with a name.
-Example: SELECT queen.partitions_named(queen.current_tenant(), ''orders'', ''Default'');';
-REVOKE ALL ON FUNCTION queen.partitions_named(uuid, text, text) FROM PUBLIC;
-
 -- functions/internal/payload_filter.sql
 
 -- Part of other functions: reads the JSON path by which a filter selects payloads.
@@ -12528,6 +12549,7 @@ DECLARE
     after_key    constant text := coalesce(left(after, -20), '');
     after_offset constant bigint := right(after, 19);
     wanted       constant int := CASE WHEN search IS NULL THEN max_rows ELSE 1000 END;
+    reason_is_error constant boolean := queen.defaults() ->> 'version' NOT IN ('0.4', '0.5');
 BEGIN
     RETURN QUERY
     WITH keyed AS (
@@ -12546,7 +12568,7 @@ BEGIN
           FROM (SELECT w.*, (sum(w.stop - w.start + 1) OVER (ORDER BY w.key, w.start) - wanted)::bigint AS excess FROM rest w) r
          CROSS JOIN generate_series(r.start, r.stop - greatest(r.excess, 0)) o(n)),
     page AS MATERIALIZED (
-        SELECT s.*, f.job, coalesce(f.error, w.reason) AS error, f.traceback, f.failed_at
+        SELECT s.*, f.job, coalesce(f.error, CASE WHEN reason_is_error THEN w.reason END) AS error, f.traceback, f.failed_at
           FROM single s
           LEFT JOIN LATERAL (
                SELECT * FROM queen.failed_attempt f
@@ -12831,14 +12853,14 @@ REVOKE ALL ON FUNCTION queen.replay_canary(uuid, int) FROM PUBLIC;
 
 -- functions/internal/replay_canary_retries.sql
 
--- Part of dlq_plan_status: describes the first ten messages of a canary that their group is retrying.
+-- Part of dlq_plan_status: describes the first ten messages of a canary that their group is retrying, or that a dead letter blocks.
 --
 -- Arguments:
 --   id    Id of the replay plan.
 --   size  Number of messages in the canary.
 -- Result: The member canaryRetries of the result of queen.dlq_plan_status.
 -- Example: SELECT queen.replay_canary_retries(plan_id, canary) FROM queen.replay_plan;
--- Tables: Those of received_ranges; queen.replay_item, queen.failed_attempt, queen.wait_reason (read).
+-- Tables: Those of received_ranges and of the view blocked_keys; queen.replay_item, queen.failed_attempt, queen.wait_reason (read).
 -- Locks: None.
 CREATE FUNCTION queen.replay_canary_retries(id uuid, size int)
     RETURNS jsonb
@@ -12849,13 +12871,24 @@ CREATE FUNCTION queen.replay_canary_retries(id uuid, size int)
     SELECT to_jsonb(ARRAY(
         SELECT jsonb_build_object(
                    'dlqId', i.dlq_id, 'queue', p.queue, 'partition', p.name, 'consumerGroup', i.consumer_group,
-                   'attempt', r.attempts, 'error', left(coalesce(f.error, d.reason), 500),
+                   'attempt', coalesce(r.attempts, 0), 'blockedBy', b.id,
+                   'error', coalesce('waits behind the dead letter ' || b.id || '; replay, repair or discard that one',
+                                     left(coalesce(f.error, d.reason), 500)),
                    'dueAt', CASE WHEN r.running_since IS NULL THEN r.due_at END)
           FROM queen.replay_item i
-         CROSS JOIN LATERAL (SELECT w.name, q.name AS queue FROM queen.partition w JOIN queen.queue q ON q.qid = w.qid
+         CROSS JOIN LATERAL (SELECT w.qid, w.pid, w.name, q.name AS queue FROM queen.partition w JOIN queen.queue q ON q.qid = w.qid
                               WHERE w.partition_id = i.to_partition_id OFFSET 0) p
          -- received_jobs would also read the message, which can fail.
-         CROSS JOIN queen.received_ranges(p.queue, i.consumer_group, i.to_partition_id, NULL, i.at_offset) r
+          LEFT JOIN queen.received_ranges(p.queue, i.consumer_group, i.to_partition_id, NULL, i.at_offset) r ON true
+          LEFT JOIN LATERAL (
+               SELECT c.blocked_by AS id
+                 FROM queen.subscription g
+                CROSS JOIN LATERAL (SELECT w.blocked_by FROM queen.cursor_block w
+                                     WHERE w.gid = g.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
+                WHERE g.qid = p.qid AND g.name = i.consumer_group AND NOT i.failed_again
+                  AND c.blocked_by IS NOT NULL AND queen.dlq_blocks_key(c.blocked_by)
+                  AND EXISTS (SELECT FROM queen.offset_state(g.gid, p.pid, i.at_offset) s
+                               WHERE s.state NOT IN ('processed', 'removed') AND s.outcome IS NULL) OFFSET 0) b ON true
           LEFT JOIN LATERAL (
                SELECT w.error, w.failed_at FROM queen.failed_attempt w
                 WHERE (w.gid, w.pid, w.at_offset, w.failures) = (r.gid, r.pid, i.at_offset, r.failures) AND w.failed_at >= r.failing_since
@@ -12865,12 +12898,13 @@ CREATE FUNCTION queen.replay_canary_retries(id uuid, size int)
                 WHERE (w.gid, w.pid, w.at_offset, w.due_at) = (r.gid, r.pid, i.at_offset, r.due_at) LIMIT 1) d ON true
          WHERE i.plan_id = $1 AND i.n < $2 AND i.state IN ('moved', 'duplicate') AND i.at_offset IS NOT NULL
            -- In an ordered batch, the attempts are those of its first message.
-           AND (r.running_since IS NULL OR f.failed_at IS NOT NULL OR r.attempts > 1 AND (NOT r.is_ordered OR r.first_offset = i.at_offset))
+           AND (b.id IS NOT NULL OR r.gid IS NOT NULL AND r.running_since IS NULL OR f.failed_at IS NOT NULL
+                OR r.attempts > 1 AND (NOT r.is_ordered OR r.first_offset = i.at_offset))
          ORDER BY i.n LIMIT 10))
 $$;
 
 COMMENT ON FUNCTION queen.replay_canary_retries(uuid, int) IS
-'Part of dlq_plan_status: describes the first ten messages of a canary that their group is retrying.
+'Part of dlq_plan_status: describes the first ten messages of a canary that their group is retrying, or that a dead letter blocks.
 Example: SELECT queen.replay_canary_retries(plan_id, canary) FROM queen.replay_plan;';
 REVOKE ALL ON FUNCTION queen.replay_canary_retries(uuid, int) FROM PUBLIC;
 

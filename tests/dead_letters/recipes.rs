@@ -16,7 +16,8 @@ fn recipes_in(path: &Path) -> Vec<String> {
     let statements = text.split([';', '`']).filter_map(|part| part.rfind("SELECT ").map(|start| &part[start..]));
     let is_recipe =
         |sql: &&str| sql.contains("dlq_move_all(") || (sql.contains("dlq_move_v1(") && sql.contains("queen.dlq("));
-    statements.filter(is_recipe).map(str::to_owned).collect()
+    // The examples for one key run with their pages.
+    statements.filter(is_recipe).filter(|sql| !sql.contains(r#"{"partition":"#)).map(str::to_owned).collect()
 }
 
 #[tokio::test]

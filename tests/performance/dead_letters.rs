@@ -38,7 +38,6 @@ impl DeadLetters {
                    FROM queen.dead_letter_record GROUP BY 1, 2, 3, 4, 5, 6, 7, 8"
             ))
             .await;
-        backend.run("UPDATE queen.version_history SET at = at - interval '2 days'").await;
         // One rare failure, which has the same size in each database.
         backend.run("SELECT queen.push('refunds', '1', partition => n::text) FROM generate_series(1, 10) n").await;
         backend

@@ -40,3 +40,16 @@ fn a_function_inherits_rights_only_in_a_database_that_is_older() {
         assert_eq!(cluster.psql(&database, &format!("SELECT {}", may.join(", "))), rights, "{release} {history}");
     }
 }
+
+#[test]
+fn no_substitute_gets_around_a_revocation() {
+    let (cluster, database) = (shared_cluster(), database_of(shared_cluster(), "0.5.0"));
+    let sources = "queen.dlq_list, queen.dlq_export, queen.dlq_failures, queen.depths";
+    cluster.psql(&database, &format!("REVOKE EXECUTE ON FUNCTION {sources} FROM queen_viewer"));
+    cluster.psql(&database, UPDATE);
+    for heir in ["dlq_list_v2", "dlq_export_v2", "dlq_failures_v2", "depths_with_keys"] {
+        let may = |role| format!("has_function_privilege('{role}', 'queen.{heir}'::regproc, 'EXECUTE')");
+        let both = format!("SELECT {}, {}", may("queen_viewer"), may("queen_sidecar"));
+        assert_eq!(cluster.psql(&database, &both), "f|t", "{heir}");
+    }
+}

@@ -2253,6 +2253,7 @@ export interface KeyHistory {
     }[]
 }
 export interface ChangedJobs {
+    warnings?: GapWarnings
     matched: number
     changed: number
     left: {
@@ -2676,6 +2677,7 @@ export interface ReplayPlan {
         partition: string
         consumerGroup: string
         attempt: number
+        blockedBy?: string | null
         error: string | null
         dueAt: string | null
     }[]
@@ -2812,6 +2814,7 @@ export interface LiveStatus {
         cause?: string | null
         keys?: number
         lateKeys?: number
+        keysText?: string | null
         fewKeysLate?: boolean
         shard?: number
         waiting?: number

@@ -85,12 +85,14 @@ pub async fn print_status(db: &Session, status: &Value) -> Outcome {
     db.print_with_names(status, || summary(status)).await.inspect(|()| warn_of_retries(status))
 }
 
-/// Names the messages of the canary that are being retried. Writes to standard error, because scripts read the summary.
+/// Names the messages of the canary that are retried or blocked. Writes to standard error, because scripts read the summary.
 pub fn warn_of_retries(status: &Value) {
+    let is_blocked = |retry: &Value| retry["blockedBy"].is_string();
     let describe = |retry: &Value| {
         let [key, queue] = ["partition", "queue"].map(|member| name(&retry[member]));
         let error = if retry["error"].is_null() { "no error text".to_owned() } else { rest_of_line(&retry["error"]) };
-        format!("  key {key} of {queue}, attempt {}: {error}", retry["attempt"])
+        let attempt = if is_blocked(retry) { String::new() } else { format!(", attempt {}", retry["attempt"]) };
+        format!("  key {key} of {queue}{attempt}: {error}")
     };
     let mut lines: Vec<String> = rows(status, "canaryRetries").iter().map(describe).collect();
     if lines.is_empty() {
@@ -99,7 +101,8 @@ pub fn warn_of_retries(status: &Value) {
     if status["state"] == "canary_done" {
         lines.push(choices_after_failure(status));
     }
-    Failure::failed(format!("the canary is being retried:\n{}", lines.join("\n"))).warn();
+    let state = if rows(status, "canaryRetries").iter().all(is_blocked) { "blocked" } else { "being retried" };
+    Failure::failed(format!("the canary is {state}:\n{}", lines.join("\n"))).warn();
 }
 
 /// Says how to go on with a plan that waits behind a failing canary.

@@ -8,6 +8,9 @@
 -- autoPauseCount. The call warns if the queue redacts dead letters. A call that changes something writes one audit event,
 -- jobs_failed.
 --
+-- In a partition that is returning from parallel delivery to order, the call takes only the messages that the group has
+-- received, and leaves the others as busy. These dead letters block nothing, so a blocking group gets a warning.
+--
 -- Arguments:
 --   filter    As in queen.list_jobs. It must name a queue, and a consumerGroup if the queue has several.
 --   dry_run   If true, only count what the call would change.
@@ -18,7 +21,7 @@
 --         - waiting: it waits, and the filter has no state.
 --         - leased: another message of its ordered partition is running. Call again.
 --         - ordered: an earlier message of its ordered partition stays.
---         - ignored: the group will not get it, usually because of its event type.
+--         - ignored: the group will not get it, usually because of its event type or conflation.
 --         - limit: the call has made 10,000 dead letters. Call again.
 --         - busy, noGroup: as in queen.cancel_jobs.
 -- Errors: Those of cancel_jobs; 22023 (several groups and no consumerGroup, or a queue that keeps no dead letters); 40001

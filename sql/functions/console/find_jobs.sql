@@ -43,7 +43,7 @@ BEGIN
               FROM (SELECT queen.job_json(j) AS job FROM found f CROSS JOIN queen.scheduled_job(f.queue, f.timer_key, redacted) j
                      ORDER BY j.due_at LIMIT 5) j),
         'retrying', (
-            SELECT coalesce(json_agg(queen.job_json(j)), '[]')
+            SELECT coalesce(json_agg(queen.job_with_reason(j)), '[]')
               FROM queen.received_jobs('retrying', search => needle, max_rows => 5, redacted => redacted) j
              WHERE needle IS NOT NULL AND (EXISTS (SELECT FROM queen.failed_attempt) OR EXISTS (SELECT FROM queen.wait_reason))),
         'schedules', (

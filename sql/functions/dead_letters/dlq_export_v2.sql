@@ -18,7 +18,7 @@
 -- Result: As in queen.dlq_export.
 -- Errors: Those of queen.dlq_export.
 -- Example: SELECT line FROM queen.dlq_export_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_export; queen.partition (read).
+-- Tables: Those of queen.dlq_export.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: refused; call it on the queue's shard
@@ -43,6 +43,7 @@ CREATE FUNCTION queen.dlq_export_v2(
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
+-- dlq_export has the same body. It cannot call this function, because logins with single grants may lack the right.
 DECLARE
     page_bytes constant int := 2097152;
     path     constant jsonpath := queen.payload_filter(payload);

@@ -17,7 +17,7 @@
 -- Result: As in queen.dlq_failures.
 -- Errors: Those of queen.dlq_failures.
 -- Example: SELECT pending, error FROM queen.dlq_failures_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_failures; queen.partition (read).
+-- Tables: Those of queen.dlq_failures.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: refused; call it on the queue's shard
@@ -45,7 +45,7 @@ CREATE FUNCTION queen.dlq_failures_v2(
 DECLARE
     this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
     previous    constant text[] := regexp_match(after, '^([0-9]+)-(.*)$');
-    partition_ids uuid[];
+    me          constant uuid := queen.current_tenant();
 BEGIN
     IF $11 IS NULL THEN
         RETURN QUERY SELECT * FROM queen.dlq_failures($1, $2, $3, $4, $5, $6, $7, $8, $9, $10);
@@ -53,13 +53,12 @@ BEGIN
     END IF;
     -- This call only checks the arguments.
     PERFORM FROM queen.dlq_failures($1, $2, $3, $4, $5, nullif($6, 'blocking'), NULL, NULL, $9, least($10, 0));
-    partition_ids := queen.partitions_named(queen.current_tenant(), $1, $11);
     RETURN QUERY
     WITH of_key AS MATERIALIZED (
         SELECT r.id, r.kind, r.status, r.failed_at,
                CASE WHEN $6 IS NULL THEN r.status IN ('pending', 'approved') ELSE $6 IN ('all', 'blocking', r.status) END AS is_chosen
           FROM queen.dead_letter_record r
-         WHERE r.partition_id = ANY (partition_ids)
+         WHERE r.partition = $11 AND r.tenant = me AND ($1 IS NULL OR r.queue = $1)
            AND ($2 IS NULL OR r.consumer_group = $2) AND ($3 IS NULL OR r.failure_class = $3)
            AND ($4 IS NULL OR r.error_code = $4) AND ($5 IS NULL OR r.fingerprint = $5)),
     failure AS (

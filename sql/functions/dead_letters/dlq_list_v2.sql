@@ -16,7 +16,7 @@
 -- Result: As in queen.dlq_list.
 -- Errors: Those of queen.dlq_list.
 -- Example: SELECT failed_at, error FROM queen.dlq_list_v2('orders', partition => 'Default');
--- Tables: Those of queen.dlq_list; queen.partition (read).
+-- Tables: Those of queen.dlq_list.
 -- Locks: The call never waits for a lock.
 -- Read-only: yes
 -- Router: refused; call it on the queue's shard

@@ -60,7 +60,8 @@
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
 --   limit lets the last of them through. Otherwise it is critical from 1000 messages, or after an hour.
 --   In a queue with several keys, lateKeys of `keys` have a message that is unsettled after 5 minutes, and partition and
---   partitionId name the one in which most wait. fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
+--   partitionId name the one in which most wait. keysText can say that in a sentence, which with the defaults 0.6 is also the text.
+--   fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
 --   a warning. With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
@@ -462,14 +463,16 @@ BEGIN
                     -- At most a hundred years, which every client can read.
                     'endsAt', CASE g.reason WHEN 'rate_limit' THEN now + make_interval(secs => least(
                                   ceil(g.due / nullif((g.options::json ->> 'rateLimit')::numeric, 0))
-                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}'))::json
+                                  * (g.options::json ->> 'ratePeriodSeconds')::int, 3e9)) END) || coalesce(k.keys, '{}')
+                    || CASE WHEN k.keys ->> 'keysText' IS NOT NULL AND queen.defaults() ->> 'version' NOT IN ('0.4', '0.5')
+                            THEN jsonb_build_object('text', k.keys -> 'keysText') ELSE '{}' END)::json
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.severity, w.harm DESC, w.rank) AS place
                    FROM late w) g
            LEFT JOIN LATERAL (
                 SELECT jsonb_build_object(
                            'keys', g.partitions, 'lateKeys', g.late_keys, 'fewKeysLate', g.few_keys_late,
                            'partition', p.name, 'partitionId', p.partition_id,
-                           'text', CASE WHEN g.reason IN ('slow', 'retry_pause') THEN format(
+                           'keysText', CASE WHEN g.reason IN ('slow', 'retry_pause') THEN format(
                                'Messages are late in %s of %s keys; most in %s. %s', g.late_keys, g.partitions, p.name,
                                CASE WHEN g.few_keys_late THEN 'The other keys flow.'
                                     WHEN g.unserved_keys > 0 THEN 'The workers do not keep up.'

@@ -32,7 +32,6 @@ DECLARE
     bad   text;
     path  jsonpath;
     kinds uuid[];
-    partition_ids uuid[];
     since timestamptz;
     until timestamptz;
 BEGIN
@@ -68,10 +67,8 @@ BEGIN
         RAISE NOTICE 'the filter selects failures from % to %', to_json(coalesce(since, '-infinity')) #>> '{}',
               to_json(coalesce(until, 'infinity')) #>> '{}';
     END IF;
-    -- Translate the filter into ids of partitions or kinds of dead letters, because only these have an index.
-    IF filter ? 'partition' THEN
-        partition_ids := queen.partitions_named(of_tenant, filter ->> 'queue', filter ->> 'partition');
-    ELSIF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+    -- Translate the filter into kinds of dead letters, because only these and the keys have an index.
+    IF NOT filter ? 'partition' AND filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
         kinds := ARRAY(
             SELECT DISTINCT t.kind FROM queen.dlq_tally t
              WHERE t.tenant = of_tenant
@@ -88,7 +85,7 @@ BEGIN
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
-           AND (partition_ids IS NULL OR r.partition_id = ANY (partition_ids))
+           AND (filter ->> 'partition' IS NULL OR r.partition = filter ->> 'partition')
            AND (kinds IS NULL OR r.kind = ANY (kinds))
            AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
            AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')

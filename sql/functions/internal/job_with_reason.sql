@@ -1,4 +1,4 @@
--- Part of job and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
+-- Part of job, find_jobs and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
 --
 -- Arguments:
 --   job  A row of queen.jobs.

@@ -1,8 +1,8 @@
 -- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
 --
 -- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
---   none of the rate. After about 5000, it returns, perhaps without a row. So it does after 1000 keys that had nothing for
---   the group, for example only replays for another one. queen.has_work tells whether events are left.
+--   none of the rate. After about 5000, it returns, perhaps without a row. With the defaults 0.6, so it does after 1000 keys that had
+--   nothing for the group, for example only replays for another one. queen.has_work tells whether events are left.
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
 --   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.

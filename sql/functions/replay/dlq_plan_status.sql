@@ -22,9 +22,10 @@
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
 --           "settled", "stillPending"}, for the messages of the canary. failedAgain has all that have ended without a
 --           completion, also by a seek, a cancel or retention.
---         - canaryRetries: up to 10 messages of the canary that are being retried, as {"dlqId", "queue", "partition",
---           "consumerGroup", "attempt", "error", "dueAt"}. They count as stillPending. error is redacted as in dead letters,
+--         - canaryRetries: up to 10 messages of the canary that are being retried or are blocked, as {"dlqId", "queue", "partition",
+--           "consumerGroup", "attempt", "error", "dueAt", "blockedBy"}. They count as stillPending. error is redacted as in dead letters,
 --           and dueAt is null during an attempt. To go on without them, call queen.dlq_widen, or run `queen dlq widen --force`.
+--           blockedBy is null unless the message waits behind that dead letter of its key. Then error says so, and attempt is 0.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 --         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.

@@ -7,10 +7,12 @@ use crate::tables::dead_letters::group_replay::Foreign;
 use crate::tables::groups::ignored_event;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::outcomes::outcome;
-use crate::tables::storage::segment;
+use crate::tables::storage::{partition, segment};
 use queen_core::delivery::late_keys::{LATE, MANY, are_few};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::QueueOptions;
+use queen_core::priority;
 use std::cmp::Reverse;
 
 /// Number of punctual keys that are searched for a completed message, those with the newest messages first.
@@ -51,16 +53,17 @@ struct Punctual {
 }
 
 impl Punctual {
-    /// Returns when the last message was stored that a handler has completed. A broken service settles the others, too.
+    /// Returns when the last message for a handler was stored, if that has completed it. A broken service settles messages, too.
     fn last_completed(&self, tables: &Tables, group: &Subscription) -> Option<i64> {
         let pid = self.pid;
-        let is_completed = |&offset: &i64| {
+        let is_for_handler = |&offset: &i64| {
             !ignored_event::contains(tables, (group.gid, pid), offset)
-                && outcome::find(tables, group.gid, pid, offset)
-                    .is_none_or(|ending| ending.outcome == Outcome::Completed)
                 && !Foreign { tables, group, pid }.contains(offset)
         };
-        let offset = (0..=self.settled).rev().take(MAX_STEPS_BACK).find(is_completed)?;
+        let offset = (0..=self.settled).rev().take(MAX_STEPS_BACK).find(is_for_handler)?;
+        if outcome::find(tables, group.gid, pid, offset).is_some_and(|ending| ending.outcome != Outcome::Completed) {
+            return None;
+        }
         segment::at_or_before(tables, pid, offset).map(|head| head.created_at)
     }
 }
@@ -75,6 +78,8 @@ pub struct TroubledKeys {
     pub are_few_late: bool,
     /// Since when keys are late, or have been blocked for as long. A service that fails in every key stands, too.
     standing: Vec<i64>,
+    /// The partitions of `standing`.
+    standing_pids: Vec<i64>,
     punctual: Vec<Punctual>,
 }
 
@@ -91,7 +96,7 @@ impl TroubledKeys {
         let is_late = |time: &i64| now - time > LATE;
         if let Some(since) = due.blocked_since {
             if is_late(&since) {
-                self.note_standing(since);
+                self.note_standing(stored.pid, since);
             }
             return self.blocked.add(stored.pid, progress.pending, since);
         }
@@ -105,7 +110,7 @@ impl TroubledKeys {
             return self.add_punctual(stored, progress.settled);
         };
         self.late.add(stored.pid, progress.pending, first_at);
-        self.note_standing(first_at);
+        self.note_standing(stored.pid, first_at);
         let free_since = if due.is_ordered {
             due_since.max(due.again_since).max(due.taken_at).filter(|_| progress.processing + due.resting == 0)
         } else {
@@ -114,9 +119,10 @@ impl TroubledKeys {
         self.unserved += i64::from(free_since.as_ref().is_some_and(is_late));
     }
 
-    fn note_standing(&mut self, since: i64) {
+    fn note_standing(&mut self, pid: i64, since: i64) {
         if self.standing.len() < MANY {
             self.standing.push(since);
+            self.standing_pids.push(pid);
         }
     }
 
@@ -149,6 +155,12 @@ impl TroubledKeys {
         self.keep_newest();
         let newer = self.punctual.iter().take_while(|key| key.last_write_at > since);
         let flowing = newer.filter_map(|key| key.last_completed(tables, group)).collect();
-        self.are_few_late = are_few(std::mem::take(&mut self.standing), flowing);
+        // The messages without a key belong to everybody.
+        let is_key = |&pid: &i64| {
+            partition::by_pid(tables, pid)
+                .is_some_and(|one| one.name != DEFAULT_PARTITION && !priority::is_reserved(&one.name))
+        };
+        self.are_few_late =
+            are_few(std::mem::take(&mut self.standing), flowing) && self.standing_pids.iter().all(is_key);
     }
 }

@@ -40,7 +40,7 @@ impl<'a> Consumer<'a> {
         Substitutes { tables: self.tables, group: self.group, pid: self.partition.pid }
     }
 
-    /// Returns what a final failure means now. The position must not be a parallel one.
+    /// Returns what a final failure means now. A parallel position that still drains blocks nothing, whatever this says.
     pub fn followers_of_dead_letter(&self) -> Followers {
         let has_key = self.partition.name != DEFAULT_PARTITION && !priority::is_reserved(&self.partition.name);
         let blocks = |group: &Subscription| group.blocks_on_dead_letter() && !Consumer { group, ..*self }.may_share();

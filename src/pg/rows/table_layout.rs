@@ -18,12 +18,12 @@ pub struct Layout {
     pub types: &'static [Oid],
     pub indexes: &'static [&'static CStr],
     /// Cached oids of the table and its indexes, each 0 until it has been looked up in the catalog.
-    oids: [AtomicU32; 6],
+    oids: [AtomicU32; 7],
 }
 
 const fn layout(name_with_nul: &'static str, types: &'static [Oid], indexes: &'static [&'static CStr]) -> Layout {
     let Ok(name) = CStr::from_bytes_with_nul(name_with_nul.as_bytes()) else { panic!("the name must end with NUL") };
-    Layout { name, types, indexes, oids: [const { AtomicU32::new(0) }; 6] }
+    Layout { name, types, indexes, oids: [const { AtomicU32::new(0) }; 7] }
 }
 
 pub trait Open {
@@ -90,7 +90,7 @@ layouts! {
         [UUID, UUID, INT8, TEXT, TEXT, UUID, TEXT, INT8, UUID, TEXT, BYTEA, BYTEA, UUID, TEXT, TEXT, TEXT, INT4, TIME,
          TIME, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, INT4, TEXT, TEXT, TEXT, TEXT, INT4, INT8, UUID],
         [c"dead_letter_record_message_key", c"dead_letter_record_pkey", c"dead_letter_record_failed_at_idx",
-         c"dead_letter_record_kind_idx", c"dead_letter_record_message_id_idx"];
+         c"dead_letter_record_kind_idx", c"dead_letter_record_message_id_idx", c"dead_letter_record_key_idx"];
     dlq_tally_filed: [UUID, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, UUID, TIME, INT8, INT8, INT8, INT8], [];
     parallel_cursor: [INT8, INT8, INT8, INT8, BYTEA, INT8], [c"parallel_cursor_gid_pid_seq_idx"];
     delivery:

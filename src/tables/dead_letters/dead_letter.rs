@@ -281,22 +281,19 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     scan(tenant, None, filter, page)
 }
 
-/// Like [`list`], for one key. The planner gets the ids as values, so that it scans by time if most dead letters have this key.
+/// Like [`list`], for one key. The planner scans by time if most dead letters have this key.
 pub fn list_of_key(tenant: u128, partition: &str, filter: &Filter<'_>, page: &Page) -> Listed {
-    let statement = "SELECT unnest(queen.partitions_named($1, $2, $3))";
-    let args = [uuid(tenant).into(), filter.queue.into(), partition.into()];
-    let ids = spi::select("finding partitions", statement, &args, |row| row[1].value::<Uuid>());
-    scan(tenant, Some(ids.into_iter().flatten().collect()), filter, page)
+    scan(tenant, Some(partition), filter, page)
 }
 
-fn scan(tenant: u128, partition_ids: Option<Vec<Uuid>>, filter: &Filter<'_>, page: &Page) -> Listed {
+fn scan(tenant: u128, partition: Option<&str>, filter: &Filter<'_>, page: &Page) -> Listed {
     let (blocks, (from, end, end_id)) = (blocking_condition(filter), page.bounds());
     Listed::select(
         &format!(
             "queen.dead_letter_record r WHERE r.tenant = $1 AND {IN_BOUNDS} AND {blocks} AND r.status = ANY ($2) \
              AND ($8 IS NULL OR r.queue = $8) AND ($9 IS NULL OR r.consumer_group = $9) \
              AND ($10 IS NULL OR r.failure_class = $10) AND ($11 IS NULL OR r.error_code = $11) \
-             AND ($12 IS NULL OR r.fingerprint = $12) AND ($13 IS NULL OR r.partition_id = ANY ($13)) \
+             AND ($12 IS NULL OR r.fingerprint = $12) AND ($13 IS NULL OR r.partition = $13) \
              ORDER BY r.failed_at DESC, r.id DESC LIMIT $6 OFFSET $7"
         ),
         &[
@@ -312,7 +309,7 @@ fn scan(tenant: u128, partition_ids: Option<Vec<Uuid>>, filter: &Filter<'_>, pag
             filter.class.into(),
             filter.code.into(),
             filter.fingerprint.into(),
-            partition_ids.into(),
+            partition.into(),
         ],
     )
 }

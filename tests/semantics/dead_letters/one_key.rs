@@ -82,3 +82,33 @@ async fn a_dead_letter_is_found_although_an_early_release_has_removed_its_partit
     db.run("UPDATE queen.dead_letter_record SET partition_id = id, failed_at = '2020-01-01' WHERE at_offset = 0").await;
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq_list_v2('q', partition => 'a')").await, "3");
 }
+
+#[tokio::test]
+async fn closed_dead_letters_are_exported_and_erased_after_their_partition_is_gone() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"retentionSeconds": 3600, "dedupWindowSeconds": 0}"#).await;
+    fail_three(&db, "q", "a").await;
+    db.run(r#"SELECT queen.dlq_discard(NULL, 'test', 'n', '{"queue": "q"}')"#).await;
+    for _ in 0..3 {
+        db.run("SELECT pg_sleep(86400)").await;
+        db.run("SELECT queen.maintain()").await;
+        db.run("CALL queen.run_maintenance()").await;
+    }
+    assert_eq!(db.rows("SELECT count(*) FROM queen.partition").await, "0");
+    for (function, total) in [("list", "count(*)"), ("export", "count(*)"), ("failures", "sum(discarded)")] {
+        let query = format!("SELECT {total} FROM queen.dlq_{function}_v2('q', status => 'all', partition => 'a')");
+        assert_eq!(db.rows(&query).await, "3", "{function}");
+    }
+    assert_eq!(db.rows("SELECT queen.erase('q', 'a', 'request') -> 'deadLetters'").await, "3");
+}
+
+#[tokio::test]
+async fn an_export_without_a_key_needs_no_right_to_the_functions_for_keys() {
+    let db = Db::new().await;
+    fail_three(&db, "q", "a").await;
+    db.run(
+        "REVOKE EXECUTE ON FUNCTION queen.dlq_export_v2, queen.dlq_list_v2 FROM queen_viewer; SET ROLE queen_viewer",
+    )
+    .await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.dlq_export('q')").await, "3");
+}

@@ -52,6 +52,30 @@ async fn one_late_key_stays_a_warning_through_a_quiet_night() {
     assert_eq!(verdict_after(&db, 1).await, "warning|true|1");
     db.run("SELECT queen.use_defaults('0.5')").await;
     assert_eq!(verdict_after(&db, 1).await, "critical|true|1");
+    let older = "SELECT description, details ->> 'keysText' ~ 'shop-5' FROM queen.problems() WHERE kind = 'behind'";
+    assert_eq!(db.rows(older).await, "retry_pause|t");
+}
+
+#[tokio::test]
+async fn a_late_default_partition_is_never_a_few_keys() {
+    for (key, verdict) in [("Default", "critical|false|2"), ("shop-6", "warning|true|2")] {
+        let db = shop(FAIL, 0).await;
+        db.push_to("q", key, "d").await;
+        answer(&db, 1, FAIL).await;
+        publish(&db, "order-", 6).await;
+        answer(&db, 6, COMPLETE).await;
+        assert_eq!(verdict_after(&db, 4000).await, verdict);
+    }
+}
+
+#[tokio::test]
+async fn a_key_whose_last_message_has_died_does_not_flow() {
+    let db = shop(FAIL, 3).await;
+    db.run(r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": false}')"#).await;
+    assert_eq!(verdict_after(&db, 4000).await, "warning|true|1");
+    publish(&db, "order-", 3).await;
+    answer(&db, 3, DIE).await;
+    assert_eq!(verdict_after(&db, 1).await, "critical|false|1");
 }
 
 #[tokio::test]

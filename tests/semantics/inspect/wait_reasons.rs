@@ -30,6 +30,12 @@ async fn a_wait_shows_its_own_reason_and_hides_no_failure() {
     db.push("q", "a").await;
     give_back(&db, "release", "NULL").await;
     assert_eq!((shown(&db).await, db.rows(STORED).await), ("~|~|f".into(), "0".into()));
+    give_back(&db, "retry", "'busy'").await;
+    for (version, expected) in [("NULL", "~|busy|f"), ("'0.5'", "~|busy|f"), ("'0.6'", "busy|busy|f")] {
+        db.run(&format!("SELECT queen.use_defaults({version})")).await;
+        assert_eq!(shown(&db).await, expected);
+        assert_eq!(db.rows("SELECT queen.find_jobs('busy') #>> '{retrying,0,waitReason}'").await, "busy");
+    }
     for status in ["retry", "release"] {
         give_back(&db, status, &format!("'{status}'")).await;
         assert_eq!(db.rows(STORED).await, "1");
@@ -74,6 +80,7 @@ async fn untried_messages_wait_for_the_first_of_their_key_only_where_order_is_ke
         let db = Db::new().await;
         db.configure("q", &format!(r#"{{"parallel": "{parallel}"}}"#)).await;
         db.push("q", "a b c").await;
+        db.run("SELECT queen.use_defaults('0.6')").await;
         db.run(
             "SELECT queen.ack_batch(json_agg(json_build_object(
                         'partitionId', partition_id, 'leaseId', lease_id, 'transactionId', transaction_id,

@@ -37,6 +37,10 @@ pub enum Rule {
     MarksFollowRetention,
     /// The problem `behind` is only a warning for a few late keys. The defaults of the database decide this.
     FewLateKeysOnlyWarn,
+    /// The `error` of a job that has not failed is the reason of its wait. The defaults of the database decide this.
+    WaitReasonIsError,
+    /// A pop passes only so many replays for other groups. The defaults of the database decide this.
+    ForeignReplaysEndPop,
     /// A group that an ordered subscriber creates has `blockOnDeadLetter`. The defaults of the database decide this.
     SubscribersBlockKeys,
     /// So has a group that existed before its first subscriber. The defaults of the database decide this.
@@ -170,6 +174,14 @@ pub(super) const V0_6: &[Setting] = &[
     setting(Database, "a few late keys beside flowing ones are", "a warning", "critical from 1000 messages, or after an hour",
         "one customer's trouble does not make the problem `behind` critical")
         .with(Rule::FewLateKeysOnlyWarn),
+    setting(Database, "the description of behind for late keys is", "a sentence that names the worst key", "the bare reason, such as `retry_pause`",
+        "an alert says who is affected; `details` has the reason and the key with any defaults"),
+    setting(Database, "the error of a deferred job that has not failed is", "the reason of its wait", "NULL",
+        "lists of jobs show why it waits; `waitReason` has that with any defaults")
+        .with(Rule::WaitReasonIsError),
+    setting(Database, "after a large replay for another group, a pop", "may return early", "passes all those keys in one call",
+        "the pop stays quick, but its batch can be short, and `pop_events` can be empty although events wait")
+        .with(Rule::ForeignReplaysEndPop),
     setting(Worker, "stuckSlotsWarn", "true", "false",
         "the problem `worker_stuck` is a warning instead of info even while the worker has other slots"),
     setting(Database, "a push with timer_key locks its timer", "only during the commit", "from the call on",

@@ -123,10 +123,11 @@ function JobList({ state, filter, changed }: { state: List; filter: JobFilter; c
 }
 
 /** The error of the last attempt. Its traceback is on the page only while it is unfolded. */
-function LastError({ job: { state, error, traceback } }: { job: Job }) {
+function LastError({ job: { state, error, waitReason, traceback } }: { job: Job }) {
+    const text = error ?? waitReason
     const [open, setOpen] = useState(false)
     return <>
-        {error ? visible(short(error, 300)) : state === "retrying" && <span class="quiet">no error text</span>}
+        {text ? visible(short(text, 300)) : state === "retrying" && <span class="quiet">no error text</span>}
         {traceback && <details onToggle={event => setOpen(event.currentTarget.open)}>
             <summary data-unfold>Traceback</summary>
             {open && <Traceback text={traceback} />}

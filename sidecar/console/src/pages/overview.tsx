@@ -152,7 +152,7 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
             action: look,
         } : {
             title: isDefault ? `${queue} is behind` : `${group} is behind on ${queue}`,
-            detail: <>For {since}.{waiting} {text || (item.reason && REASONS[item.reason].text)}</>,
+            detail: <>For {since}.{waiting} {item.keysText ? visible(item.keysText) : text || (item.reason && REASONS[item.reason].text)}</>,
             action: look,
         }
         case "no_reader": return { title: `No consumer group reads ${queue}`, detail: <>{waiting}</>, action: look }

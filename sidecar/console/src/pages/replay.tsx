@@ -171,7 +171,7 @@ function Steps({ plan }: { plan: PlanStatus }) {
         tried ? `First ${number(canary.size)}: ${number(canary.settled)} settled` : `First ${number(canary.size)}`,
         canary.settled / canary.size,
         canary.failedAgain ? <b class="dead">{number(canary.failedAgain)} failed again</b>
-            : plan.canaryRetries?.length ? <b class="hold">held up by retries</b> : canary.stillPending ? `${number(canary.stillPending)} in their queues` : tried ? "none failed again" : "",
+            : plan.canaryRetries?.length ? <b class="hold">held up by {plan.canaryRetries.every(retry => retry.blockedBy) ? "dead letters" : "retries"}</b> : canary.stillPending ? `${number(canary.stillPending)} in their queues` : tried ? "none failed again" : "",
     ])
     if (rest > 0) steps.push(["Rest", Math.max(0, done - canary.size) / rest, `${number(Math.max(0, done - canary.size))} of ${number(rest)} moved`])
     steps.push([state === "cancelled" ? "Cancelled" : state === "expired" ? "Expired" : "Done", state === "done" ? 1 : 0, plan.endedAt && <At at={plan.endedAt} />])
@@ -241,8 +241,10 @@ function Actions({ plan, records, loaded }: { plan: PlanStatus; records: PlanRec
 function CanaryRetries({ plan: { canaryRetries, state, planId } }: { plan: PlanStatus }) {
     if (!canaryRetries?.length) return null
     return <div class="canary-retries">
-        <p class="hold"><b>Being retried</b></p>
-        <ul>{canaryRetries.map(retry => <li key={retry.dlqId}>
+        <p class="hold"><b>{canaryRetries.every(retry => retry.blockedBy) ? "Blocked" : "Being retried"}</b></p>
+        <ul>{canaryRetries.map(retry => retry.blockedBy ? <li key={retry.dlqId}>
+            Key <KeyLink of={retry} /> waits behind <Link to={{ page: "dead-letter", params: { id: retry.blockedBy } }}>another dead letter</Link>. Replay, repair or discard that one.
+        </li> : <li key={retry.dlqId}>
             Key <KeyLink of={retry} />, attempt {number(retry.attempt)}: {visible(retry.error ?? "no error text")}{" "}
             <span class="quiet">{retry.dueAt ? <>· next attempt <Due at={retry.dueAt} /></> : "· running now"}</span>
         </li>)}</ul>
@@ -271,7 +273,7 @@ const STATES: Record<string, string> = { planned: "", duplicate: "was there alre
 function Records({ plan, loaded }: { plan: PlanStatus; loaded: RecordList }) {
     const parts: [number, string][] = [[plan.moved, "moved"], [plan.duplicate, "already there"], [plan.failed, "failed"], [plan.gone, "handled elsewhere"], [plan.refused, "refused"], [plan.remaining, "not moved yet"]]
     const hasKeys = loaded.data?.records.some(hasKey)
-    const retries = new Map(plan.canaryRetries?.map(retry => [retry.dlqId, retry.attempt]))
+    const retries = new Map(plan.canaryRetries?.map(retry => [retry.dlqId, retry.blockedBy ? "waits behind a dead letter" : `retrying, attempt ${retry.attempt}`]))
     return <section>
         <h2>What became of each message</h2>
         <p class="quiet">{count(plan.planned, "message")}: {parts.filter(([n]) => n > 0).map(([n, name]) => `${number(n)} ${name}`).join(", ")}</p>
@@ -284,7 +286,7 @@ function Records({ plan, loaded }: { plan: PlanStatus; loaded: RecordList }) {
                 <td class="second">{record.movedAt ? <At at={record.movedAt} /> : <span class="quiet">{STATES[record.state] || "not yet"}</span>}</td>
                 <td class={`first-right ${record.now === "failed_again" ? "dead" : ""}`}>{record.failedAgainAs
                     ? <Link to={{ page: "dead-letter", params: { id: record.failedAgainAs } }}>failed again</Link>
-                    : retries.has(record.dlqId) ? <span class="hold">retrying, attempt {retries.get(record.dlqId)}</span>
+                    : retries.has(record.dlqId) ? <span class="hold">{retries.get(record.dlqId)}</span>
                     : record.now === "processed" ? <OutcomeTag of={record} /> : NOW[record.now ?? ""] ?? (record.error && visible(record.error))}</td>
             </tr>)}</tbody>
         </table>}</Show>

@@ -29,7 +29,7 @@ const errorOf = (error: string | null) => error && <small>{visible(short(error, 
 
 const ofJob = (job: Job): Found => ({
     id: job.messageId, queue: job.queue, name: jobName(job), to: viewOfJob(job), text: job.arguments,
-    states: [[job.group, <>{STATE_TITLES[job.state]}{inGroup(job)}{job.dueAt && job.state !== "waiting" && <>, due at <At at={job.dueAt} /></>}.{errorOf(job.error)}</>]],
+    states: [[job.group, <>{STATE_TITLES[job.state]}{inGroup(job)}{job.dueAt && job.state !== "waiting" && <>, due at <At at={job.dueAt} /></>}.{errorOf(job.error ?? job.waitReason ?? null)}</>]],
 })
 
 const ofMessage = (message: Message): Found => ({

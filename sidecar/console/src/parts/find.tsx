@@ -64,7 +64,7 @@ async function find(text: string): Promise<Found> {
         ...(jobs?.schedules ?? []).map(({ queue, name }): Result => ({ kind: "Cron", text: name, where: queue, to: { page: "jobs", params: { show: "cron", queue } } })),
         ...schedules.ended.filter(({ name }) => name.toLowerCase().includes(text.toLowerCase())).slice(0, 5)
             .map(({ queue, name }): Result => ({ kind: "Ended cron", text: name, where: queue, to: { page: "jobs", params: { show: "cron", queue } } })),
-        ...(jobs?.retrying ?? []).map((job): Result => ({ kind: "Retrying", text: errorText({ job: job.jobType, error: job.error }), where: job.queue, to: viewOfJob(job) })),
+        ...(jobs?.retrying ?? []).map((job): Result => ({ kind: "Retrying", text: errorText({ job: job.jobType, error: job.error ?? job.waitReason ?? null }), where: job.queue, to: viewOfJob(job) })),
         ...(jobs?.failures ?? []).map(({ queue, group, fingerprint, jobType, error }): Result =>
             ({ kind: "Failure", text: errorText({ job: jobType, error }), where: queue, to: { page: "dead-letters", params: { queue, group, fingerprint } } })),
     ]

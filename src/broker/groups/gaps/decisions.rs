@@ -163,8 +163,13 @@ impl Decisions {
 fn deleted_followers(tables: &Tables, group: &Subscription, letter: &Address) -> Option<i64> {
     let pid = group.may_have_blocked_keys().then(|| partition::by_id(tables, letter.partition_id))??.pid;
     let trimmed = Some(segment::trimmed(tables, pid)).filter(|&offset| offset > 0)?;
-    let place = blocked::place_blocked_by(Substitutes { tables, group, pid }, letter.id)?;
+    let key = Substitutes { tables, group, pid };
+    let place = blocked::place_blocked_by(key, letter.id)?;
     // If a replay has failed, it lies among the followers.
     let own = (place + 1..=trimmed).contains(&letter.offset);
-    Some(trimmed - place - i64::from(own))
+    // A dead letter keeps its message. A replay that has come from another key is an ordinary follower.
+    let mut kept = key.of_places(place + 1..=trimmed);
+    kept.retain(|one| one.replay_at.is_none_or(|offset| !one.is_taken && offset != one.place));
+    kept.dedup_by_key(|one| one.place);
+    Some(trimmed - place - i64::from(own) - kept.len() as i64)
 }

@@ -88,6 +88,7 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
             marks_since.map_or(upto, |since| committed_after(tables, partition.pid, Target::Time(since), stored));
         let mut old = old_upto - upto;
         let mut is_read = false;
+        let mut dead = 0;
         let unsettled = match &group {
             Some(group) => {
                 let consumer = Consumer { tables, queue, partition, group };
@@ -105,6 +106,8 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
                     cursor.replay_at.map(|offset| if cursor.committed > upto { cursor.committed } else { offset })
                 });
                 ahead += i64::from(replay.is_some_and(|offset| offset > upto && foreign.contains(offset)));
+                dead = consumer.dead_ahead(progress.upto.max(stored.first - 1)).partition_point(|&place| place <= upto)
+                    as i64;
                 let received = progress.unsettled.iter().map(|delivery| (delivery.first, delivery.last));
                 received
                     .chain([(progress.upto + 1, stored.last)])
@@ -117,8 +120,8 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
         let count = |from: i64, to: i64| {
             unsettled.iter().map(|&(first, last)| (last.min(to) - first.max(from) + 1).max(0)).sum::<i64>()
         };
-        let (again, skipped) = (ahead - count(upto + 1, stored.last), count(stored.first, upto));
-        effect.partitions += i64::from(again + skipped > 0);
+        let (again, skipped) = (ahead - count(upto + 1, stored.last), count(stored.first, upto) - dead);
+        effect.partitions += i64::from(again + skipped + dead > 0);
         effect.again += again;
         effect.skipped += skipped;
         if is_read {

@@ -57,6 +57,8 @@ pub enum Reason {
 #[derive(Default)]
 pub struct Tally {
     pub changed: usize,
+    /// The new dead letters of a blocking group that block nothing.
+    not_blocking: usize,
     pub left: BTreeMap<Reason, usize>,
 }
 
@@ -125,6 +127,7 @@ impl Bulk<'_> {
             }
             Ok(true)
         })?;
+        give_up::warn_of_lost_order(&tally);
         if !self.is_dry_run && tally.changed > 0 {
             self.audit(&tally);
         }

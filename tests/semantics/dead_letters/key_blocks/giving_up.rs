@@ -124,7 +124,7 @@ async fn a_conflating_group_gives_up_the_message_that_it_has_got() {
     let db = Db::new().await;
     publish(&db, "k", "a b").await;
     db.run("SELECT queen.nack(lease_id, transaction_id, delay => '1 hour') FROM queen.pop('q', 'g', subscription_mode => 'all', conflation => true)").await;
-    assert_eq!(give_up(&db, json!({"state": "retrying"})).await, json!([1, {}]));
+    assert_eq!(give_up(&db, json!({"state": ["retrying", "waiting"]})).await, json!([1, {"ignored": 1}]));
     publish(&db, "k", "c").await;
     assert_eq!([db.rows(OPEN_DEAD_LETTERS).await, drain(&db, "g").await], ["b", "c"]);
 }
@@ -172,4 +172,55 @@ async fn a_job_without_a_failure_keeps_the_reason_of_its_wait() {
         db.run(FAIL).await;
         assert_eq!(db.rows("SELECT error FROM queen.dlq('q')").await, "unfit");
     }
+}
+
+#[tokio::test]
+async fn a_key_that_returns_to_order_warns_that_it_does_not_block() {
+    for blocks in [true, false] {
+        let db = Db::new().await;
+        db.configure("q", r#"{"parallel": "all"}"#).await;
+        db.run("SELECT queen.configure_group('q', 'g')").await;
+        publish(&db, "k", "a b c").await;
+        retry_later(&db).await;
+        declare(&db, "g", json!({"ordered": true})).await;
+        db.run(&set_blocking(&blocks.to_string())).await;
+        let said = db.notices(&format!("BEGIN; {FAIL}; ROLLBACK"));
+        assert_eq!(said.contains("1 dead letter(s) do not block"), blocks, "{said}");
+        assert_eq!(give_up(&db, up_to(2)).await, json!([1, {"busy": 2}]));
+        assert_eq!(give_up(&db, up_to(2)).await, json!([2, {}]));
+    }
+}
+
+#[tokio::test]
+async fn dead_letters_count_neither_as_skipped_nor_as_deleted() {
+    let db = Db::new().await;
+    for (last, warns) in [(2, false), (1, true)] {
+        start(&db, r#"{"retentionSeconds": 3600}"#).await;
+        give_up(&db, up_to(last)).await;
+        let said = db.notices("SELECT queen.seek_preview('q', 'g', to_end => true)");
+        assert_eq!([said.contains("skips"), said.contains("skips 1 ")], [warns; 2], "{said}");
+        db.run("SELECT pg_sleep(7200)").await;
+        db.run("SELECT queen.maintain()").await;
+        let said = db.notices(REPLAY_ALL);
+        assert_eq!([said.contains("WARNING"), said.contains("without 1 ")], [warns; 2], "{said}");
+    }
+}
+
+#[tokio::test]
+async fn a_canary_names_the_dead_letter_behind_which_it_waits() {
+    let db = Db::new().await;
+    let shown = "SELECT d.error, r ->> 'error' ~ d.id::text
+        FROM queen.replay_plans, jsonb_array_elements(queen.dlq_plan_status(plan_id) -> 'canaryRetries') r
+        LEFT JOIN queen.dead_letter_record d ON d.id::text = r ->> 'blockedBy'";
+    start_blocked(&db, "{}").await;
+    give_up(&db, up_to(2)).await;
+    db.run(r#"SELECT queen.dlq_run((queen.dlq_plan('r', 'c', NULL, '{"error": "given up"}', canary => 2) ->> 'planId')::uuid)"#).await;
+    while db.rows("SELECT state FROM queen.replay_plans").await == "running" {
+        db.run("CALL queen.run_replays(50)").await;
+    }
+    assert_eq!(db.rows(shown).await, "boom|t\nboom|t");
+    db.run(&discard("test")).await;
+    assert_eq!(db.rows(shown).await, "");
+    assert_eq!(fail_next(&db, "g").await, "b");
+    assert_eq!(db.rows(shown).await, "boom|t", "b does not wait for itself");
 }

@@ -4,6 +4,7 @@ mod messages;
 mod ordered;
 
 use super::{Reason, Tally, stored};
+use crate::broker::groups::gaps;
 use crate::broker::inspect::live_jobs::{Place, Search};
 use crate::broker::inspect::received::{self, Span};
 use crate::broker::position::blocked::Followers;
@@ -42,6 +43,16 @@ pub(super) fn check(search: &Search<'_>, groups: &[Subscription]) -> Result<()> 
     Ok(())
 }
 
+pub(super) fn warn_of_lost_order(tally: &Tally) {
+    if tally.not_blocking > 0 {
+        gaps::tell(&[format!(
+            "{} dead letter(s) do not block their keys, which are still returning from parallel delivery to order; \
+             their replays come after later messages",
+            tally.not_blocking
+        )]);
+    }
+}
+
 /// The work of one call in one partition.
 pub(super) struct GiveUp<'a> {
     pub search: &'a Search<'a>,
@@ -65,7 +76,12 @@ impl GiveUp<'_> {
             _ if consumer.is_parallel() => return self.in_parallel(consumer, offsets, i64::MAX, tally),
             // On its way back to order, a partition first drains.
             Position::Parallel(received) if delivery::exists(consumer.tables, gid, pid) => {
-                return self.in_parallel(consumer, offsets, received.upto, tally);
+                let before = tally.changed;
+                self.in_parallel(consumer, offsets, received.upto, tally)?;
+                if consumer.followers_of_dead_letter() == Followers::Wait {
+                    tally.not_blocking += tally.changed - before;
+                }
+                return Ok(());
             }
             Position::Parallel(received) => Cursor::initial(gid, pid, received.upto),
             Position::Ordered(cursor) => cursor,
@@ -102,7 +118,7 @@ impl GiveUp<'_> {
         let mut chosen = Vec::new();
         for offset in offsets {
             if offset > upto {
-                tally.leave(Reason::Ordered, 1);
+                tally.leave(Reason::Busy, 1);
             } else if tally.changed + chosen.len() >= MAX_DEAD_LETTERS {
                 tally.leave(Reason::Limit, 1);
             } else if messages.is_ignored(offset)? {

@@ -95,6 +95,8 @@ impl Plan {
         if consumer.group.conflation && cursor.deliveries.ends().last().is_some() {
             // The group has skipped the messages before the one that it has got.
             place = cursor.failing_offset(true) - 1;
+            plan.tally.leave(Reason::Ignored, plan.unreached.range(..=place).count());
+            plan.unreached.retain(|&offset| offset > place);
         }
         while !plan.unreached.is_empty() && plan.tally.changed < room {
             interrupts::check();
