@@ -5,6 +5,7 @@ use crate::broker::groups::seek::Target;
 use crate::broker::groups::start;
 use crate::broker::outcomes::watch;
 use crate::broker::position;
+use crate::broker::rights::caller;
 use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::Result;
 use crate::pg::commit::transaction;
@@ -54,6 +55,15 @@ pub fn drop_group(
         group_activity::remove(tables, group.gid, 0);
         queues.push(queue);
         groups.push(group);
+    }
+    if let Some(named) = only_queue.filter(|_| groups.is_empty())
+        && queue::find(tables, tenant, named)?.is_none()
+        && queue::find(tables, tenant, group_name)?.is_some_and(|q| subscription::find(tables, q.qid, named).is_some())
+        && caller::service().is_none()
+    {
+        pgrx::warning!(
+            "there is no queue \"{named}\", so no group is dropped; pass the group first, and then the queue"
+        );
     }
     gaps::tell(&warnings(tables, tenant, &queues, &groups, remains));
     watch::before_group_drop(tables, &queues, &groups, IfLocked::Wait);

@@ -25,6 +25,9 @@ pub fn require_for_selection(right: Right, queue: Option<&str>, group: Option<&s
     names::check_queue(queue)?;
     let mut refusal = refuse(role, |name| need.refusal(name));
     refusal.message.push_str(" for all groups");
+    if let Some(own) = grants_of(role)?.iter().find(|grant| need.is_met_by(grant)) {
+        refusal.message.push_str(&format!(" (a call that concerns only \"{}\" needs no new grant)", own.group));
+    }
     Err(refusal)
 }
 

@@ -39,6 +39,14 @@ fn declaration(group: &str, settings: Value) -> String {
 }
 
 #[tokio::test]
+async fn a_drop_warns_of_swapped_arguments() {
+    let db = Db::new().await;
+    start(&db, "{}").await;
+    assert_warns(&db, "SELECT queen.drop_consumer_group('q', 'g')", "pass the group first");
+    assert_warns(&db, "SELECT queen.drop_consumer_group('gone', 'q'), queen.drop_consumer_group('g', 'gone')", "");
+}
+
+#[tokio::test]
 async fn a_rebuild_counts_deleted_events_also_in_idle_and_removed_keys() {
     let db = Db::new().await;
     db.run("SET queen.summary_min_partitions = 1").await;

@@ -24,6 +24,18 @@ fn up_to(offset: i64) -> Value {
     json!({"partition": "k", "state": ["retrying", "waiting"], "upToOffset": offset})
 }
 
+#[tokio::test]
+async fn an_untried_event_of_any_type_is_named_unless_its_payload_is_protected() {
+    for (payload, job) in [("keep", "Paid"), ("redact", "")] {
+        let db = Db::new().await;
+        db.run(&format!(r#"SELECT queen.configure('q', '{{"deadLetterPayload": "{payload}"}}')"#)).await;
+        db.run(r#"SELECT queen.declare_events('q', 'g', '{"handlers": [{"types": ["*"]}]}')"#).await;
+        db.run(r#"SELECT queen.push('q', '{"type": "Paid"}', 'k')"#).await;
+        assert_eq!(give_up(&db, up_to(0)).await, json!([1, {}]));
+        assert_eq!(db.rows("SELECT coalesce(job, '') FROM queen.dead_letter_record").await, job);
+    }
+}
+
 async fn retry_later(db: &Db) -> String {
     db.rows("SELECT payload ->> 'n' FROM queen.pop('q', 'g') p, queen.nack(p.lease_id, p.transaction_id, 'boom', delay => '1 hour')").await
 }

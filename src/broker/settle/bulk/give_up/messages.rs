@@ -15,7 +15,7 @@ use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::failure::classify::read_report;
-use queen_core::options::GroupOptions;
+use queen_core::options::{DeadLetterPayload, GroupOptions};
 use std::collections::BTreeSet;
 
 /// The reason and the code of the dead letters.
@@ -88,7 +88,10 @@ impl<'a> Messages<'a> {
         let (error, job, traceback) = last.map(|last| (last.error, last.job, last.traceback)).unwrap_or_default();
         let error = error.or_else(|| wait_reason::of_delivery(tables, past, offset));
         // A declared type is a name from the subscriber's code. Any other may be protected data.
-        let job = job.or(self.event_type(offset)?.filter(|name| self.types.contains(name)));
+        let is_plain = !queue.options.encryption_enabled
+            && queue.options.dead_letter_payload == DeadLetterPayload::Keep
+            && found.as_ref().is_some_and(|found| !found.frame.encrypted);
+        let job = job.or(self.event_type(offset)?.filter(|name| is_plain || self.types.contains(name)));
         let now = clock::now();
         let failure = Failure {
             offset,
