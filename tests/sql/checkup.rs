@@ -82,6 +82,9 @@ pub fn each_statement_ends_its_finding() {
            INSERT INTO queen.queue_grant VALUES (queen.current_tenant(), 'missing', 'push', '{queue}', '*', 'a restore');
            CREATE ROLE "Back up"; GRANT SELECT ON ALL TABLES IN SCHEMA queen TO "Back up";
            REVOKE ALL ON queen.setup_event FROM "Back up";
+           ALTER DATABASE {name} SET queen.processed_message_days = 31;
+           SELECT queen.configure('yearly', '{{"completedRetentionSeconds": 31536000}}'), queen.push('yearly', '1');
+           SELECT queen.process_once('ledger', message_id) FROM queen.pop('yearly', 'ledger');
            SELECT queen.configure('{queue}.new.failed'), queen.configure('{queue}.new', '{{"deadLetterTo": ".failed"}}');"#
     );
     paste(&cluster, ODD, &copies);
