@@ -8190,10 +8190,10 @@ BEGIN
             SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
         finding(place, kind, subject, harm, statement) AS (
            (SELECT 1, 'no_login', db,
-                   format('Only superusers can push and pop, so a flaw in an application exposes the whole server. The new login can use '
-                          'NO queue until you grant its own, as in SELECT queen.grant(''push, consume, declare'', ''app.*'', %L). Do that, '
-                          'give it a password, and let the application use it.', free.name),
-                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_service; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
+                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give each service a login '
+                   'in the role queen_service, and its own queues with queen.grant. For a single application, the statement creates a '
+                   'login that can use all queues. Give it a password, and let the application use it.',
+                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
                           'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)
               FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
              WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL
@@ -11139,11 +11139,13 @@ REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
 --
 -- Arguments: The same as in queen.dlq_discard.
 -- Result: The number of dead letters, or an error of the class QN, which would lose its SQLSTATE if it were raised through Rust.
+--         warn_of has the ids that may need a warning. The caller sends it, because it knows which groups it may name.
 -- Example: SELECT queen.discard_records('{}', 'test', 'sent by the load test', NULL, false);
 -- Tables: Those of queen.dlq_discard.
 -- Locks: The dead letters, until the transaction ends.
 CREATE FUNCTION queen.discard_records(ids uuid[], cause text, note text, filter jsonb, dry_run boolean,
-                                      OUT done bigint, OUT error_state text, OUT error_message text, OUT error_hint text)
+                                      OUT done bigint, OUT error_state text, OUT error_message text, OUT error_hint text,
+                                      OUT warn_of uuid[])
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
@@ -11198,8 +11200,8 @@ BEGIN
     END IF;
     PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
     IF dry_run THEN
-        PERFORM queen.warn_of_discard(ARRAY(SELECT r.id FROM queen.dead_letter_record r
-                                             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)), cause);
+        warn_of := ARRAY(SELECT r.id FROM queen.dead_letter_record r
+                          WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states));
         RETURN;
     END IF;
     PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND r.tenant = me ORDER BY r.id FOR UPDATE;
@@ -11231,7 +11233,8 @@ BEGIN
                audit_note || jsonb_build_object('originalMessageId', d.message_id)
           FROM discarded d)
     SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
-    PERFORM queen.unblock_keys(ids, cause), queen.warn_of_discard(ids, cause);
+    PERFORM queen.unblock_keys(ids, cause);
+    warn_of := ids;
 EXCEPTION WHEN SQLSTATE 'QN000' THEN
     GET STACKED DIAGNOSTICS error_state = RETURNED_SQLSTATE, error_message = MESSAGE_TEXT, error_hint = PG_EXCEPTION_HINT;
 END
@@ -13474,7 +13477,7 @@ REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
 
 -- functions/internal/warn_of_discard.sql
 
--- Part of dlq_discard and dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
+-- Part of dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
 --
 -- Arguments:
 --   ids    The dead letters.
@@ -13489,7 +13492,7 @@ CREATE FUNCTION queen.warn_of_discard(ids uuid[], cause text)
     AS 'MODULE_PATHNAME', 'queen_warn_of_discard';
 
 COMMENT ON FUNCTION queen.warn_of_discard(uuid[], text) IS
-'Part of dlq_discard and dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
+'Part of dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
 Example: SELECT queen.warn_of_discard(''{}'', ''test'');';
 REVOKE ALL ON FUNCTION queen.warn_of_discard(uuid[], text) FROM PUBLIC;
 

@@ -15,4 +15,15 @@ IF NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = 'queen.queue_gran
     END IF;
 END IF;
 
+-- An administrator's grant of dlq_discard to queen_service has reached all queues, and would now need manage. Its members keep it.
+FOR item IN SELECT DISTINCT m.member, c.entry
+              FROM jsonb_array_elements(changed_rights) c(entry)
+              JOIN queen.service_role s ON s.role::oid = (c.entry ->> 'grantee')::oid
+              JOIN pg_auth_members m ON m.roleid = s.role::oid AND pg_has_role(m.member, m.roleid, 'USAGE')
+             WHERE c.entry @> '{"name": "queen.dlq_discard", "granted": true}' LOOP
+    changed_rights := changed_rights || (item.entry || jsonb_build_object('grantee', item.member));
+    RAISE WARNING 'role % can discard the dead letters of all queues, and now has that right directly', item.member::regrole
+          USING HINT = 'To limit it, revoke EXECUTE on queen.dlq_discard from it, and grant it manage with queen.grant.';
+END LOOP;
+
 ALTER TABLE queen.worker_report ADD stall_reason text, ADD stuck_since timestamptz;

@@ -1,5 +1,6 @@
 //! The entry of `queen.dlq_discard`, which checks a service's grants before the owner does the work.
 
+use crate::broker::groups::gaps::{self, decisions};
 use crate::broker::rights::{caller, operate};
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
@@ -27,7 +28,9 @@ pub fn dlq_discard(call: &Call, args: DiscardArguments<'_>) -> Result<Datum> {
     }
     let is_dry_run = args.dry_run.unwrap_or(false);
     let discard = Discard { ids: ids.as_deref(), cause: args.cause, note: args.note, filter, is_dry_run };
-    Ok(call.value(Value::Int8(discard.run()?)))
+    let (done, warn_of) = discard.run()?;
+    gaps::tell(&decisions::of_discard(&warn_of, args.cause.unwrap_or_default()));
+    Ok(call.value(Value::Int8(done)))
 }
 
 /// Leaves out unknown ids, because their dead letters could appear before the discard.

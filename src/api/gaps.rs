@@ -1,7 +1,7 @@
 //! The SQL functions with which plans and discards ask what groups will repeat or lack.
 
 use crate::broker::groups::gaps;
-use crate::broker::groups::gaps::decisions::{Decisions, InPlace, Replay};
+use crate::broker::groups::gaps::decisions::{self, Decisions, Replay};
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{Json, arguments};
 use crate::pg::calls::function_call::Call;
@@ -9,7 +9,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::dead_letters::dead_letter;
-use crate::tables::dead_letters::dead_letter_state::{self, Source};
+use crate::tables::dead_letters::dead_letter_state::Source;
 use pgrx::pg_sys::Datum;
 use queen_core::options::ReplayTo;
 use serde_json::json;
@@ -50,13 +50,7 @@ arguments! {
 }
 
 pub fn warn_of_discard(call: &Call, args: DiscardArguments<'_>) -> Result<Datum> {
-    let tables = Tables::default();
-    let in_place = if args.cause == "satisfied" { InPlace::Original } else { InPlace::Other };
-    let mut decisions = Decisions::default();
-    for letter in args.ids.iter().filter_map(|&id| dead_letter_state::find(&tables, id)) {
-        decisions.add_closing(&tables, &letter.address, in_place);
-    }
-    let warnings = decisions.warnings();
+    let warnings = decisions::of_discard(&args.ids, args.cause);
     gaps::tell(&warnings);
     Ok(call.value(Value::Int8(warnings.len() as i64)))
 }

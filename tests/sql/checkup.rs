@@ -69,6 +69,7 @@ pub fn each_statement_ends_its_finding() {
     assert!(findings(&cluster, ODD, "SET ROLE queen_admin;").iter().all(|finding| finding["kind"] != "trigger_tenant"));
 
     let mut kinds = mend_all(&cluster);
+    cluster.psql(ODD, "BEGIN; SET ROLE app2; SELECT queen.push('any', '1'); SELECT queen.pop('any'); ROLLBACK");
     assert_eq!(cluster.psql(ODD, "SHOW shared_preload_libraries"), r#"queen, "$libdir/plpgsql", plpgsql"#);
     let dormant = "SELECT options -> 'retentionSeconds' FROM queen.queues WHERE queue = 'dormant'";
     assert_eq!(cluster.psql(ODD, dormant), "0", "unread messages stay");

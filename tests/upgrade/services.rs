@@ -29,3 +29,18 @@ fn the_update_creates_the_role_of_services_and_takes_nothing_from_a_namesake() {
     assert!(stderr(&cluster.try_psql(&database, UPDATE)).contains("WARNING:  queen uses the existing role"));
     cluster.psql(&database, &format!("SET ROLE queen_service; {PUSH}; SELECT queen.pop('q')"));
 }
+
+#[test]
+fn services_that_could_discard_still_can_and_no_others() {
+    let cluster = Cluster::start_plain();
+    let [granted, plain] = [(); 2].map(|()| database_of(&cluster, "0.5.0"));
+    cluster.psql(
+        &granted,
+        "CREATE ROLE app IN ROLE queen_service; GRANT EXECUTE ON FUNCTION queen.dlq_discard TO queen_service",
+    );
+    let discard = r#"SET ROLE app; SELECT queen.dlq_discard(NULL, 'test', 'n', '{"queue": "q"}')"#;
+    for (database, may_discard) in [(granted, true), (plain, false)] {
+        assert_eq!(stderr(&cluster.try_psql(&database, UPDATE)).contains("app can discard"), may_discard);
+        assert_eq!(cluster.try_psql(&database, discard).status.success(), may_discard);
+    }
+}

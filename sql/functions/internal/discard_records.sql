@@ -2,11 +2,13 @@
 --
 -- Arguments: The same as in queen.dlq_discard.
 -- Result: The number of dead letters, or an error of the class QN, which would lose its SQLSTATE if it were raised through Rust.
+--         warn_of has the ids that may need a warning. The caller sends it, because it knows which groups it may name.
 -- Example: SELECT queen.discard_records('{}', 'test', 'sent by the load test', NULL, false);
 -- Tables: Those of queen.dlq_discard.
 -- Locks: The dead letters, until the transaction ends.
 CREATE FUNCTION queen.discard_records(ids uuid[], cause text, note text, filter jsonb, dry_run boolean,
-                                      OUT done bigint, OUT error_state text, OUT error_message text, OUT error_hint text)
+                                      OUT done bigint, OUT error_state text, OUT error_message text, OUT error_hint text,
+                                      OUT warn_of uuid[])
     LANGUAGE plpgsql VOLATILE
     SET search_path = pg_catalog, pg_temp
     AS $$
@@ -61,8 +63,8 @@ BEGIN
     END IF;
     PERFORM queen.check_note('note', note, done), queen.check_note('filter', filter::text, done);
     IF dry_run THEN
-        PERFORM queen.warn_of_discard(ARRAY(SELECT r.id FROM queen.dead_letter_record r
-                                             WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)), cause);
+        warn_of := ARRAY(SELECT r.id FROM queen.dead_letter_record r
+                          WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states));
         RETURN;
     END IF;
     PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND r.tenant = me ORDER BY r.id FOR UPDATE;
@@ -94,7 +96,8 @@ BEGIN
                audit_note || jsonb_build_object('originalMessageId', d.message_id)
           FROM discarded d)
     SELECT count(*), array_agg(d.id) INTO done, ids FROM discarded d;
-    PERFORM queen.unblock_keys(ids, cause), queen.warn_of_discard(ids, cause);
+    PERFORM queen.unblock_keys(ids, cause);
+    warn_of := ids;
 EXCEPTION WHEN SQLSTATE 'QN000' THEN
     GET STACKED DIAGNOSTICS error_state = RETURNED_SQLSTATE, error_message = MESSAGE_TEXT, error_hint = PG_EXCEPTION_HINT;
 END

@@ -1,4 +1,4 @@
--- Part of dlq_discard and dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
+-- Part of dlq_approve_discard: warns of what groups will lack if these dead letters are discarded.
 --
 -- Arguments:
 --   ids    The dead letters.

@@ -193,10 +193,10 @@ BEGIN
             SELECT 0, s.name FROM pg_settings s WHERE s.source IN ('configuration file', 'command line')),
         finding(place, kind, subject, harm, statement) AS (
            (SELECT 1, 'no_login', db,
-                   format('Only superusers can push and pop, so a flaw in an application exposes the whole server. The new login can use '
-                          'NO queue until you grant its own, as in SELECT queen.grant(''push, consume, declare'', ''app.*'', %L). Do that, '
-                          'give it a password, and let the application use it.', free.name),
-                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_service; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
+                   'Only superusers can push and pop, so a flaw in an application exposes the whole server. Give each service a login '
+                   'in the role queen_service, and its own queues with queen.grant. For a single application, the statement creates a '
+                   'login that can use all queues. Give it a password, and let the application use it.',
+                   format('CREATE ROLE %1$I LOGIN IN ROLE queen_producer, queen_consumer; GRANT CONNECT ON DATABASE %2$I TO %1$I; '
                           'ALTER ROLE %1$I SET lock_timeout = ''5s''; ALTER ROLE %1$I SET tcp_user_timeout = ''60s'';', free.name, db)
               FROM generate_series(1, (SELECT count(*) FROM pg_roles)) n, concat('app', nullif(n, 1)) free(name)
              WHERE NOT EXISTS (SELECT FROM login) AND to_regrole(free.name) IS NULL

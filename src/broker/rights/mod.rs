@@ -66,6 +66,11 @@ pub fn may_know(queue: &str) -> bool {
     matches!(lacking(&Right::ALL, queue, None), Ok(None))
 }
 
+/// Returns whether the caller may learn the name of a group.
+pub fn may_know_group(queue: &str, group: &str) -> bool {
+    matches!(lacking(&[Right::Consume, Right::Declare, Right::Manage], queue, Some(group)), Ok(None))
+}
+
 /// Requires one of the rights, for names that the caller has passed. A refusal names the first right.
 pub fn require(rights: &[Right], queue: &str, group: Option<&str>) -> Result<()> {
     let Some(role) = lacking(rights, queue, group)? else { return Ok(()) };

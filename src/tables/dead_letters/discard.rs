@@ -14,21 +14,25 @@ pub struct Discard<'a> {
 }
 
 impl Discard<'_> {
-    /// Returns the number of dead letters. The function is volatile, so it takes its own snapshots, and a dry run works
-    /// on a standby.
-    pub fn run(&self) -> Result<i64> {
+    /// Returns the number of dead letters, and the ids that may need a warning. The function is volatile, so it takes its
+    /// own snapshots, and a dry run works on a standby.
+    pub fn run(&self) -> Result<(i64, Vec<u128>)> {
         let statement = "SELECT * FROM queen.discard_records($1, $2, $3, $4::jsonb, $5)";
         let ids = self.ids.map(uuids);
         let args = [ids.into(), self.cause.into(), self.note.into(), self.filter.into(), self.is_dry_run.into()];
         let mut answers = spi::select("discarding dead letters", statement, &args, |row| {
-            let Some(state) = row[2].value::<String>()? else { return Ok(Ok(row[1].value::<i64>()?.unwrap_or(0))) };
+            let Some(state) = row[2].value::<String>()? else {
+                let warn_of = row[5].value::<Vec<Uuid>>()?.unwrap_or_default();
+                let warn_of: Vec<u128> = warn_of.iter().map(|id| u128::from_be_bytes(*id.as_bytes())).collect();
+                return Ok(Ok((row[1].value::<i64>()?.unwrap_or(0), warn_of)));
+            };
             let kind = ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state);
             let message = row[3].value::<String>()?.unwrap_or_default();
             let mut refusal = error(kind.unwrap_or(ErrorKind::InvalidArgument), message);
             refusal.hint = row[4].value::<String>()?.filter(|hint| !hint.is_empty());
             Ok(Err(refusal))
         });
-        answers.pop().unwrap_or(Ok(0))
+        answers.pop().unwrap_or(Ok((0, Vec::new())))
     }
 }
 

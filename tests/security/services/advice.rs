@@ -34,6 +34,9 @@ async fn a_grant_warns_if_it_overlaps_that_of_another_service_in_either_order() 
         (("consume", "shop", "billing*"), 0),
         (("consume", "shop", "ma"), 0),
         (("consume, declare", "shop.*", ""), 0),
+        (("manage", "shop", "mail"), 1),
+        (("manage", "sh*", ""), 1),
+        (("manage", "shop", "billing*"), 0),
         (("push", "shop", ""), 0),
     ] {
         let ours = grant("<role>", ours);
@@ -61,6 +64,28 @@ async fn only_other_living_services_of_the_tenant_overlap() {
     ] {
         let warnings = scene.warnings(&format!("{} {between} {}", to(first), to(second)));
         assert_eq!(warnings.lines().count(), count, "{first}, {between} {second}: {warnings}");
+    }
+}
+
+#[tokio::test]
+async fn a_discard_names_a_rebuild_only_to_a_service_with_a_grant_for_it() {
+    let scene = Scene::new().await;
+    for statement in [
+        PUSH,
+        "SELECT queen.nack(lease_id, transaction_id, 'e', 'dlq') FROM queen.pop('q', 'own', subscription_mode => 'all')",
+        r#"SELECT queen.declare_events('q', 'secret', '{"handlers": [{"types": ["*"]}], "rebuildOf": "own"}')"#,
+        "SELECT queen.grant('push, manage', 'q', '<role>', 'own')",
+    ] {
+        scene.admin(statement).await;
+    }
+    let as_reader = grant("<role>", ("consume", "q", "secret")) + "SET ROLE <role>;";
+    for (caller, is_named) in [("", true), ("SET ROLE <role>;", false), (as_reader.as_str(), true)] {
+        for is_dry_run in [true, false] {
+            let discard = format!("queen.dlq_discard(array_agg(id), 'test', 'n', dry_run => {is_dry_run})");
+            let warnings = scene.warnings(&format!("{caller} SELECT {discard} FROM queen.dlq('q', 'own')"));
+            assert!(warnings.contains("is a rebuild"), "{caller} {warnings}");
+            assert_eq!(warnings.contains("secret"), is_named, "{caller} {warnings}");
+        }
     }
 }
 

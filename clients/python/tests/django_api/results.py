@@ -15,6 +15,7 @@ from asgiref.sync import async_to_sync
 from django.core.exceptions import ImproperlyConfigured
 from django.db import ProgrammingError, connection, transaction
 from django.test import override_settings
+from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
 from queen_jobs import JobError, NoResultError, cancel, job, wait_job
@@ -239,3 +240,10 @@ def test_a_service_reads_its_results_without_a_grant_for_the_other_queues(block:
                 assert backend.get_result(own.id) == own
         finally:
             cursor.execute(f"RESET ROLE; DROP ROLE {role}")
+
+
+def test_a_result_counts_as_one_query_for_each_queue() -> None:
+    result = unserved.enqueue()
+    with transaction.atomic(), CaptureQueriesContext(connection) as queries:
+        result.refresh()
+    assert len(queries) == 2

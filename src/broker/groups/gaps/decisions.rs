@@ -2,10 +2,11 @@
 
 use super::{marks, the_group};
 use crate::broker::position::blocked;
+use crate::broker::rights;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter_record::Record;
-use crate::tables::dead_letters::dead_letter_state::{Address, Source};
+use crate::tables::dead_letters::dead_letter_state::{self, Address, Source};
 use crate::tables::dead_letters::substitute::Substitutes;
 use crate::tables::groups::event_type;
 use crate::tables::groups::subscription::{self, Subscription};
@@ -69,7 +70,11 @@ impl Tally {
 
     fn warnings(&self, queue: &Queue) -> [Option<String>; 4] {
         let Tally { deleted_followers, keys_with_gap, unfollowed, forgotten, .. } = *self;
-        let subject = the_group(&queue.name, &self.group.name);
+        let subject = if rights::may_know_group(&queue.name, &self.group.name) {
+            the_group(&queue.name, &self.group.name)
+        } else {
+            "a group of another service".to_owned()
+        };
         [
             (keys_with_gap > 0).then(|| {
                 format!(
@@ -157,6 +162,17 @@ impl Decisions {
         let queues = self.queues.values().flatten();
         queues.flat_map(|(queue, tallies)| tallies.iter().flat_map(|tally| tally.warnings(queue))).flatten().collect()
     }
+}
+
+/// Returns the warnings for a discard of these dead letters.
+pub fn of_discard(ids: &[u128], cause: &str) -> Vec<String> {
+    let tables = Tables::default();
+    let in_place = if cause == "satisfied" { InPlace::Original } else { InPlace::Other };
+    let mut decisions = Decisions::default();
+    for letter in ids.iter().filter_map(|&id| dead_letter_state::find(&tables, id)) {
+        decisions.add_closing(&tables, &letter.address, in_place);
+    }
+    decisions.warnings()
 }
 
 /// Returns `None` unless the dead letter blocks its key. Retention leaves such a cursor at the dead message.
