@@ -13,8 +13,6 @@ use std::collections::BTreeMap;
 
 /// Stands for the group of marks that any group may have made.
 pub const ANY_GROUP: &str = "";
-/// Sorts after the consumers of horizons, and before all others.
-pub(super) const AFTER_CONSUMERS: &str = "\u{b}";
 const NEVER: Value<'static> = Value::Time(i64::MAX);
 
 fn time_of(row: &Row<'_>) -> i64 {

@@ -6,7 +6,6 @@ use crate::pg::rows::index_scan::{Compare, InProgress, Key, Visibility, cmp, eq}
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row};
-use crate::tables::settle::mark_horizon::AFTER_CONSUMERS;
 use pgrx::pg_sys::TEXTARRAYOID;
 use std::cell::Ref;
 use std::collections::BTreeMap;
@@ -70,6 +69,8 @@ pub fn insert(tables: &Tables, mark: Mark<'_>) {
 }
 
 pub(super) const BY_TIME: usize = 1;
+/// Sorts after the consumers of horizons, and before all others.
+const AFTER_CONSUMERS: &str = "\u{b}";
 
 /// The owner of a mark is its group. That of a mark for all groups is the group with its consumer's name.
 #[derive(Clone, Copy)]
