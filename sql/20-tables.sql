@@ -778,7 +778,7 @@ CREATE TABLE queen.processed_message (
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
 
 -- The messages for which process_once has returned true in a call with a group. Each group has its own row, so that no
--- group waits for another. A row whose consumer begins with a line feed tells up to when a group's rows are deleted.
+-- group waits for another.
 -- Bounded by: queen.processed_message_days, or the retention of the group's queues
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.processed_in_group (
@@ -791,6 +791,19 @@ CREATE TABLE queen.processed_in_group (
 ) USING heap;
 CREATE INDEX processed_in_group_at_idx ON queen.processed_in_group (at);
 ALTER TABLE queen.processed_in_group SET (vacuum_truncate = off);
+
+-- The time of the newest mark of process_once that housekeeping has deleted for a group. A restore can add a second row, and
+-- then the later time is valid.
+-- Bounded by: one row for each name of a group
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.mark_horizon (
+    tenant         uuid NOT NULL,
+    at             timestamptz NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL   -- empty for marks that any group may have made
+) USING heap;
+CREATE INDEX mark_horizon_group_idx ON queen.mark_horizon (tenant, consumer_group, at);
+ALTER TABLE queen.mark_horizon SET (vacuum_truncate = off);
+ALTER TABLE queen.mark_horizon REPLICA IDENTITY FULL;
 
 -- Timers: messages that queen stores later. One transaction stores the message and deletes the timer.
 -- A row with cron is a schedule, which gets its next time instead. Its timer_key is a line feed and its name.

@@ -1463,7 +1463,7 @@ CREATE TABLE queen.processed_message (
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
 
 -- The messages for which process_once has returned true in a call with a group. Each group has its own row, so that no
--- group waits for another. A row whose consumer begins with a line feed tells up to when a group's rows are deleted.
+-- group waits for another.
 -- Bounded by: queen.processed_message_days, or the retention of the group's queues
 -- Dumped: yes, but not awaited
 CREATE TABLE queen.processed_in_group (
@@ -1476,6 +1476,19 @@ CREATE TABLE queen.processed_in_group (
 ) USING heap;
 CREATE INDEX processed_in_group_at_idx ON queen.processed_in_group (at);
 ALTER TABLE queen.processed_in_group SET (vacuum_truncate = off);
+
+-- The time of the newest mark of process_once that housekeeping has deleted for a group. A restore can add a second row, and
+-- then the later time is valid.
+-- Bounded by: one row for each name of a group
+-- Dumped: yes, but not awaited
+CREATE TABLE queen.mark_horizon (
+    tenant         uuid NOT NULL,
+    at             timestamptz NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL   -- empty for marks that any group may have made
+) USING heap;
+CREATE INDEX mark_horizon_group_idx ON queen.mark_horizon (tenant, consumer_group, at);
+ALTER TABLE queen.mark_horizon SET (vacuum_truncate = off);
+ALTER TABLE queen.mark_horizon REPLICA IDENTITY FULL;
 
 -- Timers: messages that queen stores later. One transaction stores the message and deletes the timer.
 -- A row with cron is a schedule, which gets its next time instead. Its timer_key is a line feed and its name.
@@ -2011,6 +2024,7 @@ BEGIN
     'actor_name',
     'processed_message',
     'processed_in_group',
+    'mark_horizon',
     'timer',
     'outcome',
     'job_value',
@@ -12092,7 +12106,7 @@ BEGIN
                        ('{0,3,0}'::int[], '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'::text[]),
                        ('{0,4,0}'::int[], '{early_loss, event_type, first_poll, flow_member, group_replay, job_alias, kept_outcome, missed_count, start_offset}'::text[]),
                        ('{0,5,0}'::int[], '{ignored_event, processed_in_group, queue_grant, substitute}'::text[]),
-                       ('{0,6,0}'::int[], '{setup_event}'::text[])) r(release, names)
+                       ('{0,6,0}'::int[], '{mark_horizon, setup_event}'::text[])) r(release, names)
          CROSS JOIN unnest(r.names) t(name) JOIN pg_class c ON c.oid = to_regclass('queen.' || t.name)),
     access AS MATERIALIZED (
         SELECT r.oid AS role, r.rolname, d.release, d.relname, d.relkind, has_table_privilege(r.oid, d.oid, 'SELECT') AS may_read

@@ -271,6 +271,9 @@ def fill(options):
     if db.has("use_defaults"):
         # Last, because the other queues have the original defaults.
         fill_defaults(db, facts)
+    if db.has("fail_jobs"):
+        # Housekeeping would write this row only after 30 days.
+        db.rows("INSERT INTO queen.mark_horizon VALUES (queen.current_tenant(), '2020-01-01 00:00Z', '')")
     if options.freeze:
         freeze(db)
     if "undumped" in facts:

@@ -132,6 +132,7 @@ layouts! {
     kept_outcome: [UUID, UUID, TIME, BOOL, BOOL, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT], [c"kept_outcome_idx"];
     flow_wait: [INT8, INT8, UUID, TEXT], [c"flow_wait_idx"];
     processed_message: [UUID, TEXT, UUID, TIME], [c"processed_message_pkey", c"processed_message_at_idx"];
+    mark_horizon: [UUID, TIME, TEXT], [c"mark_horizon_group_idx"];
     processed_in_group: [UUID, UUID, TIME, TEXT, TEXT], [c"processed_in_group_pkey", c"processed_in_group_at_idx"];
     refused_job: [INT8, INT8, INT8, TIME, TIME, UUID], [c"refused_job_idx"];
 }

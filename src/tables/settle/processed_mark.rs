@@ -68,9 +68,7 @@ pub fn insert(tables: &Tables, mark: Mark<'_>) {
     };
 }
 
-pub(super) const BY_TIME: usize = 1;
-/// Sorts after the consumers of horizons, and before all others.
-const AFTER_CONSUMERS: &str = "\u{b}";
+const BY_TIME: usize = 1;
 
 /// The owner of a mark is its group. That of a mark for all groups is the group with its consumer's name.
 #[derive(Clone, Copy)]
@@ -168,9 +166,7 @@ pub fn recent_owners(tables: &Tables, tenant: u128) -> BTreeMap<String, u128> {
             let keys = [tenant, cmp(2, Compare::Greater, Value::Text(name))];
             table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| kind.consumer(&row).to_owned())
         };
-        for consumer in
-            std::iter::successors(consumer_after(AFTER_CONSUMERS), |name| consumer_after(name)).take(MAX_CONSUMERS)
-        {
+        for consumer in std::iter::successors(consumer_after(""), |name| consumer_after(name)).take(MAX_CONSUMERS) {
             let mut scan = table.scan(0, &[tenant, eq(2, Value::Text(&consumer))], Visibility::CommittedNow);
             for _ in 0..MARKS_PER_CONSUMER {
                 let Some(row) = scan.backward() else { break };

@@ -3,7 +3,7 @@
 use super::bounds::run_round;
 use crate::support::Db;
 
-const OWNERS: &str = "SELECT string_agg(DISTINCT consumer_group, ' ') FROM queen.processed_in_group WHERE isfinite(at)";
+const OWNERS: &str = "SELECT string_agg(DISTINCT consumer_group, ' ') FROM queen.processed_in_group";
 const FINDING: &str = "SELECT statement FROM queen.checkup() WHERE kind = 'once_forgets'";
 
 async fn with_defaults(version: &str) -> Db {
@@ -113,7 +113,7 @@ async fn housekeeping_reads_few_of_the_marks_that_stay_and_follows_a_shorter_ret
     }
     run_round(&db).await;
     pass_days(&db, 2).await;
-    let count = "SELECT count(*) FROM queen.processed_in_group WHERE isfinite(at)";
+    let count = "SELECT count(*) FROM queen.processed_in_group";
     assert_eq!(db.rows(count).await, "32503");
 
     let read = async || -> i64 {
@@ -159,7 +159,7 @@ async fn each_group_has_one_horizon_and_marks_of_unknown_groups_count_for_all() 
     let db = with_defaults("0.5").await;
     book_new(&db, "q", 0, "ledger").await;
     db.run("SELECT queen.pop('q', 'plain', auto_ack => true)").await;
-    let rows = "SELECT count(*) FROM queen.processed_in_group";
+    let rows = "SELECT count(*) FROM queen.mark_horizon";
     for _ in 0..2 {
         add_marks(&db, "ledger", 2500, "clock_timestamp()").await;
         pass_days(&db, 31).await;
