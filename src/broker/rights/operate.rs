@@ -25,8 +25,8 @@ pub fn require_for_selection(right: Right, queue: Option<&str>, group: Option<&s
     names::check_queue(queue)?;
     let mut refusal = refuse(role, |name| need.refusal(name));
     refusal.message.push_str(" for all groups");
-    if let Some(own) = grants_of(role)?.iter().find(|grant| need.is_met_by(grant)) {
-        refusal.message.push_str(&format!(" (a call that concerns only \"{}\" needs no new grant)", own.group));
+    if grants_of(role)?.iter().any(|grant| need.is_met_by(grant)) {
+        refusal.message.push_str(" (a call that concerns only its own group needs no new grant)");
     }
     Err(refusal)
 }

@@ -148,8 +148,8 @@ async fn no_other_grant_or_role_implies_manage() {
 }
 
 #[tokio::test]
-async fn a_call_without_a_group_is_told_the_granted_one() {
+async fn a_call_without_a_group_is_pointed_to_the_granted_one() {
     let scene = failed_keys("{}").await;
-    assert!(scene.refused("SELECT queen.dlq('q')").await.message().contains(r#"only "own" needs no new grant"#));
+    assert!(scene.refused("SELECT queen.dlq('q')").await.message().contains("its own group needs no new grant"));
     assert!(scene.refused("SELECT queen.dlq('r')").await.message().ends_with("for all groups"));
 }

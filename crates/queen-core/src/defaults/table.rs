@@ -35,7 +35,7 @@ pub enum Rule {
     LowDiskIsFault,
     /// The marks of `process_once` last as long as their group's queues keep messages. The defaults of the database decide this.
     MarksFollowRetention,
-    /// The problem `behind` is only a warning for a few late keys. The defaults of the database decide this.
+    /// The problem `behind` is only a warning for a few late keys, and its text names them. The defaults of the database decide this.
     FewLateKeysOnlyWarn,
     /// The `error` of a job that has not failed is the reason of its wait. The defaults of the database decide this.
     WaitReasonIsError,
@@ -175,7 +175,8 @@ pub(super) const V0_6: &[Setting] = &[
         "one customer's trouble does not make the problem `behind` critical")
         .with(Rule::FewLateKeysOnlyWarn),
     setting(Database, "the description of behind for late keys is", "a sentence that names the worst key", "the bare reason, such as `retry_pause`",
-        "an alert says who is affected; `details` has the reason and the key with any defaults"),
+        "an alert says who is affected; `details` has the reason and the key with any defaults")
+        .with(Rule::FewLateKeysOnlyWarn),
     setting(Database, "the error of a deferred job that has not failed is", "the reason of its wait", "NULL",
         "lists of jobs show why it waits; `waitReason` has that with any defaults")
         .with(Rule::WaitReasonIsError),
