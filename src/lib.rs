@@ -27,6 +27,7 @@ pub extern "C-unwind" fn _PG_init() {
     pg::rows::table_layout::register();
     pg::rows::invalidation::register();
     pg::calls::roles::register();
+    pg::calls::cursor_openers::register();
     pg::process::extension_version::register();
     pg::commit::statement_snapshot::register();
     commit::register();

@@ -2,6 +2,7 @@
 
 use super::cache::Cache;
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::calls::function_call::Call;
 use crate::pg::calls::privilege;
 use crate::pg::calls::roles::{self, Role};
 use crate::pg::rows::table::Tables;
@@ -15,6 +16,8 @@ use std::cell::Cell;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Services {
     Checked,
+    /// Checked, except in a cursor that a wide role has opened. Programs of 0.5.0 hand such cursors to services.
+    Managed,
     Refused,
 }
 
@@ -70,14 +73,16 @@ pub fn service() -> Option<Role> {
 }
 
 /// Begins the call of an SQL function.
-pub fn enter(function: Oid, services: Services) -> Result<Scope> {
-    let user = Role::current();
+pub fn enter(call: &Call, services: Services) -> Result<Scope> {
+    let (user, function) = (Role::current(), call.function());
+    let has_wide_opener = || call.cursor_opener().is_some_and(|opener| source(opener, function) == Source::Wide);
     let service = chosen_role().or_else(|| match source(user, function) {
         Source::Wide => None,
+        _ if services == Services::Managed && has_wide_opener() => None,
         Source::Service => Some(user),
         // PostgreSQL checks EXECUTE when a statement starts, so a cursor outlasts a REVOKE and a RESET ROLE. A cursor that a
-        // definer has opened for its caller looks the same, and stays unlimited where nobody uses services.
-        Source::None => (services == Services::Checked && may_have_been_service(function)).then_some(user),
+        // definer has opened for its caller stays unlimited where nobody uses services.
+        Source::None => (services != Services::Refused && may_have_been_service(function)).then_some(user),
     });
     if let Some(role) = service.filter(|_| services == Services::Refused) {
         let problem =

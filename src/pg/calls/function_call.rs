@@ -65,6 +65,12 @@ impl Call {
         unsafe { (*(*self.fcinfo).flinfo).fn_oid }
     }
 
+    /// Returns the role that has opened the SQL cursor whose query makes this call.
+    pub fn cursor_opener(&self) -> Option<super::roles::Role> {
+        // SAFETY: `flinfo` is set, as above.
+        super::cursor_openers::of_query(unsafe { (*(*self.fcinfo).flinfo).fn_mcxt })
+    }
+
     pub fn arguments<'a, A: Arguments<'a>>(&'a self) -> Result<A> {
         // SAFETY: PostgreSQL passes `nargs` arguments, which live until the SQL function returns.
         let values = unsafe { (*self.fcinfo).args.as_slice((*self.fcinfo).nargs as usize) };

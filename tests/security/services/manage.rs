@@ -153,3 +153,30 @@ async fn a_call_without_a_group_is_pointed_to_the_granted_one() {
     assert!(scene.refused("SELECT queen.dlq('q')").await.message().contains("its own group needs no new grant"));
     assert!(scene.refused("SELECT queen.dlq('r')").await.message().ends_with("for all groups"));
 }
+
+#[tokio::test]
+async fn a_definer_hands_over_its_cursor_and_nothing_else() {
+    let scene = failed_keys("{}").await;
+    let others = "SELECT count(*) FROM queen.dlq('q', 'other')";
+    let define = |query: &str, security: &str| {
+        format!(
+            "CREATE OR REPLACE FUNCTION opened() RETURNS refcursor LANGUAGE plpgsql SECURITY {security}
+             AS $$ DECLARE c refcursor := 'c'; BEGIN OPEN c FOR {query}; RETURN c; END $$"
+        )
+    };
+    for query in [others, "SELECT queen.dlq_count('q', 'other')"] {
+        scene.admin(&define(query, "DEFINER")).await;
+        assert_eq!(scene.allowed("SELECT opened(); FETCH c").await, "c\n2");
+        scene.refused(&format!("SELECT opened(), ({query})")).await;
+        scene.refused(&format!("SELECT opened(); CLOSE c; {query}")).await;
+        scene.admin(&define(query, "INVOKER")).await;
+        scene.refused("SELECT opened(); FETCH c").await;
+    }
+    scene
+        .admin(&format!("CREATE FUNCTION own() RETURNS bigint LANGUAGE plpgsql AS $$ BEGIN RETURN ({others}); END $$"))
+        .await;
+    for query in ["SELECT own()", "SELECT queen.push('q', '1')"] {
+        scene.admin(&define(query, "DEFINER")).await;
+        scene.refused("SELECT opened(); FETCH c").await;
+    }
+}
