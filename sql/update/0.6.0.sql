@@ -23,7 +23,7 @@ FOR item IN SELECT DISTINCT m.member, c.entry
              WHERE c.entry @> '{"name": "queen.dlq_discard", "granted": true}' LOOP
     changed_rights := changed_rights || (item.entry || jsonb_build_object('grantee', item.member));
     RAISE WARNING 'role % can discard the dead letters of all queues, and now has that right directly', item.member::regrole
-          USING HINT = 'To limit it, revoke EXECUTE on queen.dlq_discard from it, and grant it manage with queen.grant.';
+          USING HINT = 'The right outlasts the membership, and prevents DROP ROLE. Revoke EXECUTE on queen.dlq_discard from the role, and grant it manage with queen.grant.';
 END LOOP;
 
 ALTER TABLE queen.worker_report ADD stall_reason text, ADD stuck_since timestamptz;

@@ -27,7 +27,7 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
     ),
     ("declare_events dlq_plan_for fail_once pop_events", "is called and judged in neighbours.rs"),
     ("dlq_move_all", "is called and judged in ledgers/operator.rs"),
-    ("discard_records unblock_keys", "are parts of dlq_discard, and no role may call them"),
+    ("discard_records unblock_keys warn_of_discard", "are parts of a discard, and no role may call them"),
     ("report_worker", "is called and judged in deployments.rs"),
     ("grant revoke", "is called and judged in rights.rs"),
     ("cancel_after", "limits the logins of a router, and no role may call it"),

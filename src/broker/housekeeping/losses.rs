@@ -101,10 +101,12 @@ pub fn unread(reader: &Consumer<'_>, segments: &[Head]) -> i64 {
         stored - reader.foreign_replays().count(first.max(oldest.base)..=last.min(newest.end))
     };
     let Progress { upto, unsettled, ordered, .. } = reader.progress(clock::now());
+    let dead = reader.dead_ahead(upto.max(oldest.base - 1)).partition_point(|&place| place <= newest.end) as i64;
     if let Some(cursor) = ordered
         && let Some(offset) = cursor.replay_at
     {
-        return between((cursor.committed + 1, i64::MAX)) + i64::from((oldest.base..=newest.end).contains(&offset));
+        let replay = i64::from((oldest.base..=newest.end).contains(&offset));
+        return between((cursor.committed + 1, i64::MAX)) + replay - dead;
     }
-    unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]).map(between).sum()
+    unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]).map(between).sum::<i64>() - dead
 }

@@ -66,6 +66,13 @@ impl<'a> Consumer<'a> {
         cursor.blocked_by.filter(|&id| self.waits_for(id))
     }
 
+    /// Returns whether an open dead letter blocks the key, or will do so at `offset` or before.
+    pub fn stops_up_to(&self, cursor: &Cursor, offset: i64) -> bool {
+        let ahead = || self.substitutes().of_places(cursor.committed + 1..=offset).into_iter();
+        self.blocking_dead_letter(cursor).is_some()
+            || ahead().filter_map(|one| one.reserved_for()).any(|id| self.waits_for(id))
+    }
+
     /// Returns whether a cursor that reaches the place of this dead letter must stay there.
     pub fn waits_for(&self, id: u128) -> bool {
         !self.is_freed() && dead_letter_state::is_open(self.tables, id)

@@ -193,7 +193,7 @@ pub(super) const V0_6: &[Setting] = &[
     setting(Worker, "timeoutsHoldKeys", "true", "false",
         "an ordered key waits for a handler that goes on after its timeout, except under `once`"),
     setting(Database, "once remembers a message for", "its queue's retention, and at least 30 days", "30 days",
-        "a seek back repeats no work, also in a queue that keeps messages for ever; an explicit `queen.processed_message_days` wins")
+        "a seek back within the retention repeats no work, also in a queue that keeps messages for ever; an explicit `queen.processed_message_days` wins")
         .with(Rule::MarksFollowRetention),
     setting(Worker, "onceLeavesConnection", "true", "false",
         "the handlers of `once` leave one connection of their pool free, so that they can also read through that pool"),
@@ -203,7 +203,7 @@ pub(super) const V0_6: &[Setting] = &[
         "a group that you have prepared, as with `seek`, blocks its keys like a new one, unless you have chosen a value")
         .with(Rule::PreparedGroupsBlockKeys),
     setting(Worker, "rebuildsRefuseGaps", "true", "false",
-        "if events of its queue are deleted, a new rebuild starts only with the option `start` set to `oldest`"),
+        "if retention has deleted events of its queue, a new rebuild starts only with the option `start` set to `oldest`"),
     setting(Worker, "forksDropConnections", "true", "false",
         "in Python, a forked process cannot use the connections of `once`, so it keeps no transaction open after its worker is killed"),
     setting(Worker, "secondCommitIsFatal", "true", "false",

@@ -95,8 +95,7 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
                 let (progress, foreign) = (consumer.progress(clock::now()), consumer.foreign_replays());
                 is_read = progress.is_read;
                 let passed = progress.ordered.as_ref().filter(|cursor| cursor.committed <= upto);
-                effect.freed_keys +=
-                    i64::from(passed.is_some_and(|cursor| consumer.blocking_dead_letter(cursor).is_some()));
+                effect.freed_keys += i64::from(passed.is_some_and(|cursor| consumer.stops_up_to(cursor, upto)));
                 ahead -= foreign.count(upto + 1..=stored.last);
                 if old > 0 {
                     old -= foreign.count(upto + 1..=old_upto);
