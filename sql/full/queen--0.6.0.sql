@@ -5337,11 +5337,12 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 --         - busy, noGroup: as in queen.cancel_jobs.
 -- Errors: Those of cancel_jobs; 22023 (several groups and no consumerGroup, or a queue that keeps no dead letters); 40001
 --         (another transaction has just deleted one of the messages).
--- Example: SELECT queen.fail_jobs('{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}', reason => 'bad price');
+-- Example: SELECT queen.fail_jobs('{"queue": "orders", "partition": "ada"}', reason => 'bad price');
 -- Tables: Those of ack.
 -- Locks: Those of cancel_jobs, and the group's position in each changed ordered partition, until the transaction ends.
 -- Read-only: no
 -- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
+-- Test: SELECT queen.fail_jobs('{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}');
 CREATE FUNCTION queen.fail_jobs(
     filter jsonb,
     dry_run boolean DEFAULT false,
@@ -5354,7 +5355,7 @@ CREATE FUNCTION queen.fail_jobs(
 
 COMMENT ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) IS
 'Gives up on the jobs or events that match a filter: they become dead letters of one group, without further retries.
-Example: SELECT queen.fail_jobs(''{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}'', reason => ''bad price'');';
+Example: SELECT queen.fail_jobs(''{"queue": "orders", "partition": "ada"}'', reason => ''bad price'');';
 REVOKE ALL ON FUNCTION queen.fail_jobs(jsonb, boolean, text, boolean) FROM PUBLIC;
 
 -- functions/admin/grant.sql

@@ -223,6 +223,7 @@ def freeze(db):
         "cursor": ["expires_at", "not_before", "hint_at"],
         "ready": ["due_at"],
         "delivery": ["due_at"],
+        "wait_reason": ["due_at"],
     }.items():
         for column in columns:
             # The hint of a blocked key has a fixed time in the year 9999.

@@ -26,11 +26,12 @@
 --         - busy, noGroup: as in queen.cancel_jobs.
 -- Errors: Those of cancel_jobs; 22023 (several groups and no consumerGroup, or a queue that keeps no dead letters); 40001
 --         (another transaction has just deleted one of the messages).
--- Example: SELECT queen.fail_jobs('{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}', reason => 'bad price');
+-- Example: SELECT queen.fail_jobs('{"queue": "orders", "partition": "ada"}', reason => 'bad price');
 -- Tables: Those of ack.
 -- Locks: Those of cancel_jobs, and the group's position in each changed ordered partition, until the transaction ends.
 -- Read-only: no
 -- Router: one; queen_shards.of_selection(NULL, coalesce({filter}, '{}'))
+-- Test: SELECT queen.fail_jobs('{"queue": "orders", "consumerGroup": "billing", "partition": "ada"}');
 CREATE FUNCTION queen.fail_jobs(
     filter jsonb,
     dry_run boolean DEFAULT false,
