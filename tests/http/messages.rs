@@ -233,6 +233,9 @@ async fn a_dry_run_of_a_seek_only_counts() {
         let mut expected = json!({"dryRun": true, "partitions": 1, "again": again, "skipped": skipped});
         if let Some(time) = body.get("timestamp") {
             expected["understoodAs"] = time.clone();
+        } else {
+            let warning = format!(r#"the group "g" of the queue "{queue}" skips 2 message(s) that it has not handled"#);
+            expected["warnings"] = json!([warning]);
         }
         assert_eq!(effect, expected);
     }

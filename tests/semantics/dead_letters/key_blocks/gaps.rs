@@ -43,7 +43,7 @@ async fn dead_letters_ahead_of_the_cursor_count_once_while_they_are_open() {
     let db = Db::new().await;
     start(&db, "{}").await;
     db.run(r#"SELECT queen.fail_jobs('{"queue": "q", "state": "waiting"}')"#).await;
-    assert_warns(&db, "SELECT queen.erase('q', 'k')", "loses 3 message(s)");
+    assert_warns(&db, "SELECT queen.erase('q', 'k', 'why')", "loses 3 message(s)");
     db.run("SELECT queen.dlq_discard(ARRAY[id], 'test', 'n') FROM queen.dlq('q') WHERE transaction_id = 'a'").await;
     assert_seek_warns(&db, "to_end => true", "dead letters of 1 blocked key(s)");
     db.run(&discard("test")).await;
