@@ -536,11 +536,16 @@ def test_a_worker_leaves_a_new_task_to_the_worker_that_has_it(shop: Project) -> 
     assert value(shop.database, "SELECT count(*) FROM queen.dlq('default')") == 0
 
 
-def test_the_backend_has_the_results_that_django_describes(copy: Callable[..., Project]) -> None:
+def test_the_backend_has_the_results_that_django_describes(copy: Callable[..., Project], login: str) -> None:
     project = copy("django")
     shutil.copytree(Path(__file__).parent / "django_api", project.folder / "django_api")
     project.environment["DJANGO_SETTINGS_MODULE"] = "django_api.settings"
-    project.run("-m", "pytest", "django_api/results.py")
+    service = project.environment["SERVICE_ROLE"] = f"web_{uuid4().hex}"
+    project.database.execute(f"CREATE ROLE {service} IN ROLE queen_service ROLE {login}")
+    try:
+        project.run("-m", "pytest", "django_api/results.py")
+    finally:
+        project.database.execute(f"DROP ROLE {service}")
 
 
 def test_djangos_check_warns_of_sqlite(copy: Callable[..., Project]) -> None:

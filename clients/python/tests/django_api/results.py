@@ -1,5 +1,6 @@
 """What Django's own tests expect of a backend's results, checked with a real worker."""
 
+import os
 import subprocess
 import sys
 import time
@@ -227,9 +228,9 @@ def test_captured_tasks_have_the_results_that_the_signal_tells() -> None:
 
 @pytest.mark.parametrize("block", [nullcontext, transaction.atomic])
 def test_a_service_reads_its_results_without_a_grant_for_the_other_queues(block: Any) -> None:
-    own, foreign, role = unserved.enqueue(), tasks.echo.enqueue(), f"web_{uuid4().hex}"
+    own, foreign, role = unserved.enqueue(), tasks.echo.enqueue(), os.environ["SERVICE_ROLE"]
     with connection.cursor() as cursor:
-        cursor.execute(f"CREATE ROLE {role} IN ROLE queen_service; SET ROLE {role}")
+        cursor.execute(f"SET ROLE {role}")
         try:
             with block(), pytest.raises(ProgrammingError, match="permission denied"):
                 backend.get_result(own.id)
@@ -239,7 +240,7 @@ def test_a_service_reads_its_results_without_a_grant_for_the_other_queues(block:
                     backend.get_result(foreign.id)
                 assert backend.get_result(own.id) == own
         finally:
-            cursor.execute(f"RESET ROLE; DROP ROLE {role}")
+            cursor.execute(f"RESET ROLE; SELECT queen.revoke('push', 'unserved', '{role}')")
 
 
 def test_a_result_counts_as_one_query_for_each_queue() -> None:
