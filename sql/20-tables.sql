@@ -447,7 +447,7 @@ CREATE TABLE queen.worker_claim (
 ) USING heap;
 ALTER TABLE queen.worker_claim SET (vacuum_truncate = off);
 
--- The order, limits and types that each subscriber claims for its group. Of two rows with one owner, the newest is valid.
+-- The order, limits and types that each subscriber proposes for its group. Of two rows with one owner, the newest is valid.
 -- Bounded by: housekeeping deletes those of subscribers that are gone
 -- Dumped: no
 CREATE TABLE queen.subscriber_claim (

@@ -3,7 +3,7 @@
 -- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
 -- partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
--- With the recommended defaults, no worker changes an option that you have set. null and the mode replace give an option
+-- No worker changes an option that you have set. null and the mode replace give an option
 -- back to the workers: it gets their value if they have one, and otherwise the default.
 --
 -- A queue needs no configuration: the first push creates it with the defaults. See docs/reference/defaults.md.

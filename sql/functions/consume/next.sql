@@ -10,8 +10,8 @@
 -- other consumers with it. When a message arrives in an empty queue, it waits 0.75 × gather_ms for more. Batches need
 -- less CPU time and disk space per message than single pops.
 --
--- Like queen.wait, it occupies its connection while it sleeps. A new group starts where queen.pop would start it: with
--- the recommended defaults, at the oldest stored message.
+-- Like queen.wait, it occupies its connection while it sleeps. A new group starts where queen.pop would start it: by
+-- default, at the oldest stored message.
 --
 -- Arguments:
 --   queue           The same as in queen.pop.

@@ -1,5 +1,5 @@
 -- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
--- A new named group starts with the oldest stored message. In a queue without use_defaults, that needs subscription_mode => 'all'.
+-- A new named group starts with the oldest stored message, unless subscription_mode or the queue's defaults say otherwise.
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
@@ -46,7 +46,7 @@
 --   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode. If nobody has set
---                      that, it is all in a queue with the recommended defaults, and otherwise new.
+--                      that, it is all. For older queues, see docs/reference/defaults.md.
 --   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode. If the one that
 --                      counts is invalid, a pop that would create a group fails, and others give a WARNING.
 --   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
@@ -57,7 +57,7 @@
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is
---         encrypted and the keys are invalid, or with the recommended defaults lack its key;
+--         encrypted and the keys are invalid or lack its key;
 --         the call takes no lease and counts no delivery); QN011, QN012 (the named
 --         partition has a damaged segment or one of an unknown format; a pop without partition skips the damaged
 --         partition for a minute, with a WARNING).

@@ -1,8 +1,7 @@
 -- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
 -- This includes queues that are created later: a group for new messages starts there at its first pop with this filter.
--- With the recommended defaults, retention waits for the group in all these queues. Otherwise it waits only from the first
--- pop that finds the queue, but counts what it has deleted before. A queue that a push creates takes both options from its
+-- Retention waits for the group in all these queues. A queue that a push creates takes both options from its
 -- name: shop and invoices for shop.invoices.
 --
 -- Arguments:

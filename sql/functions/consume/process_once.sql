@@ -12,9 +12,8 @@
 --                   queen.original_message returns it.
 --   consumer_group  With a group, the result is true once in each group. NULL stands for all groups: such a call is
 --                   false after a call of any group, and makes the calls of all groups false.
--- Result: true for the first call, false for later calls. Maintenance deletes each entry
---         queen.processed_message_days days after the call that stored it. With the defaults 0.6, and unless that is set,
---         the entry also stays for the longest retention among the queues of its group.
+-- Result: true for the first call, false for later calls. An entry stays for the longest retention among the queues of its
+--         group, and at least 30 days. If queen.processed_message_days is set, it stays for that many days instead.
 -- Errors: QN001 (invalid name); 22023 (message_id is NULL).
 -- Example: SELECT queen.process_once('billing', message_id) FROM queen.pop('orders', 'billing');
 -- Tables: queen.processed_message, queen.processed_in_group (read, written).

@@ -5,7 +5,7 @@
 -- because a function would hold a snapshot while it sleeps, and so hold back vacuum. If the library is preloaded, a
 -- commit wakes the call; otherwise it checks every 50 ms. It occupies its connection, also behind PgBouncer.
 --
--- It creates neither queue nor group, but with the recommended defaults, retention waits for the group.
+-- It creates neither queue nor group, but retention waits for the group.
 -- For a new group, it records the time of the first
 -- wait: a first pop with the mode new gets the messages since then. A standby or a read-only transaction records
 -- nothing, and dropping the group or the queue deletes the record.

@@ -2,7 +2,7 @@
 --
 -- It pushes the message and deletes the dead letter in one transaction. The new message has the transaction id
 -- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
--- who gets it: only the group that has failed, or every group. In another queue, every group gets it.
+-- who gets it: by default only the group that has failed, or else every group. In another queue, every group gets it.
 --
 -- Messages arrive in the order of the calls, so replay several with queen.dlq_move_all. If the replay comes after newer
 -- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that

@@ -17,7 +17,7 @@
 --   not settled them or an earlier one. Also partition and offset of such a message. Each such group is listed, also one that
 --   has only waited for the queue, or popped its namespace. cause is blocked if a dead letter blocks that key.
 -- - disk_low: less than queen.low_disk_percent of the disk is free (see queen.disk_space); critical below a third of that.
---   It is info without the defaults 0.5. Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
+--   Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
 --   groups that keep their messages; queue and count are those of the longest.
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
@@ -40,8 +40,7 @@
 --   lastCompletedAt.
 -- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
 -- - worker_stuck: the worker `name` has reported why it makes no progress, or for 15 seconds that `count` of its worker slots are
---   held by handlers whose attempts have ended; text has cause and remedy. queue is null if it reads several. While only
---   some of its slots are stuck, this is info without the defaults 0.6.
+--   held by handlers whose attempts have ended; text has cause and remedy. queue is null if it reads several.
 -- - blocking_transaction: a row of queen.blocking_transactions, critical after 5 minutes; also pid and statement.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
@@ -60,9 +59,9 @@
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
 --   limit lets the last of them through. Otherwise it is critical from 1000 messages, or after an hour.
 --   In a queue with several keys, lateKeys of `keys` have a message that is unsettled after 5 minutes, and partition and
---   partitionId name the one in which most wait. keysText can say that in a sentence, which with the defaults 0.6 is also the text.
---   fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
---   a warning. With the reasons slow and retry_pause, text says all this.
+--   partitionId name the one in which most wait. keysText can say that in a sentence, which is then also the text.
+--   fewKeysLate says that the other keys flow, which makes it only a warning.
+--   With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
 -- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;

@@ -4,9 +4,9 @@
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
 -- - The handlers' types are added to those of the group, and the ignored ones are removed. A note says how many events of a new
 --   type the group has ignored already, among the newest 5000 of the queue, or its newest 16 MB.
--- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
---   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
---   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
+-- - ordered, rate, keyConcurrency and ignore are a proposal, which lives for 30 seconds after this call, the subscriber's last
+--   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living proposal holds, but
+--   the group is ordered while any proposal asks for that. A session's call replaces its earlier one.
 -- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
 -- - A note warns of settings above 64 KiB, because each pop repeats them.
 --
@@ -26,7 +26,7 @@
 --                   - rate: [events, seconds].
 --                   - attempts (5): the highest number of attempts among the handlers.
 --                   - blockOnDeadLetter: whether a dead letter holds back the later events of its key. Without it, the group
---                     keeps its value. false stops new blocks, and frees no key.
+--                     keeps its value, or gets true from an ordered first subscriber. false stops new blocks, and frees no key.
 --                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest

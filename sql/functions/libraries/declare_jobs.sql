@@ -1,16 +1,13 @@
 -- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
 --
 -- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. No default overwrites what somebody has
---   chosen with queen.configure. Under a chosen parallel, the worker keeps the order. With defaults older than 0.5, a queue for
---   which an administrator has chosen a maxDeliveries above 0 counts as set up.
+--   chosen with queen.configure. Under a chosen parallel, the worker keeps the order.
 -- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
--- - Every worker raises maxDeliveries to three times its attempts, or with the recommended defaults to seven more.
---   A value from queen.configure stays, also 0, until
+-- - Every worker raises maxDeliveries to seven more than its attempts. A value from queen.configure stays, also 0, until
 --   it is set to null.
 -- - If another group reads an ordered queue that no worker has set up, the worker may lengthen its retention, and changes no other
 --   option of it. The worker's group gets maxDeliveries and deadlines for itself.
--- - A worker neither starts nor shortens retention beside a subscriber, or a group that has its order from queen.configure_group.
---   With the defaults 0.5, that holds beside any other group. A note names each setting that is left out.
+-- - A worker neither starts nor shortens retention if the queue has another group. A note names each setting that is left out.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
 -- - A new group gets all stored jobs. If another group is done with some, a note counts them, or changes does while no
 --   job is older than an hour.
@@ -24,8 +21,8 @@
 --                   - copies (true): the first worker sets an empty deadLetterTo to .dead.
 --                   - keepSeconds (0): the first worker sets completedRetentionSeconds, if the queue has no retention
 --                     and no other group.
---                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. With the
---                     defaults 0.5, a value from queen.configure wins.
+--                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. A value
+--                     from queen.configure wins.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
 --         the call has changed a queue that existed, or the group is new. mode is one of:
 --         - parallel: several jobs may share a lease.

@@ -1,8 +1,8 @@
 -- Sets the rate limit of a queue for a worker. The job libraries call it; other programs use queen.configure.
 --
 -- Call it when the worker starts, and again after again_in seconds. Versions rank as in queen.keep_schedule. A later call
--- sets the limit only if the newer version that has set it is gone, so a change by an administrator stays. In a queue with
--- the defaults 0.5, it also stays when a worker starts, until the administrator sets the option to null.
+-- sets the limit only if the newer version that has set it is gone. An administrator's limit stays, also when a worker
+-- starts, until the administrator sets the option to null.
 --
 -- Arguments:
 --   worker          Name of the worker, as in queen.report_worker.
@@ -10,8 +10,8 @@
 --   queue           Queue name. A missing queue is created at the start.
 --   rate_limit      The option rateLimit.
 --   period_seconds  The option ratePeriodSeconds.
--- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version holds. With the
---         defaults 0.5, it is also superseded while an administrator's limit holds.
+-- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version or an
+--         administrator's limit holds.
 -- Errors: QN001 (invalid name); QN006 (a value is out of range).
 -- Example: SELECT * FROM queen.keep_rate('web-1 4711', true, 'newsletters', 14, 1);
 -- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).

@@ -1,12 +1,11 @@
 -- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
 --
 -- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
---   none of the rate. After about 5000, it returns, perhaps without a row. With the defaults 0.6, so it does after 1000 keys that had
+--   none of the rate. After about 5000, it returns, perhaps without a row. It also returns after 1000 keys that had
 --   nothing for the group, for example only replays for another one. queen.has_work tells whether events are left.
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
 --   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
---   Unless the database has the defaults 0.5 or later, the fourth and each further deferral halves the size of the batch.
 -- - An event of the group that has no handler in settings is left to a living worker that has reported its type
 --   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
 --   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.

@@ -8,8 +8,8 @@
 --   transaction_id  Transaction id of the message.
 --   worker          Name of the asking worker.
 --   job_type        The unknown type. NULL if only the arguments do not fit.
---   wait            NULL means unknownJobsWait of queen.defaults; without that, the job waits only for another worker. With 0,
---                   it does not wait at all.
+--   wait            NULL means unknownJobsWait of queen.defaults, which is 15 minutes. If that is missing, the job waits only
+--                   for another worker. With 0, it does not wait at all.
 -- Result: The seconds for which the worker gives the job back, with the status release. NULL if it becomes a dead letter. 0 if the
 --         lease has ended.
 -- Errors: QN017 (the lease has this transaction id in several partitions).

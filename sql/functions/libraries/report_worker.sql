@@ -1,6 +1,6 @@
 -- Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
 --
--- It keeps a subscriber's claim alive (see queen.declare_events), and gives the group the order and limits that hold now.
+-- It keeps a subscriber's proposal alive (see queen.declare_events), and gives the group the order and limits that hold now.
 -- If the transaction changes nothing else, its commit does not wait for the disk.
 -- queen keeps the last report of a worker for an hour, and at most 5000 workers of a tenant.
 --

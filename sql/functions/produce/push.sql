@@ -25,7 +25,7 @@
 --   queen.timers has the cause in last_error.
 -- - For a task that repeats, schedule the next message in the transaction that acknowledges the current one.
 --
--- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
+-- The commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
 -- that commit fail with 40001, like the update of a row.
 -- The status tells whether the key had a timer at the time of the call; that timer can still fire before the
 -- commit. queen.timer, job_state and job_result find the new timer at once, but views, lists and queen.job do not. These
@@ -67,8 +67,7 @@
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
 -- Locks: None before the commit. During the commit, the partitions, in ascending order; the option overlappingPushes
---        says whether the next push waits for the whole commit. With timer_key, also the row of the timer: with the
---        defaults 0.6 during the commit, and otherwise from the call on, which can deadlock like the update of a row.
+--        says whether the next push waits for the whole commit. With timer_key, also the row of the timer.
 --        With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
 -- Read-only: no

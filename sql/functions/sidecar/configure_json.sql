@@ -1,7 +1,6 @@
 -- configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar.
 --
--- With these defaults, all partitions are ordered, and a failed message comes again without a pause. They apply to
--- every queue that a function for the sidecar creates.
+-- These defaults make all partitions ordered. They apply to every queue that a function for the sidecar creates.
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
