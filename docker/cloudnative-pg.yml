@@ -1,4 +1,4 @@
-# Three servers with queen under CloudNativePG: see "CloudNativePG" in docs/guides/install.md. Replace REGISTRY.
+# Three servers with queen under CloudNativePG: see "CloudNativePG" in docs/reference/platforms.md. Replace REGISTRY.
 apiVersion: postgresql.cnpg.io/v1
 kind: Cluster
 metadata:

@@ -77,7 +77,7 @@ for major in "${majors[@]}"; do
     if [ "$major" = 18 ]; then
         step "PostgreSQL 18: build PL/Proxy" install_plproxy "$servers/18/bin/pg_config"
         step "PostgreSQL 18: layer shards" run_layer "$servers/18/bin/pg_config" shards
-        # Debian's 15 will not do: see "Tested versions" in docs/guides/install.md.
+        # Debian's 15 will not do: see "Tested versions" in docs/reference/platforms.md.
         step "PostgreSQL 15: install it and the extension" install_server 15
         step "pg_upgrade from 15 to 18" scripts/test-pg-upgrade.sh "$servers/15/bin" "$servers/18/bin"
     fi
