@@ -3,15 +3,23 @@ use super::*;
 /// `UPDATE_EXPECT=1` writes the table.
 #[test]
 fn the_manual_has_the_table_of_the_defaults() {
-    let mut table =
-        "| for | setting | value | since | before | effect |\n| --- | --- | --- | --- | --- | --- |\n".to_owned();
-    for &(defaults, settings) in VERSIONS {
-        for &Setting { scope, name, value, before, effect, .. } in settings {
-            let name = if matches!(scope, Behaviour | Database) { name.to_owned() } else { format!("`{name}`") };
-            let scope = scope.title().replace("*.dead", "`*.dead`");
-            let effect = effect.replace("DELETES", "**deletes**");
-            let value = value.trim_matches('"');
-            table += &format!("| {scope} | {name} | {value} | `{}` | {before} | {effect} |\n", defaults.version());
+    let mut table = String::new();
+    for (title, scopes) in
+        [("New queues", &[Queue, Copies, Behaviour][..]), ("The database", &[Database]), ("Workers", &[Worker])]
+    {
+        table += &format!("\n### {title}\n\n| setting | effect | older value |\n| --- | --- | --- |\n");
+        for &(defaults, settings) in VERSIONS {
+            let chosen = settings.iter().filter(|setting| scopes.contains(&setting.scope));
+            for &Setting { scope, name, value, before, effect, .. } in chosen {
+                let name = match scope {
+                    Behaviour | Database => name.to_owned(),
+                    Copies => format!("`{name}` of `*.dead`"),
+                    Queue | Worker => format!("`{name}`"),
+                };
+                let effect = effect.replace("DELETES", "**deletes**");
+                let value = value.trim_matches('"');
+                table += &format!("| {name}: **{value}** | {effect} | before `{}`: {before} |\n", defaults.version());
+            }
         }
     }
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/defaults.md");
