@@ -4,9 +4,9 @@ use super::*;
 #[test]
 fn the_manual_has_the_table_of_the_defaults() {
     let mut table = String::new();
-    for (title, scopes) in
-        [("New queues", &[Queue, Copies, Behaviour][..]), ("The database", &[Database]), ("Workers", &[Worker])]
-    {
+    let sections: [(&str, &[Scope]); 3] =
+        [("New queues", &[Queue, Copies, Behaviour]), ("The database", &[Database]), ("Workers", &[Worker])];
+    for (title, scopes) in sections {
         table += &format!("\n### {title}\n\n| setting | effect | older value |\n| --- | --- | --- |\n");
         for &(defaults, settings) in VERSIONS {
             let chosen = settings.iter().filter(|setting| scopes.contains(&setting.scope));
