@@ -26,6 +26,8 @@ min_wal_size = 1GB
 max_wal_size = 8GB
 jit = off
 """
+# Each build gets the recommended defaults of its version.
+USE_DEFAULTS = r"SELECT queen.use_defaults(substring(extversion, '\d+\.\d+')) FROM pg_extension WHERE extname = 'queen'"
 
 
 async def relay(source: Path, target: Path) -> None:
@@ -124,6 +126,7 @@ def started(programs: Path, port: int = 21600) -> Iterator[Cluster]:
         cluster.sql(
             "template1",
             "CREATE EXTENSION queen",
+            USE_DEFAULTS,
             "CREATE SEQUENCE misses",
             "CREATE SEQUENCE turns",
             "CREATE TABLE sample (n int, payload jsonb)",

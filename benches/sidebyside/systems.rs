@@ -62,7 +62,11 @@ impl System {
     /// What a superuser runs.
     pub fn install_sql(self) -> &'static str {
         match self {
-            System::Queen => "CREATE EXTENSION queen; GRANT queen_producer, queen_consumer TO application",
+            System::Queen => {
+                "CREATE EXTENSION queen;
+                 SELECT queen.use_defaults('0.6');
+                 GRANT queen_producer, queen_consumer TO application;"
+            }
             // By default, PgQ delivers after 3 seconds or 500 messages.
             System::Pgq => {
                 "CREATE EXTENSION pgq;
