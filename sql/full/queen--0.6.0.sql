@@ -1132,7 +1132,7 @@ CREATE TABLE queen.worker_claim (
 ) USING heap;
 ALTER TABLE queen.worker_claim SET (vacuum_truncate = off);
 
--- The order, limits and types that each subscriber claims for its group. Of two rows with one owner, the newest is valid.
+-- The order, limits and types that each subscriber proposes for its group. Of two rows with one owner, the newest is valid.
 -- Bounded by: housekeeping deletes those of subscribers that are gone
 -- Dumped: no
 CREATE TABLE queen.subscriber_claim (
@@ -2217,7 +2217,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 --   queen.timers has the cause in last_error.
 -- - For a task that repeats, schedule the next message in the transaction that acknowledges the current one.
 --
--- With the defaults 0.6, the commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
+-- The commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
 -- that commit fail with 40001, like the update of a row.
 -- The status tells whether the key had a timer at the time of the call; that timer can still fire before the
 -- commit. queen.timer, job_state and job_result find the new timer at once, but views, lists and queen.job do not. These
@@ -2259,8 +2259,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
 -- Locks: None before the commit. During the commit, the partitions, in ascending order; the option overlappingPushes
---        says whether the next push waits for the whole commit. With timer_key, also the row of the timer: with the
---        defaults 0.6 during the commit, and otherwise from the call on, which can deadlock like the update of a row.
+--        says whether the next push waits for the whole commit. With timer_key, also the row of the timer.
 --        With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
 -- Read-only: no
@@ -2829,8 +2828,8 @@ REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, 
 -- other consumers with it. When a message arrives in an empty queue, it waits 0.75 × gather_ms for more. Batches need
 -- less CPU time and disk space per message than single pops.
 --
--- Like queen.wait, it occupies its connection while it sleeps. A new group starts where queen.pop would start it: with
--- the recommended defaults, at the oldest stored message.
+-- Like queen.wait, it occupies its connection while it sleeps. A new group starts where queen.pop would start it: by
+-- default, at the oldest stored message.
 --
 -- Arguments:
 --   queue           The same as in queen.pop.
@@ -2908,7 +2907,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 -- functions/consume/pop.sql
 
 -- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
--- A new named group starts with the oldest stored message. In a queue without use_defaults, that needs subscription_mode => 'all'.
+-- A new named group starts with the oldest stored message, unless subscription_mode or the queue's defaults say otherwise.
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
@@ -2955,7 +2954,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 --   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode. If nobody has set
---                      that, it is all in a queue with the recommended defaults, and otherwise new.
+--                      that, it is all. For older queues, see docs/reference/defaults.md.
 --   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode. If the one that
 --                      counts is invalid, a pop that would create a group fails, and others give a WARNING.
 --   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
@@ -2966,7 +2965,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is
---         encrypted and the keys are invalid, or with the recommended defaults lack its key;
+--         encrypted and the keys are invalid or lack its key;
 --         the call takes no lease and counts no delivery); QN011, QN012 (the named
 --         partition has a damaged segment or one of an unknown format; a pop without partition skips the damaged
 --         partition for a minute, with a WARNING).
@@ -2998,7 +2997,7 @@ CREATE FUNCTION queen.pop(
 
 COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
 'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
-A new named group starts with the oldest stored message. In a queue without use_defaults, that needs subscription_mode => ''all''.
+A new named group starts with the oldest stored message, unless subscription_mode or the queue''s defaults say otherwise.
 A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop(''orders'', ''billing'', subscription_mode => ''all'');';
 REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
@@ -3056,8 +3055,7 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 -- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
 -- This includes queues that are created later: a group for new messages starts there at its first pop with this filter.
--- With the recommended defaults, retention waits for the group in all these queues. Otherwise it waits only from the first
--- pop that finds the queue, but counts what it has deleted before. A queue that a push creates takes both options from its
+-- Retention waits for the group in all these queues. A queue that a push creates takes both options from its
 -- name: shop and invoices for shop.invoices.
 --
 -- Arguments:
@@ -3119,9 +3117,8 @@ REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boole
 --                   queen.original_message returns it.
 --   consumer_group  With a group, the result is true once in each group. NULL stands for all groups: such a call is
 --                   false after a call of any group, and makes the calls of all groups false.
--- Result: true for the first call, false for later calls. Maintenance deletes each entry
---         queen.processed_message_days days after the call that stored it. With the defaults 0.6, and unless that is set,
---         the entry also stays for the longest retention among the queues of its group.
+-- Result: true for the first call, false for later calls. An entry stays for the longest retention among the queues of its
+--         group, and at least 30 days. If queen.processed_message_days is set, it stays for that many days instead.
 -- Errors: QN001 (invalid name); 22023 (message_id is NULL).
 -- Example: SELECT queen.process_once('billing', message_id) FROM queen.pop('orders', 'billing');
 -- Tables: queen.processed_message, queen.processed_in_group (read, written).
@@ -3237,7 +3234,7 @@ REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 -- because a function would hold a snapshot while it sleeps, and so hold back vacuum. If the library is preloaded, a
 -- commit wakes the call; otherwise it checks every 50 ms. It occupies its connection, also behind PgBouncer.
 --
--- It creates neither queue nor group, but with the recommended defaults, retention waits for the group.
+-- It creates neither queue nor group, but retention waits for the group.
 -- For a new group, it records the time of the first
 -- wait: a first pop with the mode new gets the messages since then. A standby or a read-only transaction records
 -- nothing, and dropping the group or the queue deletes the record.
@@ -4041,7 +4038,7 @@ REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
 -- or the retries in a partition. The list misses a pop whose transaction is still open. list_jobs has more filters.
--- With the defaults 0.6, the error of a job that was given back and has not failed is the reason for its wait.
+-- The error of a job that was given back and has not failed is the reason for its wait.
 --
 -- Arguments:
 --   state           scheduled, running or retrying.
@@ -4536,7 +4533,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   not settled them or an earlier one. Also partition and offset of such a message. Each such group is listed, also one that
 --   has only waited for the queue, or popped its namespace. cause is blocked if a dead letter blocks that key.
 -- - disk_low: less than queen.low_disk_percent of the disk is free (see queen.disk_space); critical below a third of that.
---   It is info without the defaults 0.5. Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
+--   Also freeBytes and totalBytes. text names the tenant's three longest queues, and the
 --   groups that keep their messages; queue and count are those of the longest.
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
@@ -4559,8 +4556,7 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   lastCompletedAt.
 -- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
 -- - worker_stuck: the worker `name` has reported why it makes no progress, or for 15 seconds that `count` of its worker slots are
---   held by handlers whose attempts have ended; text has cause and remedy. queue is null if it reads several. While only
---   some of its slots are stuck, this is info without the defaults 0.6.
+--   held by handlers whose attempts have ended; text has cause and remedy. queue is null if it reads several.
 -- - blocking_transaction: a row of queen.blocking_transactions, critical after 5 minutes; also pid and statement.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
@@ -4579,9 +4575,9 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   With no_worker, it appears after one minute, and is critical. With rate_limit, it is info, and endsAt says when the
 --   limit lets the last of them through. Otherwise it is critical from 1000 messages, or after an hour.
 --   In a queue with several keys, lateKeys of `keys` have a message that is unsettled after 5 minutes, and partition and
---   partitionId name the one in which most wait. keysText can say that in a sentence, which with the defaults 0.6 is also the text.
---   fewKeysLate says that the other keys flow; with the defaults 0.6, that is only
---   a warning. With the reasons slow and retry_pause, text says all this.
+--   partitionId name the one in which most wait. keysText can say that in a sentence, which is then also the text.
+--   fewKeysLate says that the other keys flow, which makes it only a warning.
+--   With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
 -- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;
@@ -5111,7 +5107,7 @@ REVOKE ALL ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) FROM PUB
 -- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
 -- partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
--- With the recommended defaults, no worker changes an option that you have set. null and the mode replace give an option
+-- No worker changes an option that you have set. null and the mode replace give an option
 -- back to the workers: it gets their value if they have one, and otherwise the default.
 --
 -- A queue needs no configuration: the first push creates it with the defaults. See docs/reference/defaults.md.
@@ -6723,7 +6719,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
 --
 -- It pushes the message and deletes the dead letter in one transaction. The new message has the transaction id
 -- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. The queue's option replayTo says
--- who gets it: only the group that has failed, or every group. In another queue, every group gets it.
+-- who gets it: by default only the group that has failed, or else every group. In another queue, every group gets it.
 --
 -- Messages arrive in the order of the calls, so replay several with queen.dlq_move_all. If the replay comes after newer
 -- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that
@@ -8838,9 +8834,9 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
 -- - The handlers' types are added to those of the group, and the ignored ones are removed. A note says how many events of a new
 --   type the group has ignored already, among the newest 5000 of the queue, or its newest 16 MB.
--- - ordered, rate, keyConcurrency and ignore are a claim, which lives for 30 seconds after this call, the subscriber's last
---   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living claim holds, but
---   the group is ordered while any claim asks for that. A session's call replaces its earlier one.
+-- - ordered, rate, keyConcurrency and ignore are a proposal, which lives for 30 seconds after this call, the subscriber's last
+--   report (queen.report_worker) or its last renewal by queen.pop_events. The newest version with a living proposal holds, but
+--   the group is ordered while any proposal asks for that. A session's call replaces its earlier one.
 -- - Each change of an existing group goes to the server's log, and to the audit log as subscription_changed.
 -- - A note warns of settings above 64 KiB, because each pop repeats them.
 --
@@ -8860,7 +8856,7 @@ REVOKE ALL ON FUNCTION queen.count_blocked_keys(text, text) FROM PUBLIC;
 --                   - rate: [events, seconds].
 --                   - attempts (5): the highest number of attempts among the handlers.
 --                   - blockOnDeadLetter: whether a dead letter holds back the later events of its key. Without it, the group
---                     keeps its value. false stops new blocks, and frees no key.
+--                     keeps its value, or gets true from an ordered first subscriber. false stops new blocks, and frees no key.
 --                   - rebuildOf: another group of the queue. If this call creates the group, it gets the repairs that the
 --                     other has got so far in the places of their originals, and skips what that has discarded. It needs order.
 --                   - start: oldest or now, for a group that this call creates. Without it, the group starts with the oldest
@@ -8894,16 +8890,13 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 -- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
 --
 -- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. No default overwrites what somebody has
---   chosen with queen.configure. Under a chosen parallel, the worker keeps the order. With defaults older than 0.5, a queue for
---   which an administrator has chosen a maxDeliveries above 0 counts as set up.
+--   chosen with queen.configure. Under a chosen parallel, the worker keeps the order.
 -- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
--- - Every worker raises maxDeliveries to three times its attempts, or with the recommended defaults to seven more.
---   A value from queen.configure stays, also 0, until
+-- - Every worker raises maxDeliveries to seven more than its attempts. A value from queen.configure stays, also 0, until
 --   it is set to null.
 -- - If another group reads an ordered queue that no worker has set up, the worker may lengthen its retention, and changes no other
 --   option of it. The worker's group gets maxDeliveries and deadlines for itself.
--- - A worker neither starts nor shortens retention beside a subscriber, or a group that has its order from queen.configure_group.
---   With the defaults 0.5, that holds beside any other group. A note names each setting that is left out.
+-- - A worker neither starts nor shortens retention if the queue has another group. A note names each setting that is left out.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
 -- - A new group gets all stored jobs. If another group is done with some, a note counts them, or changes does while no
 --   job is older than an hour.
@@ -8917,8 +8910,8 @@ REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
 --                   - copies (true): the first worker sets an empty deadLetterTo to .dead.
 --                   - keepSeconds (0): the first worker sets completedRetentionSeconds, if the queue has no retention
 --                     and no other group.
---                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. With the
---                     defaults 0.5, a value from queen.configure wins.
+--                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up. A value
+--                     from queen.configure wins.
 -- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
 --         the call has changed a queue that existed, or the group is new. mode is one of:
 --         - parallel: several jobs may share a lease.
@@ -9108,8 +9101,8 @@ REVOKE ALL ON FUNCTION queen.job_setup(text, text, jsonb) FROM PUBLIC;
 -- Sets the rate limit of a queue for a worker. The job libraries call it; other programs use queen.configure.
 --
 -- Call it when the worker starts, and again after again_in seconds. Versions rank as in queen.keep_schedule. A later call
--- sets the limit only if the newer version that has set it is gone, so a change by an administrator stays. In a queue with
--- the defaults 0.5, it also stays when a worker starts, until the administrator sets the option to null.
+-- sets the limit only if the newer version that has set it is gone. An administrator's limit stays, also when a worker
+-- starts, until the administrator sets the option to null.
 --
 -- Arguments:
 --   worker          Name of the worker, as in queen.report_worker.
@@ -9117,8 +9110,8 @@ REVOKE ALL ON FUNCTION queen.job_setup(text, text, jsonb) FROM PUBLIC;
 --   queue           Queue name. A missing queue is created at the start.
 --   rate_limit      The option rateLimit.
 --   period_seconds  The option ratePeriodSeconds.
--- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version holds. With the
---         defaults 0.5, it is also superseded while an administrator's limit holds.
+-- Result: One row. status is created (the queue), changed, unchanged, or superseded while a newer version or an
+--         administrator's limit holds.
 -- Errors: QN001 (invalid name); QN006 (a value is out of range).
 -- Example: SELECT * FROM queen.keep_rate('web-1 4711', true, 'newsletters', 14, 1);
 -- Tables: queen.queue, queen.worker_claim (written); queen.worker_report (read).
@@ -9187,12 +9180,11 @@ REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, json
 -- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
 --
 -- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
---   none of the rate. After about 5000, it returns, perhaps without a row. With the defaults 0.6, so it does after 1000 keys that had
+--   none of the rate. After about 5000, it returns, perhaps without a row. It also returns after 1000 keys that had
 --   nothing for the group, for example only replays for another one. queen.has_work tells whether events are left.
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
 --   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
---   Unless the database has the defaults 0.5 or later, the fourth and each further deferral halves the size of the batch.
 -- - An event of the group that has no handler in settings is left to a living worker that has reported its type
 --   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
 --   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.
@@ -9288,8 +9280,8 @@ REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM 
 --   transaction_id  Transaction id of the message.
 --   worker          Name of the asking worker.
 --   job_type        The unknown type. NULL if only the arguments do not fit.
---   wait            NULL means unknownJobsWait of queen.defaults; without that, the job waits only for another worker. With 0,
---                   it does not wait at all.
+--   wait            NULL means unknownJobsWait of queen.defaults, which is 15 minutes. If that is missing, the job waits only
+--                   for another worker. With 0, it does not wait at all.
 -- Result: The seconds for which the worker gives the job back, with the status release. NULL if it becomes a dead letter. 0 if the
 --         lease has ended.
 -- Errors: QN017 (the lease has this transaction id in several partitions).
@@ -9320,7 +9312,7 @@ REVOKE ALL ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) FROM P
 
 -- Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
 --
--- It keeps a subscriber's claim alive (see queen.declare_events), and gives the group the order and limits that hold now.
+-- It keeps a subscriber's proposal alive (see queen.declare_events), and gives the group the order and limits that hold now.
 -- If the transaction changes nothing else, its commit does not wait for the disk.
 -- queen keeps the last report of a worker for an hour, and at most 5000 workers of a tenant.
 --
@@ -10381,8 +10373,7 @@ REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
 
 -- configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar.
 --
--- With these defaults, all partitions are ordered, and a failed message comes again without a pause. They apply to
--- every queue that a function for the sidecar creates.
+-- These defaults make all partitions ordered. They apply to every queue that a function for the sidecar creates.
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
