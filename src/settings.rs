@@ -1,6 +1,7 @@
 //! Declares the extension's settings: their defaults, units and descriptions, and which users may change them.
 
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::process::cached_file::CachedFile;
 use crate::pg::process::guc::{
     ChangeableBy, Number, Switch, Text, is_set_already, number, reserve_prefix, switch, text,
 };
@@ -405,10 +406,17 @@ pub fn default_subscription_mode() -> &'static str {
 /// Returns the encryption keys from `queen.encryption_keys` or `queen.encryption_key_file`, or an empty key ring if
 /// neither setting has a value. Returns `InvalidKey` if the keys are malformed, or the file is unreadable or empty.
 pub fn key_ring() -> Result<Rc<KeyRing>> {
+    thread_local! {
+        static KEY_FILE: CachedFile<Rc<KeyRing>> = CachedFile::default();
+    }
     if let Some(keys) = ENCRYPTION_KEYS.get() {
         return parse_keys(keys);
     }
     let Some(file) = ENCRYPTION_KEY_FILE.get() else { return parse_keys("") };
+    KEY_FILE.with(|cached| cached.get(file, || read_keys(file)))
+}
+
+fn read_keys(file: &str) -> Result<Rc<KeyRing>> {
     let invalid = |problem: String| error(ErrorKind::InvalidKey, format!("queen.encryption_key_file {problem}"));
     let bytes = std::fs::read(file).map_err(|e| invalid(format!("cannot be read: {}", e.kind())))?;
     let ring = parse_keys(&input::text::decode(&bytes).map_err(|e| invalid(format!("is {e}")))?)?;

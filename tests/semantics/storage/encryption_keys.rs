@@ -77,6 +77,46 @@ async fn keys_can_come_from_a_file_and_the_setting_has_priority() {
     assert_eq!(db.rows("SELECT payload_text FROM queen.messages()").await, "\"secret\"");
 }
 
+#[tokio::test]
+async fn a_key_file_is_not_read_for_each_push_but_the_next_push_notices_any_change() {
+    let db = Db::with_real_clock().await;
+    db.configure("q", r#"{"encryptionEnabled": true}"#).await;
+    let path = |name: &str| shared_cluster().data().join(format!("cached-keys-{name}"));
+    let write = |name: &str, text: &str| {
+        std::fs::write(path(name), text).unwrap();
+        std::fs::set_permissions(path(name), std::fs::Permissions::from_mode(0o644)).unwrap();
+        // Some tools for deployments give all files the same time.
+        std::fs::File::open(path(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    };
+    let link = |name: &str, target: &str| std::os::unix::fs::symlink(path(target), path(name)).unwrap();
+    let (valid, malformed) = (format!("k:{SECRET}"), format!("k;{SECRET}"));
+    for name in ["edited", "unreadable", "deleted", "old-target"] {
+        write(name, &valid);
+    }
+    write("new-target", &malformed);
+    link("linked", "old-target");
+    link("new-link", "new-target");
+    // A younger file is never cached.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+
+    let count = r"SELECT substring(pg_read_file('/proc/self/io', 0, 999) FROM E'syscr: (\\d+)')";
+    let reads = async || db.rows(count).await.parse::<usize>().unwrap();
+    let push = "SELECT queen.push('q', '1')";
+    for name in ["edited", "unreadable", "deleted", "linked"] {
+        db.run(&format!("SET queen.encryption_key_file = {}; {push}", quote(&path(name).display().to_string()))).await;
+        let before = reads().await;
+        db.run(&format!("{push} FROM generate_series(1, 500)")).await;
+        assert!(reads().await - before < 500, "{name}");
+        match name {
+            "edited" => write(name, &malformed),
+            "unreadable" => std::fs::set_permissions(path(name), std::fs::Permissions::from_mode(0o000)).unwrap(),
+            "deleted" => std::fs::remove_file(path(name)).unwrap(),
+            _ => std::fs::rename(path("new-link"), path(name)).unwrap(),
+        }
+        assert_eq!(db.sqlstate(push).await, "QN010", "{name}");
+    }
+}
+
 #[queen_tests::on_both_engines]
 async fn with_an_unusable_key_file_pushes_to_encrypted_queues_fail() {
     let db = Db::new().await;
