@@ -31,3 +31,21 @@ async fn a_session_decompresses_one_block_for_many_jobs_of_a_batch() {
         assert_eq!((decompressed_bytes(&cluster) - before).div_ceil(BLOCK), blocks, "{key}, session {acks_on}");
     }
 }
+
+#[queen_tests::on_both_engines]
+async fn a_pop_that_checks_deadlines_decompresses_its_messages_once() {
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let session = Session::open(&cluster, &cluster.fresh_database().await).await;
+    session.run("SELECT queen.use_defaults('0.6'); SET log_min_messages = debug2").await;
+    for (queue, pop, rows) in [
+        ("part", "pop('part')", "1"),
+        ("whole", "pop('whole', batch => 20)", "20"),
+        ("events", r#"pop_events('events', 'g', '{"handlers": [{"types": ["*"]}]}')"#, "1"),
+    ] {
+        let push = format!("queen.push('{queue}', to_jsonb(repeat('x', 1000)))");
+        session.run(&format!("SELECT count({push}) FROM generate_series(1, 20)")).await;
+        let before = decompressed_bytes(&cluster);
+        assert_eq!(session.one(&format!("SELECT count(*) FROM queen.{pop}")).await, rows);
+        assert_eq!((decompressed_bytes(&cluster) - before) / 20_000, 1, "{pop}");
+    }
+}

@@ -72,3 +72,20 @@ async fn needed_keys_keeps_no_memory_for_each_segment() {
     println!("memory/needed_keys: {many} against {few} kB, with {stored} kB of segments");
     assert!(many - few < stored + 8000.0, "{many} against {few} kB, with {stored} kB of segments");
 }
+
+#[tokio::test]
+async fn a_pop_that_checks_deadlines_keeps_only_a_few_megabytes_decompressed() {
+    let database = cluster().fresh_database().await;
+    let backend = Backend::open(&database).await;
+    backend.run("SELECT queen.use_defaults('0.6')").await;
+    let many_small = "queen.push_many('small', array_fill('1'::jsonb, ARRAY[900]), n::text)";
+    let large = "queen.push('large', to_jsonb(repeat('x', 100000)))";
+    backend.run(&format!("SELECT {large} FROM generate_series(1, 450)")).await;
+    backend.run(&format!("SELECT count(*) FROM generate_series(1, 450) n, {many_small}")).await;
+    for pop in [r#"queen.pop_events('small', 'g', '{"handlers": [{"types": ["*"]}]}',"#, "queen.pop('large', batch =>"]
+    {
+        let few = peak_memory(&database, &format!("{pop} 50)"), 50).await;
+        let many = peak_memory(&database, &format!("{pop} 400)"), 400).await;
+        assert!(many - few < 20_000.0, "{pop}: {many} against {few} kB");
+    }
+}

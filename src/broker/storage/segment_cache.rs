@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// Maximum number of payload bytes in the cache of a backend.
-const MAX_BYTES: usize = 4 << 20;
+pub const MAX_BYTES: usize = 4 << 20;
 /// The cache is searched in order.
 const MAX_SEGMENTS: usize = 256;
 
@@ -98,8 +98,25 @@ impl ClaimedSegment {
     pub fn decode(&self) -> Result<Frames> {
         match &self.content {
             Content::Decoded(frames) => Ok(frames.clone()),
-            Content::Stored(stored) => keep(stored, &stored.open()?),
+            Content::Stored(stored) => frames_of(stored, &stored.open()?).inspect(|frames| keep(stored, frames)),
         }
+    }
+
+    /// Spares a pop that calls [`each_frame`] several times, up to the offset `last`, from decompressing each time.
+    /// Does nothing unless the messages fit into `free_bytes`, which it lowers.
+    pub fn unpack(&mut self, last: i64, free_bytes: &mut usize) -> Result<()> {
+        let Content::Stored(stored) = &self.content else { return Ok(()) };
+        let (raw_bytes, has_rest) = (stored.parse()?.raw_len(), last < self.end);
+        let needed_bytes = raw_bytes + stored.frames as usize * size_of::<OwnedFrame>();
+        if needed_bytes <= *free_bytes && (has_rest || raw_bytes > stored.data.len()) {
+            *free_bytes -= needed_bytes;
+            let frames = frames_of(stored, &stored.open()?)?;
+            if has_rest {
+                keep(stored, &frames);
+            }
+            self.content = Content::Decoded(frames);
+        }
+        Ok(())
     }
 
     /// Finds how many messages at the offsets `from..=upto` fit into `limit` bytes. Returns the offset of the last
@@ -196,7 +213,7 @@ pub fn each_frame(
                 visit(offset, &frame((offset - segment.base) as usize)?)?;
             }
             if last < segment.end && stored.data.len() * 8 < MAX_BYTES {
-                keep(stored, &opened)?;
+                keep(stored, &frames_of(stored, &opened)?);
             }
         }
     }
@@ -208,12 +225,18 @@ pub fn clear() {
     CACHE.with_borrow_mut(VecDeque::clear);
 }
 
-fn keep(stored: &Stored, opened: &DecompressedSegment<'_>) -> Result<Frames> {
-    let frames = (0..stored.frames as usize).map(|i| Ok(stored.frame_of(opened, i)?.to_owned_frame()));
-    let frames: Frames = Rc::new(frames.collect::<Result<_>>()?);
+fn frames_of(stored: &Stored, opened: &DecompressedSegment<'_>) -> Result<Frames> {
+    let mut frames = Vec::with_capacity(opened.len());
+    for i in 0..opened.len() {
+        frames.push(stored.frame_of(opened, i)?.to_owned_frame());
+    }
+    Ok(Rc::new(frames))
+}
+
+fn keep(stored: &Stored, frames: &Frames) {
     let bytes = frames.iter().map(|f| size(&f.as_frame()) + size_of::<OwnedFrame>()).sum();
     if bytes > MAX_BYTES || frames.len() == 1 {
-        return Ok(frames);
+        return;
     }
     CACHE.with_borrow_mut(|kept| {
         let mut total: usize = kept.iter().map(|k| k.bytes).sum::<usize>() + bytes;
@@ -226,5 +249,4 @@ fn keep(stored: &Stored, opened: &DecompressedSegment<'_>) -> Result<Frames> {
         let Stored { pid, base, created_at, .. } = *stored;
         kept.push_back(CachedSegment { pid, base, created_at, bytes, frames: frames.clone() });
     });
-    Ok(frames)
 }
