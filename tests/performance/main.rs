@@ -11,6 +11,7 @@ mod groups;
 mod idle_keys;
 mod job_lists;
 mod limits;
+mod lookups;
 mod maintain;
 mod memory;
 mod message_lists;

@@ -1,6 +1,7 @@
 //! Opens and seals flows, and adds their members. `flows/counting.rs` ends them.
 
 use crate::broker::produce::message::Push;
+use crate::broker::produce::pending;
 use crate::broker::rights;
 use crate::broker::storage::encryption;
 use crate::error::Error;
@@ -113,6 +114,7 @@ impl Joined {
             group: self.group.clone(),
             outcome: None,
         };
+        pending::note_member(message_id);
         watched_job::insert(tables, &job);
         if self.keeps_members {
             let Joined { flow_id, tenant, .. } = *self;

@@ -14,7 +14,7 @@ use crate::tables::flows::flow_member::{self, Listed};
 use crate::tables::flows::flow_wait;
 use crate::tables::flows::watched_job;
 use crate::tables::produce::job_alias::Alias;
-use foldhash::{HashMap, HashSet};
+use foldhash::HashMap;
 use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -46,8 +46,14 @@ struct Pending {
     /// The hashes that were added within a savepoint, in order, so that a rollback visits only its own.
     recent_keys: Vec<u64>,
     /// The ids that no caller has got.
-    unreturned: HashSet<u128>,
+    unreturned: HashMap<u128, KnownTo>,
     index: PushIndex,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KnownTo {
+    Nobody,
+    Flow,
 }
 
 #[derive(Clone, Copy)]
@@ -151,11 +157,20 @@ pub fn add_unreturned(push: &Push<'_>) -> u128 {
     if let Added::Queued(id) = added {
         PENDING.with_borrow_mut(|p| {
             out_of_memory::reserve(|| p.unreturned.try_reserve(1));
-            p.unreturned.insert(id);
+            p.unreturned.insert(id, KnownTo::Nobody);
         });
     }
     let (Added::Queued(id) | Added::Duplicate(id)) = added;
     id
+}
+
+/// Must be called when a flow begins to wait for a message, which may be one of [`add_unreturned`].
+pub fn note_member(id: u128) {
+    PENDING.with_borrow_mut(|p| {
+        if let Some(known_to) = p.unreturned.get_mut(&id) {
+            *known_to = KnownTo::Flow;
+        }
+    });
 }
 
 /// Returns the payload of this transaction's first push with the destination and the deduplication key of `push`.
@@ -380,7 +395,11 @@ pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]
 
 #[cold]
 fn lead_to_original(tables: &Tables, push: &Push<'_>, dropped: u128, original: u128) {
-    let is_returned = !PENDING.with_borrow(|p| p.unreturned.contains(&dropped));
+    let is_returned = match PENDING.with_borrow(|p| p.unreturned.get(&dropped).copied()) {
+        Some(KnownTo::Nobody) => return,
+        Some(KnownTo::Flow) => false,
+        None => true,
+    };
     if is_returned {
         Alias::new(push.tenant, &push.queue, dropped, original).insert(tables);
     }

@@ -9,7 +9,7 @@ use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message::{self, Found};
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
-use crate::tables::groups::subscription;
+use crate::tables::groups::group_cache;
 use crate::tables::produce::duplicate_commit;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
@@ -53,7 +53,7 @@ fn first_original(
     if found.is_empty() {
         return None;
     }
-    let groups = subscription::of_queue(tables, queue.qid);
+    let groups = group_cache::of_queue(tables, queue.qid);
     let readers = Readers::of(tables, queue, partition, &groups);
     for &message in found {
         let offset = message.offset;

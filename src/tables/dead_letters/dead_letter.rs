@@ -103,24 +103,30 @@ pub struct Cause {
     /// whichever failure class (such as transient) they have. All failure classes are searched, because one error may
     /// be classified differently over time.
     kinds: [u128; Class::ALL.len()],
+    own_kind: u128,
     pub fingerprint: String,
     pub failed_at: i64,
 }
 
 impl Cause {
     pub fn of(mut record: Record) -> Self {
+        let own_kind = kind(&record);
         let kinds = Class::ALL.map(|class| {
             class.as_str().clone_into(&mut record.class);
             kind(&record)
         });
-        Self { id: record.id, kinds, fingerprint: record.fingerprint, failed_at: record.failed_at }
+        Self { id: record.id, kinds, own_kind, fingerprint: record.fingerprint, failed_at: record.failed_at }
     }
 }
 
 /// Returns whether [`count_cause`] could reach `enough` if all open transactions commit.
 pub fn may_have(tables: &Tables, cause: &Cause, since: i64, mut enough: i32) -> bool {
     let table = tables.dead_letter_record().borrow();
-    for (kind, status) in cause.kinds.iter().flat_map(|kind| STATUSES.map(|status| (*kind, status))) {
+    // An error rarely has another class, so one scan for all statuses mostly rules that class out.
+    let exists =
+        |kind| table.scan(3, &[eq(1, Value::Uuid(kind))], Visibility::IncludingUncommitted).forward().is_some();
+    let kinds = cause.kinds.into_iter().filter(|&kind| kind == cause.own_kind || exists(kind));
+    for (kind, status) in kinds.flat_map(|kind| STATUSES.map(|status| (kind, status))) {
         let keys =
             [eq(1, Value::Uuid(kind)), eq(2, Value::Text(status)), cmp(3, Compare::GreaterOrEqual, Value::Time(since))];
         let mut scan = table.scan(3, &keys, Visibility::IncludingUncommitted);

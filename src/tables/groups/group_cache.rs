@@ -22,6 +22,8 @@ pub struct Groups {
     /// The [`queue_generation`] and the count of changes from before they were read.
     version: (u64, Option<u64>),
     read_at: i64,
+    /// Whether it is certain that no other transaction was changing one of them.
+    is_lasting: bool,
     /// By group and partition: the count of moves during an append that has found the group behind, and that append's end.
     behind: RefCell<HashMap<(i64, i64), (u64, i64)>>,
 }
@@ -38,11 +40,11 @@ pub fn for_hints(tables: &Tables, qid: i64) -> Rc<Groups> {
         return groups;
     }
     let lasting = version.1.and_then(|_| subscription::unless_changing(tables, qid));
-    let may_keep = lasting.is_some();
+    let is_lasting = lasting.is_some();
     let all = lasting.unwrap_or_else(|| subscription::for_hints(tables, qid));
     let horizon = queue_summary::horizon(tables, qid);
-    let groups = Rc::new(Groups { all, horizon, version, read_at: now, behind: RefCell::default() });
-    if may_keep {
+    let groups = Rc::new(Groups { all, horizon, version, read_at: now, is_lasting, behind: RefCell::default() });
+    if is_lasting {
         CACHE.with_borrow_mut(|cache| {
             if cache.len() >= MAX_QUEUES {
                 cache.clear();
@@ -51,6 +53,12 @@ pub fn for_hints(tables: &Tables, qid: i64) -> Rc<Groups> {
         });
     }
     groups
+}
+
+/// Returns [`subscription::of_queue`], which differs from [`for_hints`] only while a group is being changed.
+pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
+    let cached = group_changes::of_queue(qid).map(|_| for_hints(tables, qid)).filter(|groups| groups.is_lasting);
+    cached.map_or_else(|| subscription::of_queue(tables, qid), |groups| groups.all.clone())
 }
 
 impl Groups {
