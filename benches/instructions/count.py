@@ -58,6 +58,9 @@ class Cluster:
             shutil.chown(folder, "postgres")
         self.run([str(bin_folder / "initdb"), "--no-sync", "--locale=C", "--encoding=UTF8", "-D", "data"])
         self.backend(["CREATE EXTENSION queen", *ROLES[role]])
+        if self.has_function("use_defaults"):
+            version = r"substring(extversion, '\d+\.\d+')"
+            self.backend([f"SELECT queen.use_defaults({version}) FROM pg_extension WHERE extname = 'queen'"])
 
     def run(self, command: list[str], script: str = "") -> str:
         """Run a program, as user postgres if this is root, and return its output."""

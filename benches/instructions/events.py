@@ -59,7 +59,7 @@ def calls(cluster: Cluster) -> dict[str, Call]:
 
 def count(cluster: Cluster) -> dict[str, int]:
     """Return the instructions of each call, for one event."""
-    setup = ["SELECT queen.use_defaults('0.4')", "CREATE SEQUENCE keys"]
+    setup = ["CREATE SEQUENCE keys"]
     setup += ["SELECT queen.push('jobs', '0')", "SELECT queen.ack_lease(lease_id) FROM queen.pop('jobs')"]
     cluster.backend([*setup, *DRAIN, *[PUBLISH_TO_ALL, *DRAIN] * 5])
     return cluster.measure(calls(cluster))
