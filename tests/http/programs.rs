@@ -2,7 +2,7 @@
 
 pub use queen_tests::temporary::Folder;
 use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -11,7 +11,11 @@ use std::time::{Duration, Instant};
 /// before the server does.
 pub fn free_address(number: u8) -> SocketAddr {
     let [.., high, low] = std::process::id().to_be_bytes();
-    TcpListener::bind((Ipv4Addr::new(127, 100 + number, high, low), 0)).unwrap().local_addr().unwrap()
+    // A child that another test is starting keeps this socket for a moment. If it listened, it would pass for the server.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((Ipv4Addr::new(127, 100 + number, high, low), 0).into()).unwrap();
+    socket.local_addr().unwrap()
 }
 
 /// A server of one process. Dropping it kills the process.
