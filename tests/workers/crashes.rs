@@ -43,12 +43,17 @@ pub async fn a_job_that_always_kills_its_worker_becomes_a_dead_letter(language: 
 /// With one attempt, the worker's own limit is three deliveries, which is the least that it ever sets.
 pub async fn a_job_that_kills_its_worker_spares_the_jobs_in_the_other_slots(language: Language) {
     let scene = Scene::new(language).await;
-    // The others are still running at the first two crashes.
-    let others = (1..16).map(|n| task(&n.to_string(), &["gate"]));
-    scene.push(std::iter::once(task("poison", &["crash"])).chain(others)).await;
-    let settings = json!({"attempts": 1, "lease": 2, "concurrency": 16});
+    let others: Vec<_> = (1..16).map(|n| n.to_string()).collect();
+    let poison = task("poison", &["gate", "gate", "crash"]);
+    scene.push(std::iter::once(poison).chain(others.iter().map(|id| task(id, &["gate"])))).await;
+    // The first two crashes wait for all jobs, so that each has only its last delivery left.
     for _ in 0..2 {
-        assert_eq!(scene.worker(settings.clone()).exit().await.signal(), Some(libc::SIGKILL));
+        let mut killed = scene.worker(json!({"attempts": 1, "lease": 4, "concurrency": 16}));
+        for id in others.iter().map(String::as_str).chain(["poison"]) {
+            scene.event_in(&killed, "start", id).await;
+        }
+        killed.signal(libc::SIGKILL);
+        killed.exit().await;
     }
     scene.open_gate();
     // No last delivery must expire because the machine is busy.
