@@ -10,6 +10,7 @@ from sentry_sdk.integrations import logging
 
 from . import hooks
 from ._once.outcome import late_error_listeners
+from ._worker.call import TimeLimitError
 from .context import Context
 
 
@@ -37,6 +38,16 @@ def _add_processor() -> None:
         return None if is_reported else event
 
     sentry_sdk.Scope.get_global_scope().add_event_processor(drop_second_event)
+    sentry_sdk.Scope.get_global_scope().add_error_processor(_add_stack_of_process)
+
+
+def _add_stack_of_process(event: Any, exc_info: Any) -> Any:
+    """Keep the stack of a killed process. It is a note of the error, which older versions of the SDK drop."""
+    if isinstance(error := exc_info[1], ChildProcessError | TimeLimitError):
+        for exception in event.get("exception", {}).get("values", ()):
+            if exception.get("value") == str(error):
+                exception["value"] = "\n".join([str(error), *getattr(error, "__notes__", ())])
+    return event
 
 
 def _name(job: Context) -> None:
