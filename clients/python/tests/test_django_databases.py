@@ -69,10 +69,15 @@ def test_tests_run_without_the_right_to_create_the_extension(shop: Project) -> N
     assert "CREATE EXTENSION queen; SELECT queen.use_defaults" in shop.run("manage.py", "queen_worker", status=1)
 
 
-def test_tests_run_without_the_files_of_the_extension(shop: Project, plain_server: str, tmp_path: Path) -> None:
+def test_tests_run_without_the_files_of_the_extension(shop: Project, plain_server: str) -> None:
     shop.environment["DATABASE_URL"] = plain_server
     check_that_only_a_real_backend_needs_queen(shop, "is not available")
-    fastapi = Project(copy_example("fastapi", tmp_path), shop.environment, shop.database)
+
+
+def test_tests_run_without_the_files_in_the_fastapi_project(
+    database: psycopg.Connection, plain_server: str, tmp_path: Path
+) -> None:
+    fastapi = Project(copy_example("fastapi", tmp_path), {**os.environ, "DATABASE_URL": plain_server}, database)
     assert "is not available" in fastapi.run("-m", "alembic", "upgrade", "head", status=1)
     fastapi.environment["TEST_WITHOUT_QUEEN"] = "1"
     fastapi.run("-m", "alembic", "upgrade", "head")
