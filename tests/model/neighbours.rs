@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const STEPS: usize = 120;
+const LEASE_SECONDS: i64 = 2;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Protection {
@@ -53,6 +54,7 @@ struct Play {
     pop: String,
     is_ordered: bool,
     held: Vec<Value>,
+    lease_ends: Vec<i64>,
     pushed: i64,
     deliveries: usize,
     /// What `ours` has seen, and after how many statements.
@@ -93,7 +95,7 @@ impl Play {
         let plans_choose = protection == Protection::Full && random.once_in(3);
         let of_queue = json!({
             "replayTo": if plans_choose || protection == Protection::ReplaysReachAll { "all" } else { "group" },
-            "leaseTime": 2, "retryLimit": 2, "retryBackoff": "fixed", "retryDelay": 300, "retryJitter": 0,
+            "leaseTime": LEASE_SECONDS, "retryLimit": 2, "retryBackoff": "fixed", "retryDelay": 300, "retryJitter": 0,
             "encryptionEnabled": random.once_in(3),
         });
         let mut play = Self {
@@ -108,6 +110,7 @@ impl Play {
             pop,
             is_ordered,
             held: Vec::new(),
+            lease_ends: Vec::new(),
             pushed: 0,
             deliveries: 0,
             seen: Vec::new(),
@@ -182,7 +185,17 @@ impl Play {
         !self.is_ordered && self.partitions.len() > 1 && self.db.read(has_suspect).is_true()
     }
 
+    /// The delivery hint of a lease is due up to 100 ms after its end. Whether a pop finds it earlier is left open.
+    fn await_hints_of_expiries(&mut self) {
+        let clock = &self.driver.clock;
+        while self.lease_ends.iter().any(|end| (0..100_000).contains(&(clock.now() - end))) {
+            clock.advance(Duration::from_millis(100));
+        }
+        self.lease_ends.push(clock.now() + LEASE_SECONDS * 1_000_000);
+    }
+
     fn take(&mut self) {
+        self.await_hints_of_expiries();
         let batch = if self.depends_on_first_partition() { "1" } else { "50" };
         let query = format!(
             "SELECT payload_text::json AS payload, partition_id, transaction_id, lease_id, delivery_attempt, failures FROM queen.{}",
