@@ -19,6 +19,7 @@ pub struct Session {
     pub connection: Connection,
     pub mode: Mode,
     pub work: Work,
+    is_serializable: bool,
     savepoints: Vec<Work>,
     /// Part of the name of the prepared transaction.
     prepared_in_step: usize,
@@ -26,7 +27,14 @@ pub struct Session {
 
 impl Session {
     pub fn new(connection: Connection) -> Self {
-        Self { connection, mode: Mode::Autocommit, work: Work::default(), savepoints: Vec::new(), prepared_in_step: 0 }
+        Self {
+            connection,
+            mode: Mode::Autocommit,
+            work: Work::default(),
+            is_serializable: false,
+            savepoints: Vec::new(),
+            prepared_in_step: 0,
+        }
     }
 
     /// Returns the statement that ends the transaction with `COMMIT` or `ROLLBACK`.
@@ -35,6 +43,12 @@ impl Session {
             Mode::Prepared => format!("{verb} PREPARED '{database}-{}'", self.prepared_in_step),
             _ => verb.to_owned(),
         }
+    }
+
+    /// A debounce writes its timer at the end. In `SERIALIZABLE`, that can fail like the update of a row.
+    fn errors_at_end(&self) -> &'static [&'static str] {
+        let writes_timer = self.mode != Mode::Prepared && !self.work.debounced.is_empty();
+        if self.is_serializable && writes_timer { &["40001"] } else { &[] }
     }
 
     pub fn forget_transaction(&mut self) {
@@ -56,11 +70,12 @@ impl History {
             let level = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"][self.random.weighted(&[10, 1, 1])];
             self.call(&format!("BEGIN ISOLATION LEVEL {level}"));
             self.session_mut().mode = if level == "READ COMMITTED" { Mode::ReadCommitted } else { Mode::OldSnapshot };
+            self.session_mut().is_serializable = level == "SERIALIZABLE";
         }
     }
 
     pub(super) fn commit(&mut self) {
-        if self.call(&self.session().ending("COMMIT", &self.database)).is_some() {
+        if self.try_call(&self.session().ending("COMMIT", &self.database), self.session().errors_at_end()).is_ok() {
             self.session_mut().mode = Mode::Autocommit;
             self.autocommit();
         }
@@ -99,7 +114,8 @@ impl History {
     }
 
     pub(super) fn prepare(&mut self) {
-        if self.call(&format!("PREPARE TRANSACTION '{}-{}'", self.database, self.step)).is_some() {
+        let sql = format!("PREPARE TRANSACTION '{}-{}'", self.database, self.step);
+        if self.try_call(&sql, self.session().errors_at_end()).is_ok() {
             self.store_at_prepare();
             self.hold(Hold::Locks);
             (self.session_mut().mode, self.session_mut().prepared_in_step) = (Mode::Prepared, self.step);
