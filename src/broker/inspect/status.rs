@@ -52,7 +52,7 @@ pub struct PartitionProgress<'t> {
     leased: Vec<(i64, i64)>,
     /// The inclusive offset ranges of messages that are still unprocessed, although later ones may be done.
     unsettled: Vec<(i64, i64)>,
-    /// The later offsets that are done, because a blocked key has settled them out of turn.
+    /// The offsets behind `completed` or within `unsettled` that are done, because a blocked key has settled them out of turn.
     settled_ahead: BTreeSet<i64>,
 }
 
@@ -90,7 +90,8 @@ impl<'t> PartitionProgress<'t> {
         let completed = completed.unwrap_or(-1);
         let deciding =
             || groups.iter().filter(|group| decides(group)).map(|group| Consumer { tables, queue, partition, group });
-        let mut settled_ahead: BTreeSet<i64> = deciding().flat_map(|one| one.out_of_turn(completed)).collect();
+        let all_settled_upto = unsettled.iter().map(|&(first, _)| first - 1).fold(completed, i64::min);
+        let mut settled_ahead: BTreeSet<i64> = deciding().flat_map(|one| one.out_of_turn(all_settled_upto)).collect();
         settled_ahead.retain(|&offset| deciding().all(|one| matches!(one.state_of(offset), State::Settled)));
         PartitionProgress {
             tables,
@@ -111,8 +112,8 @@ impl<'t> PartitionProgress<'t> {
 
     /// Returns the status of the message at `offset`. The caller has checked that the message is not a dead letter.
     pub fn status_by_offset(&self, offset: i64) -> MessageStatus {
-        let is_passed = offset <= self.completed || self.settled_ahead.contains(&offset);
-        if is_passed && !self.unsettled.iter().any(|&(first, last)| (first..=last).contains(&offset)) {
+        let is_unsettled = || self.unsettled.iter().any(|&(first, last)| (first..=last).contains(&offset));
+        if self.settled_ahead.contains(&offset) || (offset <= self.completed && !is_unsettled()) {
             MessageStatus::Completed
         } else if self.leased.iter().any(|&(before, last)| offset > before && offset <= last) {
             MessageStatus::Processing

@@ -106,3 +106,19 @@ async fn the_columns_of_a_block_may_follow_those_of_an_administrator() {
     db.run(REPLAY).await;
     assert_eq!(drain(&db, "g").await, "a b c");
 }
+
+#[tokio::test]
+async fn a_completed_replay_stays_completed_when_a_later_job_is_cancelled() {
+    let db = Db::new().await;
+    let pending = r#"SELECT string_agg(payload ->> 'n', ' ' ORDER BY "offset") FROM queen.messages('q') WHERE status = 'pending'"#;
+    for (settle, expected) in [("ack_lease", "b c d"), ("release", "b c A d")] {
+        start_blocked(&db, "{}").await;
+        db.run(&repair("A")).await;
+        db.run(&format!("SELECT queen.{settle}(lease_id) FROM queen.pop('q', 'g')")).await;
+        db.run(r#"SELECT queen.configure_group('q', 'g', '{"parallel": "all"}')"#).await;
+        publish(&db, "k", "d e").await;
+        db.run("SELECT queen.cancel('q', message_id, 'g') FROM queen.messages('q') WHERE transaction_id = 'e'").await;
+        assert_eq!(db.rows(pending).await, expected);
+        assert_eq!(drain(&db, "g").await, expected);
+    }
+}
