@@ -66,7 +66,7 @@ await page.getByRole("button", { name: "Replay the other 14" }).waitFor()
 await page.mouse.move(0, 0)
 await save("replay", 540)
 
-await page.getByRole("row", { name: "processed" }).first().getByRole("link").click()
+await page.getByRole("row", { name: "processed" }).first().getByRole("link", { name: "refund-" }).click()
 await page.getByRole("link", { name: "offset" }).click()
 await page.getByText("then processed").first().waitFor()
 await page.mouse.move(0, 0)
