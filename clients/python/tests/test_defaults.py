@@ -95,6 +95,39 @@ async def test_omitted_members_of_a_retry_inherit_from_0_6_on(database, queue, v
     assert of_jobs == of_events == {"pause": (most, 600), "few": (2, longest), "both": (5, 300)}
 
 
+async def test_the_attempts_of_a_job_share_its_inherited_retries_until_it_gets_others(database, queue):
+    database.execute("SELECT queen.use_defaults('0.6')")
+    seen = []
+
+    @job(queue, retry=Retry())
+    async def note():
+        seen.append(current_job().retry)
+        if len(seen) == 2:
+            note.retry = Retry(attempts=5)
+
+    note.enqueue_many(database, [{}] * 3)
+    await drain(database, Worker(note, concurrency=1))
+    assert [retry.attempts for retry in seen] == [13, 13, 5]
+    assert seen[0] is seen[1]
+
+
+async def test_an_attempt_sees_the_changed_members_of_a_subclass_of_retry(database, queue):
+    class Adjustable(Retry):
+        level = 0
+
+    database.execute("SELECT queen.use_defaults('0.6')")
+    retry, levels = Adjustable(), []
+
+    @job(queue, retry=retry)
+    async def note():
+        levels.append(current_job().retry.level)
+        retry.level += 1
+
+    note.enqueue_many(database, [{}] * 2)
+    await drain(database, Worker(note, concurrency=1))
+    assert levels == [0, 1]
+
+
 def test_inheriting_keeps_the_class_of_a_retry_and_leaves_the_original_alone():
     class Slow(Retry):
         def __init__(self):
