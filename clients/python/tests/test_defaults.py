@@ -111,6 +111,21 @@ async def test_the_attempts_of_a_job_share_its_inherited_retries_until_it_gets_o
     assert seen[0] is seen[1]
 
 
+async def test_the_retries_of_a_running_worker_follow_the_defaults_that_declare_reads(database, queue):
+    attempts = []
+
+    @job(queue, retry=Retry())
+    async def note():
+        attempts.append(current_job().max_attempts)
+        database.execute("SELECT queen.use_defaults('0.6')")
+        await worker.declare(URL)
+
+    worker = Worker(note, concurrency=1)
+    note.enqueue_many(database, [{}] * 2)
+    await drain(database, worker)
+    assert attempts == [5, 13]
+
+
 async def test_an_attempt_sees_the_changed_members_of_a_subclass_of_retry(database, queue):
     class Adjustable(Retry):
         level = 0

@@ -27,6 +27,7 @@ from ..job import Job
 from ..policy import CommittedEarlyError, Fatal, Retry
 from .attempt_end import End, end_of
 from .call import TimeLimitError, stack_of_task, unwrap
+from .defaults import Defaults
 from .leases import Held, IfUndone, Leases
 from .settings import WorkerSettings
 from .settlement import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Settlement, is_expected, settle
@@ -71,8 +72,8 @@ class Attempts:
         self._outages = Outages()
         self._announcements: set[asyncio.Task[None]] = set()
         self._open_transactions: dict[str, OnceRun] = {}
-        self._retries: dict[str, tuple[Retry, Retry]] = {}
-        """Each job's own retries, and those with the defaults. Joining them takes a tenth of an empty job."""
+        self._retries: dict[str, tuple[Retry, Defaults, Retry]] = {}
+        """Each job's own retries, the defaults, and both joined, which takes a tenth of an empty job."""
         self.watchdog = Watchdog(host.leases.connection, worker.defaults, host.leave_to_others)
 
     async def run(self, held: Held) -> End:
@@ -166,11 +167,11 @@ class Attempts:
         return end
 
     def _describe(self, context: Context, job: Job[..., Any]) -> None:
-        known = self._retries.get(job.name)
+        own, defaults, known = job.retry, self._worker.defaults, self._retries.get(job.name)
         # Equal retries can omit different members, and a subclass can have members that change.
-        if known is None or known[0] is not job.retry or type(job.retry) is not Retry:
-            known = self._retries[job.name] = job.retry, self._worker.defaults.retry_for(job.retry)
-        context.retry = known[1]
+        if known is None or known[0] is not own or known[1] is not defaults or type(own) is not Retry:
+            known = self._retries[job.name] = own, defaults, defaults.retry_for(own)
+        context.retry = known[2]
         context.max_attempts, context.keeps_result = context.retry.attempts, job.keep_result
 
     async def _call(self, held: Held, job: Job[..., Any]) -> Settlement | End:
