@@ -16,6 +16,29 @@ def fill_defaults(db, facts):
     if db.one("SELECT extversion <> '0.4.0' FROM pg_extension WHERE extname = 'queen'"):
         fill_choices(db)
         facts["choices"] = True
+    if db.has("fail_jobs"):
+        fill_shared_count(db)
+        facts["shared count"] = True
+
+
+def fill_shared_count(db: Database) -> None:
+    """Stores a batch whose second message has inherited the failure of its first."""
+    db.rows("SELECT queen.use_defaults('0.6')")
+    with db.as_tenant(TENANT):
+        db.configure("shop.counted", retryBackoff="none")
+        for name in ("a", "b", "c"):
+            db.push("shop.counted", "p", name, 1)
+        pop = "SELECT * FROM queen.pop('shop.counted', batch => 3)"
+        db.rows("SELECT queen.nack(%s, 'a', 'timeout')", db.rows(pop)[0]["lease_id"])
+        again = db.rows(pop)[0]
+        db.rows("SELECT queen.ack(%s, 'a', lease_id => %s)", again["partition_id"], again["lease_id"])
+        db.rows("SELECT queen.nack(%s, 'b', 'timeout')", again["lease_id"])
+
+
+def check_shared_count(db: Database) -> None:
+    expect("0.6", db.one("SELECT queen.defaults('shop.counted') ->> 'version'"))
+    expect(2, db.one("SELECT retries FROM queen.group_partitions WHERE queue = 'shop.counted'"))
+    expect("b", db.one("SELECT transaction_id FROM queen.pop('shop.counted', batch => 1)"))
 
 
 def fill_choices(db: Database) -> None:
@@ -37,8 +60,11 @@ def check_choices(db: Database) -> None:
 
 
 def check_defaults(db, facts):
-    expect("0.5" if "choices" in facts else "0.4", db.one("SELECT queen.defaults() ->> 'version'"))
+    chosen = "0.6" if "shared count" in facts else "0.5" if "choices" in facts else "0.4"
+    expect(chosen, db.one("SELECT queen.defaults() ->> 'version'"))
     with db.as_tenant(TENANT):
+        if "shared count" in facts:
+            check_shared_count(db)
         if "choices" in facts:
             check_choices(db)
         expect("0.4", db.one("SELECT queen.defaults('shop.recommended') ->> 'version'"))
