@@ -11,7 +11,7 @@
 //! # }
 //! ```
 //!
-//! A database has queen's shipped defaults, unless its test chooses an engine: see [`on_both_engines`].
+//! A database has the recommended [`defaults`]. Its test can choose an engine: see [`on_both_engines`].
 //!
 //! Tests that need other settings or crash PostgreSQL start their own cluster: [`Cluster::start_with`] for settings,
 //! [`Cluster::durable`] for crashes. A cluster listens only on a unix socket, in a folder of its own. As root,
@@ -29,6 +29,7 @@ pub mod client_host;
 pub mod clock;
 pub mod compare;
 pub mod contract;
+pub mod defaults;
 mod engine;
 mod folders;
 pub mod frozen;
@@ -252,11 +253,19 @@ impl Cluster {
 
     /// [`Self::fresh_database`] for tests that are not async.
     pub fn fresh_database_blocking(&self) -> String {
+        self.database_with_defaults(defaults::current())
+    }
+
+    /// As [`Self::fresh_database`], for a test that compares versions of the defaults, or runs the program of a release.
+    pub fn database_with_defaults(&self, version: &str) -> String {
         let name = format!("t{}", self.database_number());
         self.template.call_once(|| self.create_template());
         // Copying files is faster than writing their pages to the WAL, but its checkpoints would weaken crash tests.
         let strategy = if self.is_shared { "FILE_COPY" } else { "WAL_LOG" };
         self.create_database(&name, &format!("TEMPLATE {TEMPLATE} STRATEGY {strategy}"));
+        if version != defaults::of_run() {
+            self.psql(&name, &defaults::statement(version));
+        }
         name
     }
 
@@ -326,6 +335,7 @@ impl Cluster {
         // The reserve for a full disk would only make each copy larger.
         self.psql(TEMPLATE, "CREATE EXTENSION queen; DELETE FROM queen.reserve");
         self.psql(TEMPLATE, "VACUUM FULL queen.reserve");
+        self.psql(TEMPLATE, &defaults::statement(defaults::of_run()));
         // PostgreSQL cannot copy a template while a background worker is connected to it.
         self.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} WITH ALLOW_CONNECTIONS false IS_TEMPLATE true"));
     }
