@@ -43,7 +43,7 @@ for folder in "$router" "$shard"; do
     start_cluster "$folder" listen_addresses= "port=$PGPORT" fsync=off
     sql "$folder" 'CREATE EXTENSION queen_shards CASCADE'
 done
-sql "$shard" "SELECT queen.use_defaults('0.6')"
+sql "$shard" "SELECT queen.use_defaults('0.7')"
 sql "$shard" 'SELECT queen_shards.set_shard(0, 1); ALTER ROLE queen_router LOGIN'
 sql "$router" "SELECT queen_shards.set_router(ARRAY['host=$shard port=$PGPORT dbname=postgres'], 'queen_router')"
 

@@ -19,7 +19,7 @@ async fn findings_of_the_sidecar_come_first_and_the_list_is_bounded() {
 
     let checkup = http.get(ROUTE).await.expect(200);
     assert_eq!(kinds(&checkup)[..3], ["no_authentication", "temporary_buffer", "original_defaults"]);
-    assert_eq!(checkup["findings"][2]["statement"], "SELECT queen.use_defaults('0.6');");
+    assert_eq!(checkup["findings"][2]["statement"], "SELECT queen.use_defaults('0.7');");
     assert_eq!(kinds(&checkup).len(), 102);
     assert!(checkup["more"].as_u64() > Some(50));
 

@@ -15,7 +15,7 @@ async function queenJobs() {
   const noop = job({ queue: "noop", name: "noop", retry: { attempts: 3, factor: 1 } }, async ({ n }) => runJob(n));
   return {
     async install() {
-      await pool.query("CREATE EXTENSION queen; SELECT queen.use_defaults('0.6')");
+      await pool.query("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')");
       await new Worker({ jobs: [noop], logger }).declare(connectionString);
     },
     enqueue: (n) => noop.enqueue(pool, { n }),

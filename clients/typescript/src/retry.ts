@@ -2,7 +2,7 @@ import { count, type Duration, knownOptions, seconds } from "./common/input.js";
 
 /**
  * The default pauses are 1, 2, 4, 8 seconds and so on, at most 5 minutes or `firstPause`, whichever is longer.
- * With `queen.use_defaults('0.6')`, the defaults of `attempts` and `maxPause` are those of the database: 13 and an hour.
+ * With `queen.use_defaults('0.7')`, the defaults of `attempts` and `maxPause` are those of the database: 13 and an hour.
  */
 export interface RetryOptions {
   /** Including the first one. Default: 5. */

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// How often a failing job is tried, and the pauses between the attempts. The queue's options `retryLimit`, `retryDelay`
 /// and the like do not apply to jobs.
 ///
-/// With `queen.use_defaults('0.6')`, a worker takes what you omit from its database: the longest pause of an exponential
+/// With `queen.use_defaults('0.7')`, a worker takes what you omit from its database: the longest pause of an exponential
 /// backoff (an hour), and the attempts of [`Retry::default`] (13). Otherwise these are 300 seconds and 5 attempts.
 #[derive(Clone, Copy)]
 pub struct Retry {

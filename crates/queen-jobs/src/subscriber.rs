@@ -129,7 +129,7 @@ impl Subscriber {
         self.set("typeAt", json!(path))
     }
 
-    /// Sets where a new group starts, by default with the oldest event. With `queen.use_defaults('0.6')`, a
+    /// Sets where a new group starts, by default with the oldest event. With `queen.use_defaults('0.7')`, a
     /// [rebuild](Self::rebuild_of) needs [`StartAt::Oldest`] if events are deleted. A group that exists goes on.
     pub fn start(self, at: StartAt) -> Self {
         let name = match at {

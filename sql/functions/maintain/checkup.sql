@@ -63,7 +63,7 @@ BEGIN
         SELECT 'original_defaults', db,
                'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
                'settled messages after 7 days, and copies of dead letters after 30.',
-               'SELECT queen.use_defaults(''0.6'');', false
+               'SELECT queen.use_defaults(''0.7'');', false
          WHERE queen.defaults() IS NULL;
 
         -- The configuration of the server.

@@ -6,10 +6,10 @@
 -- With shards, call it on each shard. On a router, the value new of queen.default_subscription_mode counts as not set.
 --
 -- Arguments:
---   version  '0.6', the earlier '0.5' or '0.4', or NULL for the original defaults.
+--   version  '0.7', the earlier '0.6', '0.5' or '0.4', or NULL for the original defaults.
 -- Result: A line for each setting.
 -- Errors: 22023 (unknown version); 42501 (the login is bound to another tenant than the default one).
--- Example: SELECT queen.use_defaults('0.6');
+-- Example: SELECT queen.use_defaults('0.7');
 -- Tables: queen.compatible_release (inserted, deleted); queen.dlq_event (inserted).
 -- Locks: May wait for another transaction that has called this function.
 -- Read-only: no

@@ -59,7 +59,7 @@ class Retry:
     The default pauses are 1, 2, 4, 8 seconds and so on, at most 300 seconds. Each pause varies randomly by up to 20 %,
     so that jobs that failed together are not tried again together.
 
-    With `queen.use_defaults('0.6')`, a worker takes an omitted `attempts` or `max_pause` from its database: 13 attempts
+    With `queen.use_defaults('0.7')`, a worker takes an omitted `attempts` or `max_pause` from its database: 13 attempts
     and an hour. `current_job().retry` has the result. `dataclasses.replace` passes all members, so it omits none.
     """
 
@@ -89,7 +89,7 @@ class Retry:
             if seconds(first_pause) > max_pause:
                 warning = (
                     "a first_pause of %s s is cut to the default max_pause of %s s; pass a max_pause, too. "
-                    "With queen.use_defaults('0.6'), only a pause above an hour is cut"
+                    "With queen.use_defaults('0.7'), only a pause above an hour is cut"
                 )
                 warn_once(warning, f"{seconds(first_pause):g}", f"{max_pause:g}")
         if isinstance(jitter, int | float) and not 0 <= jitter <= 1:

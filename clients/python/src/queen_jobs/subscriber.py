@@ -40,7 +40,7 @@ class Subscriber:
     The group's position is stored under its name, so keep that name. No option changes what other groups get.
 
     - `start`: a new group starts with the `"oldest"` stored event, as by default, or `"now"`. With
-      `queen.use_defaults('0.6')`, a rebuild needs `"oldest"` if events are deleted. A group that exists goes on.
+      `queen.use_defaults('0.7')`, a rebuild needs `"oldest"` if events are deleted. A group that exists goes on.
     - `ordered`: the events of a key come one after the other, also through retries.
     - `block_on_dead_letter`: the later events of a key wait until its dead letter is replayed, repaired or discarded.
       `None` keeps what the group has. With `queen.use_defaults('0.5')`, a new ordered group has it on.

@@ -24,7 +24,7 @@ export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OP
   /** The consumer group, which is mostly the name of the service. Keep it: the position is stored under it. */
   group: string;
   /**
-   * A new group starts with the oldest stored event, as by default, or now. With `queen.use_defaults('0.6')`, a rebuild
+   * A new group starts with the oldest stored event, as by default, or now. With `queen.use_defaults('0.7')`, a rebuild
    * needs `"oldest"` if events are deleted. A group that exists goes on.
    */
   start?: "oldest" | "now" | undefined;

@@ -60,7 +60,7 @@ function stallOfPool(pool: PoolFacts, { defaults, answerAge }: Facts): Stall | u
   if (live === 0) return undefined;
   const isFull = size ? live + ended >= limit : pool.jobsWaitFor >= STALL_TIME;
   if (pool.hasHandlerTimedOut || (isFull && Math.min(unchangedFor, othersWaitFor ?? 0) >= STALL_TIME)) {
-    const orDefaults = limit === size && size > 1 ? ", or restart after queen.use_defaults('0.6')" : "";
+    const orDefaults = limit === size && size > 1 ? ", or restart after queen.use_defaults('0.7')" : "";
     return { kind: "exhausted", reason: `${HOLD_ALL}, and wait for another. Read ${REMEDY}${orDefaults}` };
   }
   const hasSpare = size !== undefined && live + ended < size;

@@ -25,11 +25,18 @@ pub enum Defaults {
     /// Those of queen 0.6.
     #[serde(rename = "0.6")]
     V0_6,
+    /// Those of queen 0.7.
+    #[serde(rename = "0.7")]
+    V0_7,
 }
 
 /// Each version with what it changes, oldest first.
-const VERSIONS: &[(Defaults, &[Setting])] =
-    &[(Defaults::V0_4, table::V0_4), (Defaults::V0_5, table::V0_5), (Defaults::V0_6, table::V0_6)];
+const VERSIONS: &[(Defaults, &[Setting])] = &[
+    (Defaults::V0_4, table::V0_4),
+    (Defaults::V0_5, table::V0_5),
+    (Defaults::V0_6, table::V0_6),
+    (Defaults::V0_7, table::V0_7),
+];
 
 /// The end of the name of a queue that gets copies of dead letters, unless somebody has chosen another.
 pub const COPIES_SUFFIX: &str = ".dead";
@@ -57,7 +64,7 @@ impl Scope {
 
 impl Defaults {
     /// The newest version.
-    pub const RECOMMENDED: Self = Self::V0_6;
+    pub const RECOMMENDED: Self = Self::V0_7;
 
     /// Reads a version. Returns `InvalidArgument` if there is no such version.
     pub fn parse(version: &str) -> Result<Self, Error> {
@@ -65,12 +72,13 @@ impl Defaults {
             "0.4" | "0.4.0" => Ok(Self::V0_4),
             "0.5" | "0.5.0" => Ok(Self::V0_5),
             "0.6" | "0.6.0" => Ok(Self::V0_6),
+            "0.7" | "0.7.0" => Ok(Self::V0_7),
             _ => {
                 let shown = cut(version, MAX_SHOWN_CHARS);
                 Err(Error::new(
                     ErrorKind::InvalidArgument,
                     format!(
-                        "there are no defaults \"{shown}\"; use '0.6', '0.5', '0.4', or NULL for the original ones"
+                        "there are no defaults \"{shown}\"; use '0.7', '0.6', '0.5', '0.4', or NULL for the original ones"
                     ),
                 ))
             }
@@ -78,11 +86,12 @@ impl Defaults {
     }
 
     /// Returns the number of the version.
-    pub fn version(self) -> &'static str {
+    pub const fn version(self) -> &'static str {
         match self {
             Self::V0_4 => "0.4",
             Self::V0_5 => "0.5",
             Self::V0_6 => "0.6",
+            Self::V0_7 => "0.7",
         }
     }
 

@@ -211,3 +211,6 @@ pub(super) const V0_6: &[Setting] = &[
     setting(Worker, "logKeys", "true", "false",
         "the log line of a failure names the message's key (its partition), escaped and shortened"),
 ];
+
+#[rustfmt::skip]
+pub(super) const V0_7: &[Setting] = &[];

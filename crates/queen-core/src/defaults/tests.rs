@@ -88,6 +88,38 @@ fn the_defaults_0_5_are_as_released() {
 }
 
 #[test]
+fn the_defaults_0_6_are_as_released() {
+    let mut released = Defaults::V0_5.to_json();
+    released["version"] = json!("0.6");
+    for flag in [
+        "stuckSlotsWarn",
+        "retriesInherit",
+        "timeoutsHoldKeys",
+        "onceLeavesConnection",
+        "stallsFailProbe",
+        "rebuildsRefuseGaps",
+        "forksDropConnections",
+        "secondCommitIsFatal",
+        "logKeys",
+    ] {
+        released["worker"][flag] = json!(true);
+    }
+    assert_eq!(Defaults::V0_6.to_json(), released);
+    assert_eq!(Defaults::V0_6.values(&[Copies]), Defaults::V0_4.values(&[Copies]));
+    assert_eq!(Defaults::V0_6.describe().count(), 46);
+    let rules = [
+        Rule::FewLateKeysOnlyWarn,
+        Rule::FewLateKeysOnlyWarn,
+        Rule::WaitReasonIsError,
+        Rule::ForeignReplaysEndPop,
+        Rule::KeyedTimersWaitForCommit,
+        Rule::MarksFollowRetention,
+        Rule::PreparedGroupsBlockKeys,
+    ];
+    assert_eq!(Vec::from_iter(table::V0_6.iter().filter_map(|setting| setting.rule)), rules);
+}
+
+#[test]
 fn each_behaviour_has_a_rule_and_each_other_setting_a_valid_value() {
     for &(defaults, settings) in VERSIONS {
         assert_eq!(Defaults::parse(defaults.version()).unwrap(), defaults);

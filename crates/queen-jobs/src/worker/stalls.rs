@@ -52,7 +52,7 @@ impl Stall {
             Self::Exhausted { would_spare_help } => format!(
                 "the handlers of `once` hold all connections of their pool, and wait for another. Read through `tx`, or \
                  make the pool larger than the worker's concurrency{}",
-                if *would_spare_help { ", or restart after queen.use_defaults('0.6')" } else { "" }
+                if *would_spare_help { ", or restart after queen.use_defaults('0.7')" } else { "" }
             ),
             Self::MaybeExhausted => "the handlers of `once` hold all connections of their pool, and none has finished \
                 for a minute. If they also use that pool, they wait for each other: read through `tx`, or make the pool \

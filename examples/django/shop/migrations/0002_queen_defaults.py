@@ -8,6 +8,6 @@ class Migration(migrations.Migration):
     dependencies = [("shop", "0001_initial"), ("queen_jobs", "0001_extension")]
     operations = [
         migrations.RunSQL(
-            IF_INSTALLED.format("queen.use_defaults('0.6')"), IF_INSTALLED.format("queen.use_defaults(NULL)")
+            IF_INSTALLED.format("queen.use_defaults('0.7')"), IF_INSTALLED.format("queen.use_defaults(NULL)")
         )
     ]

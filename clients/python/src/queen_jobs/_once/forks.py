@@ -73,7 +73,7 @@ def _warn() -> None:
     if any(not guard.drops_connections and guard.has_connection() for guard in _guards.copy()):
         warn_once(
             "the process has forked while `once` has a connection. If the worker is killed, the child keeps that "
-            "transaction and its locks. Start children with `spawn`, or call queen.use_defaults('0.6')"
+            "transaction and its locks. Start children with `spawn`, or call queen.use_defaults('0.7')"
         )
 
 

@@ -147,7 +147,7 @@ async def declare_queues(
                 await _set_up(queue, partial(connection.fetch, CONFIGURE, {"queue": queue, "options": options}))
     except psycopg.ProgrammingError as error:
         if isinstance(error, errors.InvalidSchemaName):
-            error.add_note("Add queen to this database: CREATE EXTENSION queen; SELECT queen.use_defaults('0.6')")
+            error.add_note("Add queen to this database: CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')")
         if isinstance(error, errors.InsufficientPrivilege) and not missing_grant(error):
             error.add_note(f"Without queen_service and a grant, setting up queues needs the role {role}.")
         if isinstance(error, errors.UndefinedFunction):

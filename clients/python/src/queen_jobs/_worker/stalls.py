@@ -85,7 +85,7 @@ def stalls_of(facts: Facts, defaults: Defaults) -> Iterator[Stall]:
                 yield Stall(NO_CONNECTION, pool.error or "the pool has handed out none in time")
         elif pool.since_exhaustion < EXHAUSTION_MEMORY or _is_deadlocked(pool):
             would_help = not defaults.once_leaves_connection and (pool.size or 0) > 1
-            yield Stall(EXHAUSTED, ", or restart after queen.use_defaults('0.6')" if would_help else "")
+            yield Stall(EXHAUSTED, ", or restart after queen.use_defaults('0.7')" if would_help else "")
         elif _may_be_deadlocked(pool):
             yield Stall(MAYBE_EXHAUSTED, is_reported=False)
 

@@ -9,7 +9,7 @@ export type Role = "queen_admin" | "queen_consumer" | "queen_producer";
 export const INSUFFICIENT_PRIVILEGE = "42501";
 
 const ADVICE: Record<string, string> = {
-  "3F000": "Add queen to this database: CREATE EXTENSION queen; SELECT queen.use_defaults('0.6')",
+  "3F000": "Add queen to this database: CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')",
   "42883": "This library needs a newer queen: ALTER EXTENSION queen UPDATE",
 };
 

@@ -36,7 +36,7 @@ def create_extension(_apps: object, editor: Any) -> None:
         logger.warning(
             "the database %s cannot store jobs: %s. Tests with `capture` work all the same. Django does not repeat "
             "this migration, so to add queen later, let a superuser run: "
-            "CREATE EXTENSION queen; SELECT queen.use_defaults('0.6')",
+            "CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')",
             name,
             str(error).partition("\n")[0],
         )
