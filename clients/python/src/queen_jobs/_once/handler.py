@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AsyncExitStack, nullcontext, suppress
 from typing import Any, TypeVar
@@ -23,6 +24,9 @@ from .sources import borrow, check_source, is_pool_exhausted, resolve, transacti
 
 R = TypeVar("R")
 
+TASKS_WAIT_TIME = 2.0
+"""The tasks of a failed handler have so many seconds to end, before its connection is cut."""
+
 test_connections: list[object] = []
 """The open blocks of `testing.use_transaction`. Like those of `capture`, they apply to all threads."""
 
@@ -31,6 +35,21 @@ class _Loan(AsyncExitStack):
     """Ends a transaction, and gives its connection back."""
 
     is_cut = False
+
+    async def shut_out_tasks(self, transaction: Transaction, surrounding: Surrounding, *, wait: float) -> None:
+        """Cut the connection, unless the failed handler's tasks end within `wait` seconds.
+
+        `gather` leaves its other tasks running, which would write into the next job's transaction. What they write
+        during the wait is rolled back.
+        """
+        must_cut = True
+        try:
+            await surrounding.wait_for_tasks(wait)
+            must_cut = await surrounding.has_running_tasks()
+        finally:
+            if must_cut:
+                self.is_cut = True
+                transaction.cut_for_good()
 
     async def __aexit__(self, *details: Any) -> Any:
         # The source's complaint about the cut must not replace the handler's exception.
@@ -206,16 +225,26 @@ class _Handler:
             return returned
         except (Exception, asyncio.CancelledError) as error:
             if loan and self.is_async and await surrounding.has_running_tasks():
-                # `gather` leaves its other tasks running, which would write into the next job's transaction.
-                loan.is_cut = True
-                transaction.cut_for_good()
-            elif isinstance(error, Exception):
+                await loan.shut_out_tasks(transaction, surrounding, wait=_time_for_tasks(transaction))
+            if isinstance(error, Exception) and not (loan and loan.is_cut):
                 await surrounding.wait_for_inner_calls()
             raise
         finally:
             # A task that the handler has started keeps the variable.
             surrounding.transaction = None
             current_surrounding.reset(token)
+
+
+def _time_for_tasks(transaction: Transaction) -> float:
+    """Return the seconds for which a failed handler's transaction may stay open."""
+    task, run = asyncio.current_task(), current_run.get()
+    if task and task.cancelling():
+        return 0
+    # Outside of a transaction, a task's statement could commit by itself.
+    if transaction.is_closed() or transaction.has_ended():
+        return 0
+    # At the time limit, a timeout would replace the handler's exception, which may be `Fatal` or `Deferred`.
+    return min(TASKS_WAIT_TIME, (run.held.overdue_at - time.monotonic()) / 2) if run else TASKS_WAIT_TIME
 
 
 async def _prepare_commit(transaction: Transaction) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import threading
+import time
 from contextlib import AsyncExitStack
 from contextvars import Context, ContextVar
 from typing import Any
@@ -33,12 +34,21 @@ class Surrounding:
                 await self.take_turn(stack)
                 self.transaction = None
 
+    async def wait_for_tasks(self, seconds: float) -> None:
+        """Wait at most so long for the tasks that the handler has started, and for those that they start."""
+        deadline = time.monotonic() + seconds
+        while (left := deadline - time.monotonic()) > 0 and (tasks := self._running_tasks()):
+            await asyncio.wait(tasks, timeout=left)
+
     async def has_running_tasks(self) -> bool:
         """Return whether a task that the handler has started goes on."""
-        tasks = [task for task in asyncio.all_tasks() - {asyncio.current_task()} if self._has_started(task)]
+        tasks = self._running_tasks()
         if tasks and all(task.cancelling() for task in tasks):
             await asyncio.sleep(0)
         return not all(task.done() for task in tasks)
+
+    def _running_tasks(self) -> list[asyncio.Task[Any]]:
+        return [task for task in asyncio.all_tasks() - {asyncio.current_task()} if self._has_started(task)]
 
     def _has_started(self, task: Any) -> bool:
         # Before Python 3.12, only the garbage collector shows the context.
