@@ -60,15 +60,30 @@ def _with_class_type(plain: dict[str, Any], class_type: object, kind: type, head
     typed = {**plain, "type": class_type}
     other_type = type_of(plain, headers, [])
     if other_type and other_type != type_of(typed, headers, []):
+        keeps_job_type = _sets_job_type(kind)
         warn_once(
-            "an event of the class %s has its `job_type` as its type; to publish the class attribute `type`, make "
-            "that a field",
+            "the class %s has a class attribute `type` and a different `job_type`, and its events get their type from "
+            "`%s`; to choose `type`, make it a field, and to choose `job_type`, remove or rename `type`",
             kind.__qualname__,
+            "job_type" if keeps_job_type else "type",
         )
-        return plain
+        return plain if keeps_job_type else typed
     config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", None)
     forbids_extras = isinstance(config, dict) and config.get("extra") == "forbid"
     return plain if forbids_extras and (other_type or type_in_http_header(headers)) else typed
+
+
+def _sets_job_type(kind: type) -> bool:
+    """Whether the class itself gives `job_type` a value. One that only the caller gives is data."""
+    model_fields = getattr(kind, "model_fields", None) or getattr(kind, "__pydantic_fields__", {})
+    for name, field in model_fields.items():
+        if "job_type" in (name, field.serialization_alias):
+            return not field.is_required() and bool(field.default_factory or field.default)
+    if field := getattr(kind, "__dataclass_fields__", {}).get("job_type"):
+        is_computed = not field.init or field.default_factory is not dataclasses.MISSING
+        return is_computed or field.default not in (dataclasses.MISSING, None, "")
+    # A computed field of pydantic is a property.
+    return hasattr(kind, "job_type")
 
 
 def _warn_of_aliases(value: Any, dumped: Any) -> None:
