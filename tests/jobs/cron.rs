@@ -2,6 +2,7 @@
 
 use crate::support::{Database, Log, Process, Running, Task, log_job, wait_for};
 use queen_jobs::{JobError, Worker, enqueue};
+use queen_tests::defaults;
 use queen_tests::libraries::Program;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -101,6 +102,7 @@ async fn a_worker_of_release_0_1_0_and_a_new_one_enqueue_one_job_each_minute() {
     if !queen_tests::is_long() {
         return;
     }
+    defaults::pin_original("The workers of the libraries of 0.1.0 do not set up a queue");
     let program = Program::build(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../jobs/old_worker.rs"), "0.1.0");
     let (db, cluster) = (database().await, queen_tests::shared_cluster());
     let name = db.session.one("SELECT current_database()").await;

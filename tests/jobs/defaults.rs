@@ -5,12 +5,11 @@ use crate::support::{DRIVERS, Database, Task};
 use queen_jobs::{
     Client, Context, Job, JobError, Retry, Subscriber, Worker, declare, enqueue, once, publish, testing::run_all,
 };
+use queen_tests::defaults;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::future::pending;
 use std::time::Duration;
-
-const USE_DEFAULTS: &str = "SELECT queen.use_defaults('0.4')";
 
 #[derive(Serialize, Deserialize)]
 struct Plain {}
@@ -51,6 +50,7 @@ async fn attempts(worker: Worker, database: impl Into<queen_jobs::Database>) -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_jobs_and_handlers_without_retries_get_those_of_the_database() {
+    defaults::pin_original("a job without retries of its own");
     let db = Database::new().await;
     let worker = || Worker::new().handle(fail::<Plain>).handle(fail::<Own>);
     let run = async |database: queen_jobs::Database| {
@@ -59,7 +59,8 @@ async fn only_jobs_and_handlers_without_retries_get_those_of_the_database() {
         attempts(worker(), database).await
     };
     assert_eq!(run(db.pool.clone().into()).await, [5, 5]);
-    db.session.run(USE_DEFAULTS).await;
+    // From 0.6 on, `Own` would inherit the attempts that it omits.
+    db.session.run(&defaults::statement("0.4")).await;
     declare(db.pool.clone(), &worker()).await.unwrap();
     assert!(db.session.number("SELECT queen.configure('tasks') ->> 'maxDeliveries'").await >= 20);
     for driver in DRIVERS {
@@ -79,7 +80,6 @@ async fn only_jobs_and_handlers_without_retries_get_those_of_the_database() {
 #[tokio::test(flavor = "multi_thread")]
 async fn in_the_transaction_of_a_test_a_job_has_the_attempts_of_the_database() {
     let db = Database::new().await;
-    db.session.run(USE_DEFAULTS).await;
     let mut client = db.pool.get().await.unwrap();
     let transaction = client.transaction().await.unwrap();
     enqueue(&transaction, &Plain {}).await.unwrap();
@@ -93,7 +93,6 @@ async fn in_the_transaction_of_a_test_a_job_has_the_attempts_of_the_database() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_time_limit_of_the_database_applies_unless_the_worker_has_its_own() {
     let db = Database::new().await;
-    db.session.run(USE_DEFAULTS).await;
     let shorten = "ALTER FUNCTION queen.defaults RENAME TO real_defaults;
         CREATE FUNCTION queen.defaults() RETURNS jsonb RETURN jsonb_set(queen.real_defaults(), '{worker,timeout}', '0')";
     db.session.run(shorten).await;
@@ -113,11 +112,11 @@ async fn the_time_limit_of_the_database_applies_unless_the_worker_has_its_own() 
 
 #[tokio::test]
 async fn omitted_members_of_a_retry_inherit_from_the_defaults_0_6_on() {
-    let db = Database::new().await;
-    publish(&db.pool, "shop", &json!({}), "7").await.unwrap();
     for (version, expected, warnings) in [("0.5", 5, 1), ("0.6", 13, 0)] {
         log::start();
-        db.session.run(&format!("SELECT queen.use_defaults('{version}')")).await;
+        defaults::pin(version, "`retriesInherit`");
+        let db = Database::new().await;
+        publish(&db.pool, "shop", &json!({}), "7").await.unwrap();
         enqueue(&db.pool, &Own {}).await.unwrap();
         assert_eq!(attempts(Worker::new().handle(fail::<Own>), db.pool.clone()).await, [expected]);
 
@@ -134,7 +133,6 @@ async fn a_dead_letter_shows_the_retries_of_its_handler() {
         Ok(tx.batch_execute("COMMIT").await?)
     }
     let db = Database::new().await;
-    db.session.run("SELECT queen.use_defaults('0.6')").await;
     let dead_with = async |queue: &str, policy: Value| {
         let sql = format!("SELECT count(*) FROM queen.dlq('{queue}') WHERE retry_policy::jsonb @> '{policy}'");
         db.session.number(&sql).await

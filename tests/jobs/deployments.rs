@@ -1,9 +1,11 @@
 //! Workers with different code side by side, and workers that start during a failover.
 
-use crate::support::{DRIVERS, Database, Driver, Log, Running, SETTLED, Task, connect, log_job, url, wait_for};
+use crate::support::{
+    BRIEF_WAIT, DRIVERS, Database, Driver, Log, Running, SETTLED, Task, connect, log_job, url, wait_for,
+};
 use queen_jobs::{AttemptResult, Job, JobError, Worker, enqueue};
-use queen_tests::Cluster;
 use queen_tests::session::{Session, WAIT_TIMEOUT};
+use queen_tests::{Cluster, defaults};
 use serde::{Deserialize, Serialize};
 use std::future::pending;
 use std::sync::Arc;
@@ -56,6 +58,7 @@ async fn leave_a_job_to_the_new_worker(driver: Driver) {
 
 #[tokio::test]
 async fn an_old_worker_leaves_a_job_to_the_new_one_that_knows_it() {
+    defaults::pin_original("a job that no live worker can run");
     tokio::join!(leave_a_job_to_the_new_worker(DRIVERS[0]), leave_a_job_to_the_new_worker(DRIVERS[1]));
 }
 
@@ -137,7 +140,7 @@ async fn a_failed_question_makes_no_dead_letter_and_no_empty_queue() {
         .run("ALTER FUNCTION queen.refuse_job RENAME TO no_refusal; ALTER FUNCTION queen.has_work RENAME TO no_work")
         .await;
     enqueue(&db.pool, &Export {}).await.unwrap();
-    let worker = worker().until_empty();
+    let worker = worker().unknown_jobs_wait(BRIEF_WAIT).until_empty();
     let stats = worker.stats();
     let worker = Running::start(worker, db.pool.clone());
     wait_for("two attempts", async || stats.ended(AttemptResult::Deferred) >= 2).await;

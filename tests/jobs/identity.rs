@@ -36,6 +36,7 @@ async fn a_users_causation_header_does_not_make_a_job_a_replay() {
 #[tokio::test]
 async fn first_time_is_true_once_in_each_group() {
     let db = Database::new().await;
+    db.session.run(r#"SELECT queen.configure('tasks', '{"replayTo": "all"}')"#).await;
     enqueue(&db.pool, &Task { n: 0 }).await.unwrap();
     let groups = ["__QUEUE_MODE__", "crm", "mail"];
     for group in groups {

@@ -2,6 +2,7 @@
 
 use crate::support::{Database, Log, Running, SETTLED, Task, log_job, wait_for};
 use queen_jobs::{Context, Job, JobError, Options, Retry, State, Worker, declare, enqueue, enqueue_with};
+use queen_tests::defaults;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ async fn the_attempts_of_the_first_worker_do_not_limit_later_ones() {
 async fn a_job_that_stopping_workers_give_back_stays_healthy() {
     for worker in [Worker::new, || Worker::new().ordered()] {
         let db = Database::new().await;
+        db.session.run(r#"SELECT queen.configure('tasks', '{"maxDeliveries": 3}')"#).await;
         enqueue_with(&db.pool, &Tried::<1> {}, Options::default().key("ada")).await.unwrap();
         for _ in 0..5 {
             let worker = worker().grace(Duration::ZERO).handle(|_: Tried<1>| std::future::pending());
@@ -57,6 +59,7 @@ async fn deferrals_of_an_ordered_job_are_no_crashes() {
         if log.len() <= 20 { Err(JobError::deferred(Duration::from_millis(1), "busy")) } else { Ok(()) }
     }
     let (db, log) = (Database::new().await, Log::default());
+    db.session.run(r#"SELECT queen.configure('tasks', '{"maxDeliveries": 9}')"#).await;
     for n in 1..=2 {
         enqueue_with(&db.pool, &Task { n }, Options::default().key("ada")).await.unwrap();
     }
@@ -68,6 +71,7 @@ async fn deferrals_of_an_ordered_job_are_no_crashes() {
 
 #[tokio::test]
 async fn finished_jobs_stay_unless_the_user_chooses_a_time() {
+    defaults::pin_original("`completedRetentionSeconds`");
     let db = Database::new().await;
     let options_after = async |worker: Worker| {
         declare(db.pool.clone(), &worker.state(Log::default()).handle(log_job)).await.unwrap();

@@ -1,6 +1,6 @@
 //! A message that is hard to read affects neither the worker nor the other messages of its batch.
 
-use crate::support::{Database, Log, Running, SETTLED, log_job};
+use crate::support::{BRIEF_WAIT, Database, Log, Running, SETTLED, log_job};
 use queen_jobs::Worker;
 
 /// Pushes jobs of this type to the queue. Jobs 1 to 4 are readable, and three more messages are not.
@@ -28,7 +28,8 @@ async fn odd_messages_run_or_become_dead_letters() {
     for driver in crate::support::DRIVERS {
         let (db, log) = (Database::new().await, Log::default());
         push(&db, "tasks", "task").await;
-        let worker = Running::start(Worker::new().state(log.clone()).handle(log_job), driver.connect(&db.url).await);
+        let worker = Worker::new().state(log.clone()).handle(log_job).unknown_jobs_wait(BRIEF_WAIT);
+        let worker = Running::start(worker, driver.connect(&db.url).await);
         db.session.wait_for(SETTLED).await;
         worker.stop().await;
         assert_eq!(log.sorted(), [(1, 1), (2, 1), (3, 1), (4, 1)], "{driver:?}");

@@ -2,6 +2,7 @@
 
 use crate::support::{Database, Log, Running, SETTLED, Task};
 use queen_jobs::{Context, JobError, State, Worker};
+use queen_tests::defaults;
 use std::time::Duration;
 
 async fn push(db: &Database, n: u32, partition: &str) {
@@ -42,6 +43,7 @@ async fn a_failed_job_of_an_ordered_partition_is_retried_before_the_next_one_sta
 
 #[tokio::test]
 async fn jobs_are_retried_in_a_database_with_the_behaviour_of_the_first_release() {
+    defaults::pin_original("neither `CREATE EXTENSION` nor an update makes the call");
     let db = Database::new().await;
     db.session.run("SELECT queen.set_compatibility('0.0.1'); SET queen.default_parallel = ''").await;
     for n in 1..=4 {

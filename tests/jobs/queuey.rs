@@ -1,6 +1,6 @@
 //! The published crate `queuey` 1.1, with its own worker and producer, on queen.
 
-use crate::support::{Database, wait_for};
+use crate::support::{BRIEF_WAIT, Database, wait_for};
 use queen_jobs::queuey::QueenBackend;
 use queuey::prelude::*;
 use std::sync::Mutex;
@@ -117,7 +117,8 @@ async fn a_worker_of_queuey_without_queen_admin_keeps_the_order_of_a_partition()
 async fn odd_messages_do_not_end_a_consumer_of_queuey() {
     let db = Database::new().await;
     crate::odd_messages::push(&db, EMAILS, SendEmail::NAME).await;
-    let (backend, log) = (Arc::new(QueenBackend::new(db.pool.clone())), Log::default());
+    let backend = Arc::new(QueenBackend::new(db.pool.clone()).unknown_jobs_wait(BRIEF_WAIT));
+    let log = Log::default();
     let worker = Worker::<AppQueues, _>::builder(backend).handler(Handler(log.clone())).build().await.unwrap();
     let _worker = tokio::spawn(worker.run());
     db.session.wait_for(&format!("SELECT pending + processing = 0 FROM queen.queues WHERE queue = '{EMAILS}'")).await;

@@ -20,7 +20,7 @@ async fn a_subscriber_runs_alike_in_a_transaction_and_with_both_drivers() {
     for kind in ["x", "a", "b", "a"] {
         publish(&transaction, "shop", &json!({"meta": {"kind": kind}}), "7").await.unwrap();
     }
-    let attempts = run_all(&transaction, subscriber("test").worker()).await.unwrap();
+    let attempts = run_all(&transaction, subscriber("test").block_on_dead_letter(false).worker()).await.unwrap();
     assert_eq!(Vec::from_iter(attempts.iter().map(|attempt| attempt.result)), [Retried, Done, Dead, Done]);
     transaction.commit().await.unwrap();
     for (n, driver) in DRIVERS.into_iter().enumerate() {

@@ -11,6 +11,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 pub const SETTLED: &str = "SELECT pending + processing = 0 FROM queen.queues WHERE queue = 'tasks'";
+/// A wait for unknown jobs. Unlike with zero, a worker first gives such a job back, as it does by default.
+pub const BRIEF_WAIT: Duration = Duration::from_millis(50);
 
 /// A new database, with a session for queries and a pool for workers.
 pub struct Database {

@@ -88,8 +88,9 @@ async fn a_decode_error_stores_no_value() {
     let db = Database::new().await;
     db.session.run(r#"SELECT queen.push('tasks', '{"job_type": "task", "payload": {"n": "Ada"}}')"#).await;
     db.session.run(r#"SELECT queen.push('shop', '{"type": "a", "n": "Ada"}')"#).await;
-    run_all(&db.pool, Worker::new().handle(async |_: Task| Ok(()))).await.unwrap();
-    run_all(&db.pool, Subscriber::new("shop", "g").on("a", async |_: Task| Ok(())).worker()).await.unwrap();
+    run_all(&db.pool, Worker::new().handle(async |_: Task| Ok(())).unknown_jobs_wait(Duration::ZERO)).await.unwrap();
+    let subscriber = Subscriber::new("shop", "g").on("a", async |_: Task| Ok(()));
+    run_all(&db.pool, subscriber.worker().unknown_jobs_wait(Duration::ZERO)).await.unwrap();
     let named = "SELECT count(*) FROM queen.dlq() WHERE reason LIKE 'decode error: field `n`: invalid type: string, expected u32%'";
     assert_eq!(db.session.number(named).await, 2);
 }

@@ -1,6 +1,6 @@
 //! Jobs in PostgreSQL have the same outcomes and texts as jobs in memory.
 
-use crate::support::{Database, Running, wait_for};
+use crate::support::{BRIEF_WAIT, Database, Running, wait_for};
 use queen_tests::session::quote;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ async fn jobs_in_postgresql_follow_the_policy_vectors() {
         let item = format!(r#"[{{"queue": "vectors", "payload": {}}}]"#, vector.body);
         db.session.run(&format!("SELECT queen.push_batch({})", quote(&item))).await;
         let (script, worker) = common::Script::worker(&vector, Duration::from_millis(10));
-        let worker = Running::start(worker, db.pool.clone());
+        let worker = Running::start(worker.unknown_jobs_wait(BRIEF_WAIT), db.pool.clone());
         wait_for(name, async || {
             let unsettled = "SELECT sum(pending + processing) FROM queen.queues WHERE queue = 'vectors'";
             db.session.number(unsettled).await == 0
