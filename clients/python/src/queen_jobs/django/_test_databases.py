@@ -10,8 +10,10 @@ from django.db.backends.base.creation import TEST_DATABASE_PREFIX
 from .._common.log import warn_once
 
 _HAS_EXTENSION = "SELECT 1 FROM pg_extension WHERE extname = 'queen'"
+# An erased queue stays, so the empty ones can be as many as the tests.
 # A delayed job, or the last one of a flow, creates its queue only when it is due.
-_QUEUES = """SELECT queue FROM queen.queues UNION SELECT queue FROM queen.timers
+_QUEUES = """SELECT queue FROM queen.queues WHERE messages > 0 OR dead_letters > 0
+             UNION SELECT queue FROM queen.timers
              UNION SELECT queue FROM queen.flows WHERE ended_at IS NULL"""
 _ERASE = "SELECT queen.erase(%s, NULL, 'Django has flushed its test database', whole_queue => true)"
 
