@@ -47,7 +47,8 @@ pub struct Coverage {
     pub flow_outcomes: Outcomes,
     /// How many ids have come to lead to another message.
     pub aliases: usize,
-    pub block_situations: BTreeSet<&'static str>,
+    /// The cases of blocked keys and failing batches that have occurred.
+    pub situations: BTreeSet<&'static str>,
 }
 
 impl Coverage {
@@ -60,7 +61,7 @@ impl Coverage {
     pub fn add(&mut self, other: Self) {
         self.flow_outcomes.extend(other.flow_outcomes);
         self.aliases += other.aliases;
-        self.block_situations.extend(other.block_situations);
+        self.situations.extend(other.situations);
         for (name, calls) in other.functions {
             *self.functions.entry(name).or_default() += calls;
         }

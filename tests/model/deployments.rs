@@ -4,6 +4,7 @@
 //! them report as the libraries of 0.4.0 do, without their settings.
 
 use crate::connection::{Connection, Driver, Json};
+use crate::defaults;
 use crate::history::START;
 use crate::random::Random;
 use crate::verdict::{Stop, catch};
@@ -80,7 +81,7 @@ struct Play<'a> {
 impl<'a> Play<'a> {
     fn new(cluster: &'a Cluster, seed: u64) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let database = cluster.fresh_database_blocking();
+        let database = defaults::create_database(cluster, defaults::of_seed(seed));
         let clock = Clock::repeatable(cluster, &database, START, seed);
         let driver = Rc::new(Driver { runtime, clock, statement_time: Duration::from_micros(100) });
         Self {
@@ -97,7 +98,7 @@ impl<'a> Play<'a> {
             completed: BTreeSet::new(),
             taken_in_parallel: BTreeMap::new(),
             back_in_order: 0,
-            statements: Vec::new(),
+            statements: vec![queen_tests::defaults::statement(defaults::name(defaults::of_seed(seed)))],
         }
     }
 

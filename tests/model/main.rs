@@ -6,6 +6,7 @@ mod verdict;
 
 mod connection;
 mod coverage;
+mod defaults;
 mod deployments;
 mod history;
 mod ledgers;
@@ -18,7 +19,7 @@ mod runner;
 mod themes;
 mod time;
 
-use history::{BLOCK_SITUATIONS, History};
+use history::{BATCH_SITUATIONS, BLOCK_SITUATIONS, History};
 use neighbours::{Protection, first_difference};
 use runner::{Report, Steps, side_by_side, start_cluster};
 use std::collections::BTreeSet;
@@ -73,7 +74,9 @@ fn histories_keep_the_guarantees() {
         let is_repeated =
             |seed| REGRESSIONS.iter().any(|&other| themes::of_seed(other).name == themes::of_seed(seed).name);
         let seeds = (0..themes::THEMES.len() as u64).filter(|&seed| !is_repeated(seed));
-        return side_by_side(seeds.chain(REGRESSIONS.iter().copied()).chain(fresh_seeds()), run).assert_no_violation();
+        let seeds: Vec<u64> = seeds.chain(REGRESSIONS.iter().copied()).collect();
+        defaults::assert_mixed(&seeds);
+        return side_by_side(seeds.into_iter().chain(fresh_seeds()), run).assert_no_violation();
     }
     let report = side_by_side((0..FIXED_SEEDS).chain(REGRESSIONS.iter().copied()), run);
     report.assert_no_violation();
@@ -154,18 +157,27 @@ fn play_until_reached(situations: &[&'static str], play: impl Fn(u64) -> BTreeSe
     panic!("no history has reached {missing:?}");
 }
 
-#[test]
-fn histories_with_blocked_keys_keep_the_guarantees() {
-    let run = |seed| run(seed, "blocked", History::run_with_blocked_keys);
+fn run_until_reached(situations: &[&'static str], kind: &str, steps: Steps) {
+    let run = |seed| run(seed, kind, steps);
     if let Some(seeds) = selected_seeds() {
         return side_by_side(seeds.into_iter(), run).assert_no_violation();
     }
-    play_until_reached(&BLOCK_SITUATIONS, |seed| {
+    play_until_reached(situations, |seed| {
         let report = run(seed);
         report.assert_no_violation();
-        report.coverage.block_situations
+        report.coverage.situations
     });
     side_by_side(fresh_seeds(), run).assert_no_violation();
+}
+
+#[test]
+fn histories_with_failing_batches_keep_the_guarantees() {
+    run_until_reached(&BATCH_SITUATIONS, "batches", History::run_with_failing_batches);
+}
+
+#[test]
+fn histories_with_blocked_keys_keep_the_guarantees() {
+    run_until_reached(&BLOCK_SITUATIONS, "blocked", History::run_with_blocked_keys);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! A seed is played twice on the same clock, with and without the steps of the others. The first play is the model of the second.
 
 use crate::connection::{Connection, Driver, Json};
+use crate::defaults;
 use crate::history::START;
 use crate::random::Random;
 use crate::verdict::{Stop, catch};
@@ -65,7 +66,8 @@ struct Play {
 impl Play {
     fn new(cluster: &Cluster, seed: u64, protection: Protection) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let (database, mut random) = (cluster.fresh_database_blocking(), Random::new(seed));
+        let database = defaults::create_database(cluster, defaults::of_seed(seed));
+        let mut random = Random::new(seed);
         let clock = Clock::repeatable(cluster, &database, START, seed);
         let driver = Rc::new(Driver { runtime, clock, statement_time: Duration::ZERO });
         let (rate, is_ordered, of_key) = (random.pick(&[0, 0, 2]), seed.is_multiple_of(2), random.pick(&[1, 2, 50]));
@@ -114,7 +116,7 @@ impl Play {
             pushed: 0,
             deliveries: 0,
             seen: Vec::new(),
-            statements: Vec::new(),
+            statements: vec![queen_tests::defaults::statement(defaults::name(defaults::of_seed(seed)))],
         };
         play.call(format!("configure('q', '{of_queue}')"));
         play

@@ -1,10 +1,12 @@
 //! Runs histories side by side, each in its own thread and cluster, and reports those that fail.
 
 use crate::coverage::Coverage;
+use crate::defaults;
 use crate::history::History;
 use crate::verdict::{Stop, catch};
 use queen_tests::Cluster;
 use queen_tests::compare::mask_uuids;
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 /// Databases of one cluster share transaction ids and queen's shared memory, so each history needs its own to repeat.
@@ -33,7 +35,8 @@ pub struct Report {
     pub coverage: Coverage,
     /// The steps and answers of a single history, with their times. PostgreSQL draws some ids itself, so all are masked.
     pub trace: String,
-    histories: usize,
+    /// How many have begun with each version of the defaults.
+    histories: BTreeMap<&'static str, usize>,
     undecided: usize,
     failures: Vec<String>,
 }
@@ -55,12 +58,15 @@ impl Report {
         }
         let undecided = usize::from(matches!(ending, Err(Stop::Undecided)));
         let trace = mask_digests(&mask_uuids(&history.trace.join("\n")));
-        Self { coverage: std::mem::take(&mut history.coverage), trace, histories: 1, undecided, failures }
+        let histories = BTreeMap::from([(defaults::name(defaults::of_seed(seed)), 1)]);
+        Self { coverage: std::mem::take(&mut history.coverage), trace, histories, undecided, failures }
     }
 
     fn add(&mut self, other: Self) {
         self.coverage.add(other.coverage);
-        self.histories += other.histories;
+        for (version, histories) in other.histories {
+            *self.histories.entry(version).or_default() += histories;
+        }
         self.undecided += other.undecided;
         self.failures.extend(other.failures);
     }
@@ -68,7 +74,9 @@ impl Report {
     pub fn assert_no_violation(&self) {
         let Self { histories, undecided, failures, coverage, .. } = self;
         let calls: usize = coverage.functions.values().sum();
-        println!("{histories} histories with {calls} calls; {undecided} ended early: {:?}", coverage.functions);
+        let total: usize = histories.values().sum();
+        println!("histories by their defaults: {histories:?}");
+        println!("{total} histories with {calls} calls; {undecided} ended early: {:?}", coverage.functions);
         println!("flows have counted {:?}", coverage.flow_outcomes);
         assert!(failures.is_empty(), "QUEEN_MODEL_SEED=<seed> repeats a history:\n{}", failures.join("\n"));
     }

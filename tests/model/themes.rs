@@ -313,3 +313,39 @@ pub const WITH_BLOCKED_KEYS: [Theme; 5] = [
 pub fn with_blocked_keys(seed: u64) -> &'static Theme {
     &WITH_BLOCKED_KEYS[(seed % WITH_BLOCKED_KEYS.len() as u64) as usize]
 }
+
+const FAILING: Theme = Theme {
+    name: "failing batches",
+    partitions: &["one", "one", "two"],
+    options: &[("parallel", &[NONE]), ("retryLimit", &["1", "2", "5"]), ("maxDeliveries", &["0", "3", "6"])],
+    weights: &[("fail_batch", 500), ("pop", 50), ("push_batch", 100), ("release", 40), ("nap", 30), ("begin", 20)],
+    phrases: &["push_batch release fail_batch fail_batch pop ack nack pop ack release fail_batch"],
+    ..NARROW
+};
+
+/// In these, few ordered batches are completed as a whole.
+pub const WITH_FAILING_BATCHES: [Theme; 5] = [
+    Theme { name: "failing batches, with everything", groups: WIDE.groups, options: &[], calm: 4, ..FAILING },
+    FAILING,
+    Theme {
+        name: "failing batches, with pauses",
+        options: &[
+            ("parallel", &[NONE]),
+            ("retryBackoff", &[r#""exponential""#]),
+            ("retryDelay", &["20"]),
+            ("maxElapsedSeconds", &["0", "1"]),
+            ("maxDeliveries", &["0", "1", "2"]),
+        ],
+        ..FAILING
+    },
+    Theme { name: "failing batches, with conflation", groups: &["g", NEWEST], ..FAILING },
+    Theme {
+        name: "failing batches, with blocked keys",
+        weights: &[("fail_batch", 500), ("pop", 50), ("push_batch", 60), ("block_on", 80), ("replay_one", 200)],
+        ..FAILING
+    },
+];
+
+pub fn with_failing_batches(seed: u64) -> &'static Theme {
+    &WITH_FAILING_BATCHES[(seed % WITH_FAILING_BATCHES.len() as u64) as usize]
+}

@@ -6,7 +6,7 @@ use super::work::Hold;
 use super::{History, Ticket, literal};
 use crate::connection::Json;
 use crate::reference::duplicates::is_unique_key;
-use crate::reference::failures::{Ack, Fate, HOPELESS, Status};
+use crate::reference::failures::{Ack, Fate, HOPELESS, Status, UNDONE};
 use crate::reference::ordered_acks::{self, AckResult, Call, ERRORS};
 use crate::reference::outcomes::Outcome;
 use crate::reference::position::Progress;
@@ -31,16 +31,20 @@ impl History {
         if self.random.once_in(6) { self.random.any(recent) } else { self.random.any(&leased) }
     }
 
-    fn random_ack(&mut self, key: &str, weight_of_completed: usize) -> Ack {
+    pub(super) fn random_ack(&mut self, key: &str, weight_of_completed: usize) -> Ack {
         let statuses = [Status::Completed, Status::Failed, Status::Retry, Status::Release, Status::Dlq];
         let status = statuses[self.random.weighted(&[weight_of_completed, 6, 2, 2, 1])];
         let mut ack = Ack { key: key.to_owned(), status, error: "no", reason: None, delay: None };
-        match (status, self.random.below(12)) {
+        let variant = self.random.below(12);
+        match (status, variant) {
             (Status::Failed, 0) => ack.error = HOPELESS,
             (Status::Failed, 1) => ack.reason = Some("fatal"),
             (Status::Failed | Status::Retry | Status::Release, 2..5) => ack.delay = Some(800 * MILLISECOND),
             (Status::Failed | Status::Retry | Status::Release, 5) => ack.delay = Some(3600 * SECOND),
             _ => {}
+        }
+        if status == Status::Retry && variant.is_multiple_of(3) {
+            ack.reason = Some(UNDONE);
         }
         ack
     }
@@ -90,6 +94,11 @@ impl History {
         }
         let acks: Vec<Ack> = keys.iter().map(|key| self.random_ack(key, 20)).collect();
         let lease = self.random_lease_id(&ticket, &acks);
+        self.send_acks(&ticket, lease.as_deref(), &acks);
+    }
+
+    /// Calls `ack_batch` for the ticket's partition.
+    pub(super) fn send_acks(&mut self, ticket: &Ticket, lease: Option<&str>, acks: &[Ack]) {
         let (before, step, has_results) = (self.state(), self.step, self.random.once_in(2));
         let item = |ack: &Ack| {
             let mut item = json!({
@@ -106,9 +115,9 @@ impl History {
         let query =
             format!("SELECT {COLUMNS} FROM queen.ack_batch('{items}', '{}') ORDER BY index", ticket.place.group);
         if let Some(rows) = self.call_for_rows(&query) {
-            self.judge_acks(&ticket.place, lease.as_deref(), &acks, &rows);
+            self.judge_acks(&ticket.place, lease, acks, &rows);
             if has_results {
-                self.add_results(&before, &ticket.place, &acks, |key| json!([step, key]).to_string());
+                self.add_results(&before, &ticket.place, acks, |key| json!([step, key]).to_string());
             }
         }
     }
@@ -233,7 +242,15 @@ impl History {
         for is_leased in is_leased.possibilities() {
             // An expired lease may still limit what can be acknowledged without a lease id.
             for last_offset in if is_leased { vec![last] } else { vec![last, i64::MAX] } {
-                let call = Call { place, acks, has_lease_id, is_leased, last_offset, now: self.now };
+                let call = Call {
+                    place,
+                    acks,
+                    has_lease_id,
+                    is_leased,
+                    last_offset,
+                    counting: self.counting(),
+                    now: self.now,
+                };
                 outcomes.extend(ordered_acks::outcomes(state, &call));
             }
         }
@@ -256,13 +273,14 @@ impl History {
             let replays = i64::from(outcome.position.replay != position.replay);
             ensure_same!(settled, outcome.position.floor - position.floor + replays, "the number of settled messages");
         }
+        self.coverage.situations.extend(&outcome.situations);
         let mut after = outcome.position.clone();
         if state.death_blocks(place) {
             outcome.dead_letter.into_iter().for_each(|offset| self.block(place, &mut after, offset));
             outcome.dropped.into_iter().for_each(|offset| self.note_drop(place, &after, offset));
         }
         if let Some(offset) = outcome.dead_letter {
-            self.add_dead_letter(&self.state(), place, offset, position.failures.count);
+            self.add_dead_letter(&self.state(), place, offset, outcome.earlier_failures);
         }
         if let Some(offset) = outcome.dead_letter.or(outcome.dropped) {
             self.end_as(place, offset, [Outcome::Dead]);

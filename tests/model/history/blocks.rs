@@ -29,18 +29,15 @@ pub const BLOCK_SITUATIONS: [&str; 8] = [
 pub const BLOCKED_KEYS: &str = "SELECT b.partition_id AS id, b.consumer_group AS name, d.at_offset, b.waiting
     FROM queen.blocked_keys b LEFT JOIN queen.dead_letter_record d ON d.id = b.dlq_id";
 
-/// Every so many seeds go through the outages.
-const SEEDS_BETWEEN_OUTAGES: u64 = 7;
-
 impl History {
     pub fn run_with_blocked_keys(&mut self, cluster: &Cluster) {
         self.theme = crate::themes::with_blocked_keys(self.seed);
         self.phrase = "push_batch consume consume block_on block_on".split_whitespace();
-        if self.seed.is_multiple_of(SEEDS_BETWEEN_OUTAGES) { self.run_with_outages(cluster) } else { self.run(cluster) }
+        self.run_with_occasional_outages(cluster);
     }
 
     pub(super) fn reach(&mut self, situation: &'static str, is_reached: bool) {
-        self.coverage.block_situations.extend(is_reached.then_some(situation));
+        self.coverage.situations.extend(is_reached.then_some(situation));
     }
 
     pub(super) fn set_blocking(&mut self, blocks: bool) {

@@ -2,6 +2,7 @@
 
 mod acks;
 mod arrivals;
+mod batches;
 mod blocks;
 mod bulk;
 mod calls;
@@ -37,10 +38,12 @@ mod work;
 
 use crate::connection::{Connection, Driver};
 use crate::coverage::Coverage;
+use crate::defaults;
 use crate::random::Random;
 use crate::reference::{Name, Place, State};
 use crate::themes::{self, Theme};
 use crate::time::{Moment, SECOND};
+pub use batches::BATCH_SITUATIONS;
 pub use blocks::BLOCK_SITUATIONS;
 use queen_tests::Cluster;
 use queen_tests::clock::Clock;
@@ -80,8 +83,8 @@ pub struct History {
     /// The first count or status of a view that differed from the model.
     pub wrong_view: Option<String>,
     seed: u64,
-    /// The argument of `use_defaults`, unless the database has the original defaults.
-    defaults: Option<&'static str>,
+    /// Those that the database has now.
+    defaults: defaults::Version,
     random: Random,
     /// The steps that are left of the theme's current phrase.
     phrase: std::str::SplitWhitespace<'static>,
@@ -115,7 +118,7 @@ pub struct History {
 impl History {
     pub fn new(cluster: &Cluster, seed: u64) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let database = cluster.fresh_database_blocking();
+        let database = defaults::create_database(cluster, defaults::of_seed(seed));
         let mut random = Random::new(!seed);
         let clock = Clock::repeatable(cluster, &database, START + random.below(60 * SECOND as usize) as i64, seed);
         let statement_time = Duration::from_micros(random.pick(&STATEMENT_MICROS));
@@ -134,11 +137,7 @@ impl History {
             coverage: Coverage::default(),
             wrong_view: None,
             seed,
-            defaults: if themes::of_seed(seed).name == "timers" && seed % 2 == 1 {
-                Some("0.6")
-            } else {
-                random.once_in(3).then(|| random.pick(&["0.4", "0.5", "0.6"]))
-            },
+            defaults: defaults::of_seed(seed),
             random: Random::new(seed),
             phrase: "".split_whitespace(),
             sessions: Vec::new(),
@@ -170,10 +169,7 @@ impl History {
     fn begin_history(&mut self, cluster: &Cluster) {
         self.sessions.resize_with(SESSIONS, || Session::new(self.observer.clone()));
         self.connect(cluster);
-        if let Some(version) = self.defaults {
-            self.call(&format!("SELECT count(*) FROM queen.use_defaults('{version}')"));
-            self.autocommit();
-        }
+        self.log(&format!("-- defaults: {}", defaults::name(self.defaults)));
         for queue in self.theme.queues {
             self.create_queue(queue);
             self.autocommit();
@@ -197,6 +193,7 @@ impl History {
             self.random = Random::new(self.seed.wrapping_mul(1_000_003).wrapping_add(self.step as u64));
             self.random = Random::new(self.random.below(usize::MAX) as u64);
             let calls = self.trace.len();
+            self.move_defaults_if_due();
             self.make_step();
             self.autocommit();
             if self.trace.len() > calls {

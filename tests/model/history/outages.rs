@@ -8,8 +8,13 @@ use queen_tests::Cluster;
 use queen_tests::frozen::Frozen;
 
 const STEPS_BETWEEN_OUTAGES: usize = 80;
+const SEEDS_BETWEEN_OUTAGES: u64 = 7;
 
 impl History {
+    pub(super) fn run_with_occasional_outages(&mut self, cluster: &Cluster) {
+        if self.seed.is_multiple_of(SEEDS_BETWEEN_OUTAGES) { self.run_with_outages(cluster) } else { self.run(cluster) }
+    }
+
     pub fn run_with_outages(&mut self, primary: &Cluster) {
         self.begin_history(primary);
         self.work_until_outage();

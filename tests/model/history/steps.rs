@@ -107,6 +107,8 @@ const STEPS: &[Step] = &[
     ("reject_next", 0, AnyMode, History::reject_next),
     ("block_on", 0, FreshSnapshots, |history| history.set_blocking(true)),
     ("block_off", 0, FreshSnapshots, |history| history.set_blocking(false)),
+    // Only for the themes with failing batches.
+    ("fail_batch", 0, AnyMode, History::fail_batch),
 ];
 
 /// How many single steps lie between two phrases of a theme, on average.
@@ -167,8 +169,9 @@ impl History {
 
 #[test]
 fn themes_name_only_steps_that_exist() {
+    use crate::themes::{THEMES, WITH_BLOCKED_KEYS, WITH_FAILING_BATCHES};
     for (name, _) in
-        crate::themes::THEMES.iter().chain(&crate::themes::WITH_BLOCKED_KEYS).flat_map(|theme| theme.weights)
+        THEMES.iter().chain(&WITH_BLOCKED_KEYS).chain(&WITH_FAILING_BATCHES).flat_map(|theme| theme.weights)
     {
         assert!(STEPS.iter().any(|step| step.0 == *name), "{name}");
     }

@@ -10,6 +10,7 @@ mod operator;
 mod subscriber;
 
 use crate::connection::{Connection, Driver, Json, as_json};
+use crate::defaults;
 use crate::history::START;
 use crate::random::Random;
 use crate::reference::Name;
@@ -54,7 +55,9 @@ pub const SITUATIONS: [&str; 14] = [
 /// Plays a seed, and returns the [`SITUATIONS`] that it has reached.
 pub fn play(cluster: &Cluster, seed: u64) -> BTreeSet<&'static str> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let database = cluster.fresh_database_blocking();
+    // Before 0.5, the group of an ordered subscriber does not block by default.
+    let version = defaults::of_seed(seed).max(Some("0.5"));
+    let database = defaults::create_database(cluster, version);
     let clock = Clock::repeatable(cluster, &database, START, seed);
     let driver = Rc::new(Driver { runtime, clock, statement_time: Duration::from_millis(3) });
     let mut play = Play {
@@ -64,7 +67,7 @@ pub fn play(cluster: &Cluster, seed: u64) -> BTreeSet<&'static str> {
         groups: BTreeMap::new(),
         last_number: 0,
         reached: BTreeSet::new(),
-        statements: Vec::new(),
+        statements: vec![queen_tests::defaults::statement(defaults::name(version))],
     };
     if let Err(Stop::Violation(text)) = catch(|| play.run(!seed.is_multiple_of(2))) {
         panic!("{};\n{text}\nQUEEN_MODEL_SEED={seed} repeats this history", play.statements.join(";\n"));
@@ -99,7 +102,6 @@ impl Play {
             "leaseTime": 60, "completedRetentionSeconds": i32::from(has_retention), "retentionSeconds": 0,
             "encryptionEnabled": self.random.once_in(3), "deadLetterPayload": self.random.pick(&["keep", "encrypt"]),
         });
-        self.call("use_defaults('0.6')");
         self.call(&format!("configure('q', '{options}')"));
         for name in [LEDGER, AUDIT] {
             self.subscribe(name, None);

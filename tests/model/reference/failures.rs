@@ -7,6 +7,8 @@ use crate::time::{Answer, MILLISECOND, Moment};
 
 /// The error text that the drawn `deadLetterRules` classify as permanent.
 pub const HOPELESS: &str = "hopeless";
+/// The reason of a `retry` whose handler has completed its message in a transaction that rolled back.
+pub const UNDONE: &str = "undone";
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Failures {

@@ -1,7 +1,7 @@
 //! The exact results of acknowledgments in an ordered partition.
 
 use super::duplicates::is_unique_key;
-use super::failures::{Ack, Failures, Fate, Status};
+use super::failures::{Ack, Failures, Fate, Status, UNDONE};
 use super::position::Position;
 use super::{Place, State};
 use crate::time::Moment;
@@ -21,6 +21,17 @@ pub struct Outcome {
     pub position: Position,
     pub dead_letter: Option<i64>,
     pub dropped: Option<i64>,
+    /// The count of failures by which the call's failure was judged.
+    pub earlier_failures: i64,
+    /// The cases of the rule for [`Counting::EachMessage`] that the call has met.
+    pub situations: Vec<&'static str>,
+}
+
+/// What has a count of failures and of deliveries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Counting {
+    WholeBatch,
+    EachMessage,
 }
 
 pub struct Call<'a> {
@@ -31,6 +42,7 @@ pub struct Call<'a> {
     pub is_leased: bool,
     /// The last offset that the call can acknowledge.
     pub last_offset: i64,
+    pub counting: Counting,
     pub now: Moment,
 }
 
@@ -50,6 +62,8 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
             position: before,
             dead_letter: None,
             dropped: None,
+            earlier_failures: 0,
+            situations: Vec::new(),
         }];
     }
     let stored = state.partition(call.place).stored();
@@ -79,8 +93,43 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     let failure = failure.filter(|_| call.has_lease_id);
     let options = state.options_at(call.place);
 
+    let counts_each = call.counting == Counting::EachMessage;
+    let is_skipped = |offset| conflates && before.last_delivered().is_some_and(|delivered| offset < delivered);
+    let begins_anew = counts_each && completed.is_some_and(|offset| !is_skipped(offset));
+    let failures = if begins_anew { Failures::default() } else { before.failures.clone() };
+    let fails_whole_lease = found().all(|(_, ack)| matches!(ack.status, Status::Failed | Status::Dlq))
+        && found().any(|(offset, _)| offset == call.last_offset);
+    // The leased messages from this offset on have not used their delivery.
+    let first_spared = failure.and_then(|(offset, ack)| match ack.status {
+        Status::Release => Some(0),
+        Status::Retry if counts_each && ack.reason != Some(UNDONE) => Some(0),
+        Status::Failed | Status::Dlq if counts_each && !conflates && !fails_whole_lease => Some(offset + 1),
+        _ => None,
+    });
+
+    let situations = |fate: Fate| {
+        let of_failures = match failure {
+            _ if failures.count == before.failures.count || completed == Some(call.last_offset) => None,
+            Some((_, ack)) if ack.status == Status::Failed => {
+                Some("a call completes a message that has failed, and fails a later one")
+            }
+            _ => Some("a completion within a batch ends a count of failures"),
+        };
+        let of_deliveries =
+            failure.filter(|_| counts_each).and_then(|(offset, ack)| match (ack.status, first_spared) {
+                (Status::Retry, None) => Some("a retry is undone"),
+                (Status::Retry, _) if conflates => Some("a conflating group retries"),
+                (Status::Retry, _) => Some("a retry is free"),
+                _ if ack.status == Status::Release || conflates || offset == call.last_offset => None,
+                (_, None) => Some("a call fails its whole lease"),
+                _ if fate == Fate::Returns => Some("a failure spares the messages behind it"),
+                _ => Some("a final failure spares the messages behind it"),
+            });
+        of_failures.into_iter().chain(of_deliveries).collect()
+    };
+
     let outcome = |fate: Fate| {
-        let mut position = before.clone();
+        let mut position = Position { failures: failures.clone(), ..before.clone() };
         if let Some(completed) = completed {
             position.settle_up_to(completed);
             position.failures.pause_end = None;
@@ -96,10 +145,10 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
             None if is_finished => position.failures = Failures::default(),
             None => {}
         }
-        if failure.is_some_and(|(_, ack)| ack.status == Status::Release) {
+        if let Some(first) = first_spared {
             // A conflating group has got only the last message, so the others have no attempt to take back.
-            let leased = position.messages.values_mut().filter(|one| one.lease.is_some() && one.attempts > 0);
-            leased.for_each(|one| one.attempts -= 1);
+            let spared = position.messages.range_mut(first..).map(|(_, one)| one);
+            spared.filter(|one| one.lease.is_some() && one.attempts > 0).for_each(|one| one.attempts -= 1);
         }
         let lease_released = is_finished || failure.is_some();
         if lease_released {
@@ -130,8 +179,10 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
             position,
             dead_letter: offset_with(Fate::DeadLetter),
             dropped: offset_with(Fate::Dropped),
+            earlier_failures: failures.count,
+            situations: situations(fate),
         }
     };
-    let fates = failure.map_or(vec![Fate::Completed], |(_, ack)| ack.fates(&before.failures, options, call.now));
+    let fates = failure.map_or(vec![Fate::Completed], |(_, ack)| ack.fates(&failures, options, call.now));
     fates.into_iter().map(outcome).collect()
 }

@@ -1,0 +1,91 @@
+//! Ordered batches that fail again and again. `reference/ordered_acks.rs` has the rule for their counts.
+
+use super::History;
+use super::pops::Pop;
+use crate::reference::failures::{Ack, Status};
+use crate::reference::ordered_acks::Counting;
+use queen_tests::Cluster;
+
+/// The fixed seeds must reach each of these while a partition counts for each message.
+pub const BATCH_SITUATIONS: [&str; 9] = [
+    "a completion within a batch ends a count of failures",
+    "a call completes a message that has failed, and fails a later one",
+    "a failure spares the messages behind it",
+    "a final failure spares the messages behind it",
+    "a call fails its whole lease",
+    "a retry is free",
+    "a conflating group retries",
+    "a retry is undone",
+    "the defaults change during a count of failures",
+];
+
+/// A history with the defaults 0.6 keeps them for so many steps.
+const STEPS_BEFORE_FIRST_MOVE: usize = 100;
+const STEPS_BETWEEN_MOVES: usize = 15;
+
+impl History {
+    pub fn run_with_failing_batches(&mut self, cluster: &Cluster) {
+        self.theme = crate::themes::with_failing_batches(self.seed);
+        self.run_with_occasional_outages(cluster);
+    }
+
+    pub(super) fn counting(&self) -> Counting {
+        if self.defaults >= Some("0.7") { Counting::EachMessage } else { Counting::WholeBatch }
+    }
+
+    /// Moves between the defaults 0.6 and 0.7, which differ only in their counting. Other transactions stay open.
+    pub(super) fn move_defaults_if_due(&mut self) {
+        let is_due = self.step > STEPS_BEFORE_FIRST_MOVE && self.step.is_multiple_of(STEPS_BETWEEN_MOVES);
+        if !is_due || crate::defaults::of_seed(self.seed) != Some("0.6") {
+            return;
+        }
+        let version = if self.defaults == Some("0.6") { "0.7" } else { "0.6" };
+        self.current = 0;
+        if self.call(&format!("SELECT count(*) FROM queen.use_defaults('{version}')")).is_some() {
+            self.defaults = Some(version);
+            let is_failing = self.committed.places().iter().any(|at| self.committed.position(at).failures.count > 0);
+            self.reach("the defaults change during a count of failures", is_failing);
+        }
+        self.autocommit();
+    }
+
+    /// Pops a batch, and reports in one call how a consumer has fared with the messages of one partition.
+    pub(super) fn fail_batch(&mut self) {
+        let batch = self.random.pick(&[2, 4, 10]);
+        let pop = Pop { batch, auto_ack: false, ..self.random_pop() };
+        let first_ticket = self.tickets.len();
+        self.pop_with(&pop);
+        self.autocommit();
+        self.note_automatic_pauses();
+        let Some(ticket) = self.random.any(&self.tickets[first_ticket..]) else { return };
+        let mut tickets = self.tickets[first_ticket..].to_vec();
+        tickets
+            .retain(|other| other.place == ticket.place && (other.key != ticket.key || other.offset == ticket.offset));
+        // The statuses of the messages before and behind the chosen one.
+        let (before, behind) = self.random.pick(&[
+            (Some(Status::Completed), Some(Status::Release)),
+            (Some(Status::Completed), Some(Status::Failed)),
+            (Some(Status::Completed), None),
+            (Some(Status::Failed), Some(Status::Failed)),
+            (None, Some(Status::Failed)),
+            (None, None),
+        ]);
+        let chosen = Ack { delay: None, ..self.random_ack(&ticket.key, 1) };
+        let mut acks: Vec<Ack> = Vec::new();
+        for other in tickets {
+            let status = if other.offset < ticket.offset { before } else { behind };
+            if other.offset == ticket.offset {
+                acks.push(chosen.clone());
+            } else if acks.iter().all(|ack| ack.key != other.key) {
+                acks.extend(status.map(|status| Ack {
+                    key: other.key,
+                    status,
+                    error: "no",
+                    reason: None,
+                    delay: None,
+                }));
+            }
+        }
+        self.send_acks(&ticket, Some(&ticket.lease), &acks);
+    }
+}
