@@ -15,7 +15,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
-use queen_core::{limits, names};
+use queen_core::{input, limits, names};
 use serde_json::json;
 
 arguments! {
@@ -85,7 +85,7 @@ arguments! {
 
 pub fn dlq_move_all(call: &Call, args: DlqMoveAllArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
-    let mut filter = args.filter.map_or_else(|| json!({}), |filter| serde_json::from_str(filter.0).unwrap_or_default());
+    let mut filter = json!(input::filter::fields(args.filter.map_or("{}", |filter| filter.0)));
     if !filter.is_object() || ["queue", "consumerGroup"].iter().any(|key| filter.get(key).is_some()) {
         let message = "filter must be an object without the keys queue and consumerGroup, which are arguments";
         return Err(error(ErrorKind::InvalidArgument, message));

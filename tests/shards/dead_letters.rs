@@ -55,3 +55,22 @@ async fn problems_are_ranked_across_shards_and_a_request_to_discard_finds_its_sh
     assert_eq!(router.one(&approve).await, "2");
     assert!(format!("{:?}", router.try_rows(&approve).await).contains("QN020"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_takes_a_key_as_a_number() {
+    let setup = Setup::start(2);
+    let router = setup.session().await;
+    let queue = queue_of(&router, 1, "q").await;
+    for key in [42, 43] {
+        router.run(&format!("SELECT queen.push('{queue}', '1', '{key}')")).await;
+        router
+            .run(&format!("SELECT queen.nack(lease_id, transaction_id, delay => '1 hour') FROM queen.pop('{queue}')"))
+            .await;
+    }
+    for key in [42, 43] {
+        let filter = json!({"queue": queue, "partition": key});
+        assert_eq!(router.one(&format!("SELECT queen.fail_jobs('{filter}') ->> 'changed'")).await, "1");
+    }
+    let filter = json!({"queue": queue, "partition": 42});
+    assert_eq!(router.one(&format!("SELECT queen.dlq_discard(NULL, 'test', 'why', '{filter}')")).await, "1");
+}

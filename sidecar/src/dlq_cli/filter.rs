@@ -20,7 +20,7 @@ pub struct Filter {
     #[arg(long = "group", value_name = "GROUP")]
     pub consumer_group: Option<String>,
     /// Select only dead letters of this key, which is the name of their partition
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     pub partition: Option<String>,
     /// Select only dead letters of this class: transient, permanent, poison, malformed, expired, policy, unknown
     #[arg(long, value_parser = word)]

@@ -46,7 +46,7 @@ pub struct Plan {
     #[arg(long, value_name = "QUEUE")]
     to_queue: Option<String>,
     /// Send the messages to this partition [default: each to its own partition]
-    #[arg(long, value_name = "PARTITION")]
+    #[arg(long, value_name = "PARTITION", allow_negative_numbers = true)]
     to_partition: Option<String>,
     /// Replay to the `group` of each dead letter alone, or to `all` groups [default: the queue option replayTo]
     #[arg(long, value_name = "group|all", value_parser = word)]

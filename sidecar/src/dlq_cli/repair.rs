@@ -35,7 +35,7 @@ pub struct Repair {
     #[arg(long = "to-queue")]
     queue: Option<String>,
     /// Send the message to this partition [default: its own partition]
-    #[arg(long = "to-partition")]
+    #[arg(long = "to-partition", allow_negative_numbers = true)]
     partition: Option<String>,
 }
 

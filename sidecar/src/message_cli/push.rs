@@ -35,7 +35,7 @@ pub struct Push {
     /// File to read [default: standard input]
     file: Option<PathBuf>,
     /// Put messages into this partition, unless --key-from finds one [default: Default]
-    #[arg(long, visible_alias = "partition")]
+    #[arg(long, visible_alias = "partition", allow_negative_numbers = true)]
     key: Option<String>,
     /// Take each partition from this member of the payload, such as order, data.order or resources.0; if repeated, from the first that is a text or number
     #[arg(long, value_name = "MEMBER")]

@@ -58,7 +58,7 @@ pub struct Tail {
     #[arg(short, long)]
     follow: bool,
     /// Print only the messages of this partition
-    #[arg(long, visible_alias = "partition")]
+    #[arg(long, visible_alias = "partition", allow_negative_numbers = true)]
     key: Option<String>,
     /// Print only the payloads, as `queen push` reads them
     #[arg(long)]

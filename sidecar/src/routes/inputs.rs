@@ -7,7 +7,7 @@ use crate::http::json_body;
 use crate::time_input::{self, DATE_STYLE, INTERVAL, RESOLVE, Resolved};
 use bytes::Bytes;
 use queen_core::input::time::{self, DateOrder, Time};
-use queen_core::input::{duration, flag, id, number};
+use queen_core::input::{duration, filter, flag, id, number};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 use uuid::Uuid;
@@ -233,7 +233,7 @@ impl Context {
         // A filter is a few short texts, and parsed JSON takes many times the memory of its text.
         const MAX_BYTES: usize = 1 << 20;
         let Some(raw) = raw else { return Ok(Filter { json: None, time_span: None }) };
-        let keys = Some(raw).filter(|raw| raw.len() <= MAX_BYTES).and_then(|raw| serde_json::from_str(raw).ok());
+        let keys = Some(raw).filter(|raw| raw.len() <= MAX_BYTES).and_then(filter::fields);
         let mut keys: Map<String, Value> =
             keys.ok_or_else(|| Problem::bad_body("filter must be an object of texts, and at most 1 MiB"))?;
         for name in ["from", "to"] {

@@ -5,7 +5,7 @@
 --
 -- Arguments:
 --   filter    A JSON object whose keys must all match. Null, blank and unknown ones are refused.
---             - queue, consumerGroup, partition: names. Scheduled jobs are for all groups.
+--             - queue, consumerGroup, partition: names. As in a push, partition can be an integer. Scheduled jobs are for all groups.
 --             - state: scheduled, waiting, running or retrying, or a list of them.
 --             - job: the payload's job_type, or the job that the last failure has named.
 --             - text: plain text in the payload, also in its keys, in any letter case.

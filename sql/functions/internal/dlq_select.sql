@@ -44,6 +44,13 @@ BEGIN
     IF filter -> 'blocking' NOT IN ('true', '"true"') THEN
         RAISE EXCEPTION 'the only value of the key "blocking" is true' USING ERRCODE = '22023';
     END IF;
+    -- As in a push, 7, 7.0 and "7" are the same key.
+    IF jsonb_typeof(filter -> 'partition') <> 'string' THEN
+        IF (filter -> 'partition')::text !~ '^-?[0-9]+([.]0)?$' THEN
+            RAISE EXCEPTION 'the filter''s partition must be a string or an integer' USING ERRCODE = '22023';
+        END IF;
+        filter := filter || jsonb_build_object('partition', split_part(filter ->> 'partition', '.', 1));
+    END IF;
     SELECT k.key INTO bad FROM jsonb_each(filter - 'blocking') k
      WHERE k.key NOT IN ('queue', 'consumerGroup', 'partition', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to',
                          'payload', 'overtaken')

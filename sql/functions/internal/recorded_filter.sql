@@ -14,6 +14,9 @@ CREATE FUNCTION queen.recorded_filter(filter jsonb, ids uuid[])
     SET search_path = pg_catalog, pg_temp
     AS $$
 BEGIN
+    IF jsonb_typeof(filter -> 'partition') = 'number' THEN
+        filter := filter || jsonb_build_object('partition', split_part(filter ->> 'partition', '.', 1));
+    END IF;
     IF filter ->> 'payload' IS NULL
        OR NOT EXISTS (SELECT FROM queen.queue q
                        WHERE q.tenant = queen.current_tenant() AND q.name = coalesce(filter ->> 'queue', q.name)

@@ -27,6 +27,7 @@
 --   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, partition, class, code,
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
+--                 As in a push, partition can be an integer.
 --                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
 --                 {"blocking": true} selects those that block their key.
 --   to_queue      Destination queue. NULL means the original queue of each message.

@@ -4,6 +4,7 @@
 //! Times and durations then get a second reading, with a warning, because programs rely on what PostgreSQL's casts accept.
 
 pub mod duration;
+pub mod filter;
 pub mod flag;
 pub mod id;
 pub mod json_values;

@@ -69,8 +69,8 @@ fn invalid(message: impl Into<String>) -> Error {
 impl JobFilter {
     /// Reads a JSON object. `read_time` gets the text of a time and its key.
     pub fn parse(json: &str, read_time: impl Fn(&str, &str) -> Result<i64, Error>) -> Result<Self, Error> {
-        let given: Map<String, Value> = serde_json::from_str(json)
-            .map_err(|_| invalid(r#"filter must be a JSON object such as {"queue": "emails"}"#))?;
+        let given = input::filter::fields(json)
+            .ok_or_else(|| invalid(r#"filter must be a JSON object such as {"queue": "emails"}"#))?;
         if let Some(key) = given.keys().find(|key| !KEYS.contains(&key.as_str())) {
             return Err(invalid(format!("unknown filter key {:?}; use {}", names::cut(key, 64), KEYS.join(", "))));
         }
@@ -151,10 +151,12 @@ impl JobFilter {
 fn read_text(key: &str, value: &Value) -> Result<String, Error> {
     match value.as_str() {
         Some(text) if !input::text::trim(text).is_empty() && text.chars().count() <= MAX_VALUE_CHARS => Ok(text.into()),
-        _ => Err(invalid(format!(
-            "the filter's {key} must be a text of 1 to {MAX_VALUE_CHARS} characters, and not blank"
-        ))
-        .with_hint("Leave the key out to select jobs with any value.")),
+        _ => {
+            let kind = if key == "partition" { "an integer or a text" } else { "a text" };
+            Err(invalid(format!(
+                "the filter's {key} must be {kind} of 1 to {MAX_VALUE_CHARS} characters, and not blank"
+            )))
+        }
     }
 }
 
@@ -251,7 +253,11 @@ mod tests {
     #[test]
     fn no_key_accepts_an_empty_or_mistyped_value() {
         for key in KEYS {
-            for value in json!([null, "", " \t", [], [null], [""], {}, 0, false]).as_array().unwrap() {
+            for value in json!([null, "", " \t", [], [null], [""], {}, 0, 0.5, false]).as_array().unwrap() {
+                if key == "partition" && value.is_u64() {
+                    assert_eq!(parse(&json!({key: value})).unwrap().partition.as_deref(), Some("0"));
+                    continue;
+                }
                 assert!(parse(&json!({key: value})).unwrap_err().message.contains(key), "{key} {value}");
             }
         }
