@@ -148,7 +148,7 @@ COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or di
 COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been replayed before it failed.';
 COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list as after to get the next page.';
 COMMENT ON COLUMN queen.dead_letter.job IS 'The name of the job, if the consumer has reported one.';
-COMMENT ON COLUMN queen.dead_letter.traceback IS 'The last 16 KiB of the traceback, masked, if the consumer has reported one.';
+COMMENT ON COLUMN queen.dead_letter.traceback IS 'The last 16 KiB of the traceback, masked, if the consumer has reported one. With the reason max_deliveries or expired, the last reported failure: job, error and traceback.';
 COMMENT ON COLUMN queen.dead_letter.stored_encrypted IS 'Whether the payload is stored encrypted.';
 
 CREATE TYPE queen.dlq_stat AS (

@@ -5,6 +5,7 @@
 //! and a payload is redacted if no key is configured to encrypt it. It does fail while keys that it needs are invalid.
 
 use crate::broker::groups::pause;
+use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
 use crate::broker::produce::message::{Push, new_message_ids};
 use crate::broker::produce::pending;
@@ -21,6 +22,7 @@ use crate::tables::dead_letters::dead_letter_record::{ENCRYPTED, NOT_REDACTED, P
 use crate::tables::dead_letters::dead_letter_state::{self, Status};
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::{self, Queue};
+use crate::tables::settle::failed_attempt::FailedAttempt;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::defaults::Rule;
@@ -128,6 +130,29 @@ pub fn file(
     failure: &Failure<'_>,
     found: Option<Found>,
 ) -> Result<Option<u128>> {
+    let traceback = failure.traceback.and_then(|text| failure_text::traceback(&queue.options, text));
+    file_with_traceback(&Consumer { tables, queue, partition, group }, failure, found, traceback)
+}
+
+/// Like [`file()`], for a message that no pop may deliver. Its traceback tells of the `last` failure that a consumer has reported.
+pub fn file_undeliverable(
+    consumer: &Consumer<'_>,
+    failure: &Failure<'_>,
+    last: Option<FailedAttempt>,
+) -> Result<Option<u128>> {
+    let traceback = last.and_then(|FailedAttempt { job, error, traceback, .. }| {
+        failure_text::last_reported(&consumer.queue.options, job.as_deref(), error.as_deref(), traceback.as_deref())
+    });
+    file_with_traceback(consumer, failure, None, traceback)
+}
+
+fn file_with_traceback(
+    consumer: &Consumer<'_>,
+    failure: &Failure<'_>,
+    found: Option<Found>,
+    masked_traceback: Option<String>,
+) -> Result<Option<u128>> {
+    let Consumer { tables, queue, partition, group } = *consumer;
     transaction::require_durable();
     let offset = failure.offset;
     let found = match found {
@@ -181,7 +206,7 @@ pub fn file(
         class: class.as_str().to_owned(),
         fingerprint: fingerprint(&error, &code, job.as_deref()),
         job,
-        traceback: failure.traceback.and_then(|text| failure_text::traceback(&queue.options, text)),
+        traceback: masked_traceback,
         code,
         payload_hash: evidence.keyed_hash(),
         attempts: failure.attempts,

@@ -21,7 +21,11 @@ pub struct FailedAttempt {
 
 /// Returns the last failure of the delivery's message at `offset`.
 pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<FailedAttempt> {
-    let (since, gid, pid, failures) = (delivery.failing_since?, delivery.gid, delivery.pid, delivery.failures.into());
+    find(tables, (delivery.gid, delivery.pid), offset, delivery.failures.into(), delivery.failing_since?)
+}
+
+/// Returns the last failure of a message that has failed so often since that time. Older rows are from before a seek.
+pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, failures: i64, since: i64) -> Option<FailedAttempt> {
     let table = tables.failed_attempt().borrow();
     let keys = [(1, gid), (2, pid), (3, offset), (4, failures)].map(|(column, key)| eq(column, Value::Int8(key)));
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);

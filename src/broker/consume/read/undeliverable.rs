@@ -14,6 +14,7 @@ use crate::pg::values::timestamp::iso;
 use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::outcomes::outcome;
+use crate::tables::settle::failed_attempt;
 use queen_core::deadline;
 use queen_core::defaults::Rule;
 use queen_core::delivery::limit::Allowed;
@@ -142,7 +143,10 @@ impl Reader<'_> {
                 followers,
                 is_by_operator: false,
             };
-            range.detour = file::file(tables, queue, partition, group, &failure, None)?.map(Detour::Block);
+            let last = range.failing_since.and_then(|since| {
+                failed_attempt::find(tables, self.consumer.ids(), offset, range.failures.into(), since)
+            });
+            range.detour = file::file_undeliverable(self.consumer, &failure, last)?.map(Detour::Block);
         } else if followers == Followers::Wait {
             let place = if let Reading::Replay { place } = range.reading { place } else { offset };
             self.consumer.substitutes().insert(Substitute::empty(place, None));

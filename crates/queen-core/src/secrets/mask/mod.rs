@@ -15,6 +15,7 @@ pub use quoted_data::{parameters, refused_values};
 use regex::Captures;
 use std::borrow::Cow;
 use std::sync::LazyLock;
+pub(crate) use traceback::end_of;
 pub use traceback::{MAX_TRACEBACK_BYTES, traceback};
 
 /// The text that replaces a credential.

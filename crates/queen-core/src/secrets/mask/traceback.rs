@@ -39,7 +39,7 @@ pub fn traceback(text: &str) -> Option<String> {
 }
 
 /// Returns the last whole lines that fit, or else the last whole words. No pattern would match the half of a secret.
-fn end_of(text: &str, max_bytes: usize) -> &str {
+pub(crate) fn end_of(text: &str, max_bytes: usize) -> &str {
     if text.len() <= max_bytes {
         return text;
     }
