@@ -141,6 +141,17 @@ pub fn may_have_open(tables: &Tables, partition_id: u128) -> bool {
     statuses.enumerate().any(|(closed, status)| status == Status::Open || closed == MAX_CLOSED)
 }
 
+/// Counts a group's open dead letters in a partition, at the offsets that are wanted.
+pub fn count_open(tables: &Tables, partition_id: u128, group: &str, is_wanted: impl Fn(i64) -> bool) -> i64 {
+    let table = tables.dead_letter_record().borrow();
+    let mut scan = table.scan(BY_MESSAGE, &[eq(1, Value::Uuid(partition_id))], Visibility::LatestSnapshot);
+    let mut count = 0;
+    while let Some(State { address, status, .. }) = scan.forward().map(|row| from_row(&row)) {
+        count += i64::from(status == Status::Open && address.group == group && is_wanted(address.offset));
+    }
+    count
+}
+
 /// Returns whether another open transaction has updated or deleted the dead letter.
 pub fn is_changing(tables: &Tables, id: u128) -> bool {
     let table = tables.dead_letter_record().borrow();

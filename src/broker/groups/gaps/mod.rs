@@ -2,6 +2,7 @@
 //! a dry run. Nothing here writes or locks, and no push or pop asks.
 
 pub mod decisions;
+mod forecast;
 mod history;
 mod marks;
 pub mod moves;

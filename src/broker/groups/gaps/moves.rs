@@ -1,5 +1,6 @@
 //! What a group repeats, skips or lacks when a seek, a drop or an erasure changes its position.
 
+use super::forecast::Forecast;
 use super::history::History;
 use super::{marks, the_group};
 use crate::broker::groups::mark_lifetime::Lifetime;
@@ -9,6 +10,7 @@ use crate::broker::position::{Consumer, blocked};
 use crate::broker::storage::survey::Survey;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
+use crate::tables::dead_letters::dead_letter_state;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::Partition;
@@ -28,13 +30,15 @@ pub struct Effect {
     freed_keys: i64,
     /// How many of `again` are older than the group's marks.
     forgotten: i64,
+    /// The open dead letters of the messages that the group would get.
+    open_dead_letters: i64,
     pub warnings: Vec<String>,
 }
 
 impl Effect {
     /// To get messages again is the purpose of a seek back, so that alone causes no warning.
     fn describe(&self, subject: &str) -> Vec<String> {
-        let Effect { unhandled, freed_keys, forgotten, .. } = *self;
+        let Effect { unhandled, freed_keys, forgotten, open_dead_letters, .. } = *self;
         let skips = (unhandled > 0).then(|| format!("skips {unhandled} message(s) that it has not handled"));
         let frees =
             (freed_keys > 0).then(|| format!("goes on without the dead letters of {freed_keys} blocked key(s)"));
@@ -42,6 +46,12 @@ impl Effect {
         let warnings = [
             (!losses.is_empty()).then(|| format!("{subject} {}", losses.join(", and "))),
             (forgotten > 0).then(|| marks::warning(subject, forgotten)),
+            (open_dead_letters > 0).then(|| {
+                format!(
+                    "{subject} gets {open_dead_letters} message(s) again that have open dead letters; discard those \
+                     after the group has completed the messages, because a replay would repeat the work"
+                )
+            }),
         ];
         warnings.into_iter().flatten().collect()
     }
@@ -83,49 +93,38 @@ pub fn preview(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&P
     let mut add = |partition: &Partition| {
         let stored = &StoredRange::read(tables, partition.pid);
         let upto = committed_after(tables, partition.pid, target, stored);
-        let mut ahead = stored.last - upto;
         let old_upto =
             marks_since.map_or(upto, |since| committed_after(tables, partition.pid, Target::Time(since), stored));
-        let mut old = old_upto - upto;
         let mut is_read = false;
-        let mut dead = 0;
-        let unsettled = match &group {
+        let mut passes_dead = false;
+        let Forecast { without_seek, mut with_seek } = match &group {
             Some(group) => {
                 let consumer = Consumer { tables, queue, partition, group };
-                let (progress, foreign) = (consumer.progress(clock::now()), consumer.foreign_replays());
+                let progress = consumer.progress(clock::now());
                 is_read = progress.is_read;
                 let passed = progress.ordered.as_ref().filter(|cursor| cursor.committed <= upto);
                 effect.freed_keys += i64::from(passed.is_some_and(|cursor| consumer.stops_up_to(cursor, upto)));
-                ahead -= foreign.count(upto + 1..=stored.last);
-                if old > 0 {
-                    old -= foreign.count(upto + 1..=old_upto);
-                }
-                // An unfinished replay comes in its place if that lies ahead, and otherwise at its own offset.
-                let replay = progress.ordered.as_ref().and_then(|cursor| {
-                    cursor.replay_at.map(|offset| if cursor.committed > upto { cursor.committed } else { offset })
-                });
-                ahead += i64::from(replay.is_some_and(|offset| offset > upto && foreign.contains(offset)));
-                dead = consumer.dead_ahead(progress.upto.max(stored.first - 1)).partition_point(|&place| place <= upto)
-                    as i64;
-                let received = progress.unsettled.iter().map(|delivery| (delivery.first, delivery.last));
-                received
-                    .chain([(progress.upto + 1, stored.last)])
-                    .flat_map(|(first, last)| foreign.cut_out(first, last))
-                    .chain(replay.map(|offset| (offset, offset)))
-                    .collect()
+                passes_dead =
+                    consumer.dead_ahead(progress.upto.max(stored.first - 1)).iter().any(|&place| place <= upto);
+                Forecast::of(&consumer, &progress, stored, upto)
             }
-            None => vec![(stored.first, stored.last)],
+            None => Forecast::of_new_group(stored, upto),
         };
-        let count = |from: i64, to: i64| {
-            unsettled.iter().map(|&(first, last)| (last.min(to) - first.max(from) + 1).max(0)).sum::<i64>()
-        };
-        let (again, skipped) = (ahead - count(upto + 1, stored.last), count(stored.first, upto) - dead);
-        effect.partitions += i64::from(again + skipped + dead > 0);
-        effect.again += again;
+        let skipped = without_seek.without(&with_seek).count();
+        if group.as_ref().is_some_and(|group| group.conflation) {
+            with_seek = with_seek.only_last();
+        }
+        let again = with_seek.without(&without_seek);
+        effect.partitions += i64::from(again.count() + skipped > 0 || passes_dead);
+        effect.again += again.count();
         effect.skipped += skipped;
         if is_read {
             effect.unhandled += skipped;
-            effect.forgotten += (old - count(upto + 1, old_upto)).max(0);
+            effect.forgotten += again.count_up_to(old_upto);
+        }
+        if upto < stored.last {
+            effect.open_dead_letters +=
+                dead_letter_state::count_open(tables, partition.id, group_name, |offset| with_seek.contains(offset));
         }
         if matches!(target, Target::Time(time) if time <= partition.created_at) {
             deleted += stored.first;

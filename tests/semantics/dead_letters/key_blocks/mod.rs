@@ -7,6 +7,7 @@ mod failures;
 mod gaps;
 mod giving_up;
 mod options;
+mod previews;
 mod rebuilds;
 mod replays;
 mod retention;

@@ -1,0 +1,127 @@
+//! Predicts which messages of a partition a group's pops deliver, with and without a seek.
+
+use crate::broker::position::progress::{Progress, StoredRange};
+use crate::broker::position::{Consumer, Position};
+use crate::pg::process::interrupts;
+use crate::tables::position::cursor::Cursor;
+use std::collections::BTreeSet;
+
+/// A set of offsets, as sorted ranges that do not overlap.
+pub(super) struct Offsets(Vec<(i64, i64)>);
+
+impl Offsets {
+    /// Takes the first and the last offset of each range.
+    pub fn new(ranges: impl IntoIterator<Item = (i64, i64)>) -> Self {
+        let mut ranges: Vec<_> = ranges.into_iter().filter(|(first, last)| first <= last).collect();
+        ranges.sort_unstable();
+        Self(ranges)
+    }
+
+    fn ranges_from(&self, offset: i64) -> &[(i64, i64)] {
+        &self.0[self.0.partition_point(|&(_, last)| last < offset)..]
+    }
+
+    pub fn contains(&self, offset: i64) -> bool {
+        self.ranges_from(offset).first().is_some_and(|&(first, _)| first <= offset)
+    }
+
+    pub fn count_up_to(&self, offset: i64) -> i64 {
+        self.0.iter().map(|&(first, last)| (last.min(offset) - first + 1).max(0)).sum()
+    }
+
+    pub fn count(&self) -> i64 {
+        self.count_up_to(i64::MAX)
+    }
+
+    pub fn only_last(&self) -> Self {
+        Self::new(self.0.last().map(|&(_, last)| (last, last)))
+    }
+
+    pub fn without(&self, other: &Self) -> Self {
+        let mut rest = Vec::new();
+        for &(mut first, last) in &self.0 {
+            for &(from, to) in other.ranges_from(first).iter().take_while(|&&(from, _)| from <= last) {
+                rest.push((first, from - 1));
+                first = to + 1;
+            }
+            rest.push((first, last));
+        }
+        Self::new(rest)
+    }
+}
+
+/// The messages that a group gets, provided that none of them fails, and that its blocked keys are freed.
+pub(super) struct Forecast {
+    pub without_seek: Offsets,
+    pub with_seek: Offsets,
+}
+
+impl Forecast {
+    /// The seek lets the group continue behind the offset `upto`.
+    pub fn of(consumer: &Consumer<'_>, progress: &Progress, stored: &StoredRange, upto: i64) -> Self {
+        let cursor = progress.ordered.as_ref();
+        let received = progress.unsettled.iter().filter(|_| progress.replay_at().is_none());
+        let unsettled = received.map(|one| (one.first, one.last)).chain([(progress.upto + 1, stored.last)]);
+        let is_ordered = !consumer.may_share()
+            && (cursor.is_some() || consumer.must_drain() || matches!(consumer.position(), Position::Unread));
+        let visits = Offsets::new(unsettled.map(|(first, last)| (first.max(stored.first), last.min(stored.last))));
+        let before = Pops { consumer, cursor, visits, is_ordered, is_after_seek: false };
+        let after = Pops { visits: Offsets::new([(upto + 1, stored.last)]), is_after_seek: true, ..before };
+        let rows = consumer.substitutes().of_places(0..=stored.last).into_iter();
+        let offsets = rows.flat_map(|one| one.replay_at.into_iter().chain([one.place]));
+        let substituted = offsets.filter(|offset| (stored.first..=stored.last).contains(offset)).collect();
+        Self { without_seek: before.deliveries(&substituted), with_seek: after.deliveries(&substituted) }
+    }
+
+    pub fn of_new_group(stored: &StoredRange, upto: i64) -> Self {
+        let [without_seek, with_seek] = [stored.first, upto + 1].map(|first| Offsets::new([(first, stored.last)]));
+        Self { without_seek, with_seek }
+    }
+}
+
+/// Follows the rules of `docs/internals/blocked-keys.md` without changing a row.
+struct Pops<'a> {
+    consumer: &'a Consumer<'a>,
+    cursor: Option<&'a Cursor>,
+    visits: Offsets,
+    is_ordered: bool,
+    /// A seek deletes the reservations, and untakes an unfinished replay.
+    is_after_seek: bool,
+}
+
+impl Pops<'_> {
+    /// `substituted` has the places and the replays of the key's substitutes.
+    fn deliveries(&self, substituted: &BTreeSet<i64>) -> Offsets {
+        let singles = substituted.iter().map(|&offset| (offset, offset));
+        let plain = self.visits.without(&Offsets::new(singles.clone())).0.into_iter();
+        let own = plain.flat_map(|(first, last)| self.consumer.foreign_replays().cut_out(first, last));
+        Offsets::new(own.chain(singles.filter(|&(offset, _)| self.delivers(offset))))
+    }
+
+    fn delivers(&self, offset: i64) -> bool {
+        interrupts::check();
+        let key = self.consumer.substitutes();
+        let is_unfinished = self.cursor.is_some_and(|cursor| cursor.replay_at == Some(offset));
+        let at_own_offset = || self.reads(offset) && (!self.is_ordered || self.occupant(offset) == Some(offset));
+        match key.of_replay(offset) {
+            _ if is_unfinished && !self.is_after_seek => true,
+            Some(replay) if self.reads(replay.place) && (replay.is_taken || key.can_take(&replay)) => {
+                !self.is_ordered || self.occupant(replay.place) == Some(offset)
+            }
+            Some(replay) => (!replay.is_taken || is_unfinished) && at_own_offset(),
+            None => at_own_offset() && !self.consumer.foreign_replays().contains(offset),
+        }
+    }
+
+    fn reads(&self, place: i64) -> bool {
+        self.visits.contains(place) && (self.is_after_seek || self.consumer.substitutes().reserved_for(place).is_none())
+    }
+
+    /// The replay for which the key waits overrules an earlier discard.
+    fn occupant(&self, place: i64) -> Option<i64> {
+        let key = self.consumer.substitutes();
+        let blocking = self.cursor.filter(|cursor| cursor.committed == place).and_then(|cursor| cursor.blocked_by);
+        let awaited = blocking.or_else(|| key.reserved_for(place));
+        key.occupant(place).or_else(|| key.decision(place, awaited?)?.replay_at)
+    }
+}
