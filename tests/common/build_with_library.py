@@ -78,7 +78,7 @@ def find_crate(crates: list[dict], name: str, version: str) -> Path:
 
 
 def build_rust(libraries: Path, source: Path, folder: Path) -> None:
-    """Compile the crates with all features. The program may use them and their dependencies."""
+    """Compile the crates with all features. The program may use them, their dependencies and tracing-subscriber."""
     workspace = tomllib.loads((libraries / "Cargo.toml").read_text())["workspace"]
     version, edition = workspace["package"]["version"], workspace["package"]["edition"]
     crates, files = compiled_crates(), {}
@@ -110,6 +110,7 @@ def build_rust(libraries: Path, source: Path, folder: Path) -> None:
             crate_name = name.replace("-", "_")
             rustc(crate / "src/lib.rs", "--crate-type=rlib", "--crate-name", crate_name, "--out-dir", folder, *features)
             files[name] = folder / f"lib{crate_name}.rlib"
+    files["tracing-subscriber"] = find_crate(crates, "tracing-subscriber", "0.3")
     rustc(source, "-o", folder / "program")
 
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Freezes the libraries for jobs of this checkout, and the programs in tests/libraries/programs, for the layer libraries.
-#   freeze-libraries.sh FOLDER    writes libraries.tar.gz and library-programs.tar.gz into the folder of a release
+# Freezes the libraries for jobs of this checkout, and programs that use them, for the layers libraries and workers.
+#   freeze-libraries.sh FOLDER    writes libraries.tar.gz, library-programs.tar.gz and worker-programs.tar.gz there
 set -euo pipefail
 if [ $# != 1 ]; then
     echo "usage: $0 FOLDER, such as tests/releases/1.2.3" >&2
@@ -20,3 +20,6 @@ pack Cargo.toml crates/queen-connect/{Cargo.toml,src} crates/queen-jobs/{Cargo.t
     clients/python/{pyproject.toml,README.md,src} clients/typescript/{package.json,tsconfig.json,src} \
     >"$folder/libraries.tar.gz"
 pack --directory=tests/libraries/programs python rust typescript >"$folder/library-programs.tar.gz"
+pack --transform='s|.*/||' tests/workers/programs/{subscriber,ledger}.{py,rs} tests/workers/programs/with_processes.py \
+    clients/typescript/test/suite-{subscriber,ledger}.ts tests/workers/programs/deploy/{package,tsconfig}.json \
+    >"$folder/worker-programs.tar.gz"

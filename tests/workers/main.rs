@@ -19,6 +19,7 @@ mod process;
 mod processes;
 mod queues;
 mod random_faults;
+mod releases;
 mod rights;
 mod round_trips;
 mod router;
@@ -68,17 +69,23 @@ pub struct Language {
     route: Route,
     /// Whether its jobs run in child processes.
     has_processes: bool,
+    /// Its label, if its programs are those of a release.
+    frozen_label: Option<&'static str>,
 }
 
 impl Language {
-    /// Returns all languages, and on the direct route also Python with processes.
+    /// Returns all languages, and on the direct route also Python with processes and the programs of releases.
     fn on(route: Route) -> impl Iterator<Item = Self> {
-        let with_processes = matches!(route, Route::Direct).then_some(processes::PYTHON);
-        LANGUAGES.iter().map(move |&language| Self { route, ..language }).chain(with_processes)
+        let variants = [processes::PYTHON].into_iter().chain(releases::languages());
+        let variants = variants.filter(move |_| matches!(route, Route::Direct));
+        LANGUAGES.iter().map(move |&language| Self { route, ..language }).chain(variants)
     }
 
     /// Returns the beginning of the names of its trials.
     fn label(self) -> String {
+        if let Some(label) = self.frozen_label {
+            return label.to_owned();
+        }
         format!("{}{}", if self.has_processes { processes::PREFIX } else { self.route.prefix() }, self.name)
     }
 }
@@ -95,6 +102,7 @@ const LANGUAGES: &[Language] = &[
         has_defaults_of_0_1_0: true,
         route: Route::Direct,
         has_processes: false,
+        frozen_label: None,
     },
     Language {
         name: "rust",
@@ -107,6 +115,7 @@ const LANGUAGES: &[Language] = &[
         has_defaults_of_0_1_0: true,
         route: Route::Direct,
         has_processes: false,
+        frozen_label: None,
     },
     Language {
         name: "typescript",
@@ -119,6 +128,7 @@ const LANGUAGES: &[Language] = &[
         has_defaults_of_0_1_0: false,
         route: Route::Direct,
         has_processes: false,
+        frozen_label: None,
     },
 ];
 
@@ -136,10 +146,14 @@ const RUST_NEIGHBOURS: &str = "--rust-neighbours";
 const RUST_FLOW_WORKER: &str = "--rust-flow-worker";
 
 fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send + 'static) -> Trial {
+    let frozen = releases::Build::of_trial(&name);
     Trial::test(name, move || {
         // Relays run on the other thread, so they go on while a case waits for pg_ctl.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        queen_tests::pool::returning_afterwards(|| runtime.block_on(case()));
+        queen_tests::pool::returning_afterwards(|| match frozen {
+            Some(build) => build.run(|| runtime.block_on(case())),
+            None => runtime.block_on(case()),
+        });
         Ok(())
     })
 }
@@ -235,12 +249,17 @@ fn main() -> ExitCode {
     ];
     let mut all: Vec<_> = all.into_iter().flatten().collect();
     processes::leave_out(&mut all);
+    releases::leave_out(&mut all);
+    // These come last, because they occupy their threads while they wait for a compiler.
+    all.sort_by_key(|trial| trial.name().starts_with(releases::PREFIX));
     // These run for minutes, so they begin together.
     all.sort_by_key(|trial| !trial.name().contains("random_faults::"));
     let mut arguments = Arguments::from_args();
     // Most cases wait for a lease or a deadline.
     arguments.test_threads.get_or_insert(12);
-    libtest_mimic::run(&arguments, all).exit_code()
+    let conclusion = libtest_mimic::run(&arguments, all);
+    releases::remove_builds();
+    conclusion.exit_code()
 }
 
 fn suite(route: Route) -> Vec<Trial> {
