@@ -5,12 +5,15 @@
 //!
 //! - `check` uses what the library offers.
 //! - `enqueue` leaves jobs of all kinds, and `work` runs them.
+//!
+//! The programs were written for the original defaults, and `check` asserts some of those.
 
 mod python_package;
 mod rollout;
 mod sixty_days;
 
 use libtest_mimic::{Arguments, Failed, Trial};
+use queen_tests::defaults::{ORIGINAL, RECOMMENDED};
 use queen_tests::libraries::{CURRENT, Program};
 use queen_tests::releases::{grant_singly, with_programs_to_run};
 use queen_tests::{SUPERUSER, shared_cluster};
@@ -73,7 +76,7 @@ impl Build {
     }
 
     fn check(&self) -> Result<(), Failed> {
-        let database = shared_cluster().fresh_database_blocking();
+        let database = shared_cluster().database_with_defaults(ORIGINAL);
         self.check_as(SUPERUSER, &database)
     }
 
@@ -96,14 +99,13 @@ impl Build {
     }
 
     fn enqueue_for(&self, worker: &Self) -> Result<(), Failed> {
-        let database = shared_cluster().fresh_database_blocking();
+        let database = shared_cluster().database_with_defaults(ORIGINAL);
         self.run("enqueue", &database)?;
         worker.run("work", &database)
     }
 
     fn work_with_newest_defaults(&self) -> Result<(), Failed> {
-        let database = shared_cluster().fresh_database_blocking();
-        shared_cluster().psql(&database, "SELECT queen.use_defaults('0.6')");
+        let database = shared_cluster().database_with_defaults(RECOMMENDED);
         self.run("enqueue", &database)?;
         self.run("work", &database)
     }
