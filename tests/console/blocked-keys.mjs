@@ -9,7 +9,7 @@ const sql = (...statements) =>
 
 const GROUPS = {
     ledger: { handlers: [{ types: ["Opened", "PlanChanged", "Paid"] }], blockOnDeadLetter: true },
-    webhooks: { handlers: [{ types: ["PlanChanged", "Paid", "Credited"] }] },
+    webhooks: { handlers: [{ types: ["PlanChanged", "Paid", "Credited"] }], blockOnDeadLetter: false },
 }
 const configure = options => `SELECT queen.configure('billing', '${JSON.stringify(options)}')`
 const CREATE = configure({ deadLetterPayload: "redact", redactionAllow: ["$.account"], replayTo: "group", retentionEnabled: true, completedRetentionSeconds: 86400 })

@@ -25,6 +25,12 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
             await call(ledger)
             const ada = await person(browser, PLANNER_TOKEN)
             await ada.page.goto(address(`dead-letters?queue=${queue}&plan=1`))
+            await ada.see(`Delivered only to inventory (${queue})`)
+            await ada.page.getByLabel("Deliver only to the group that has failed").uncheck()
+            await ada.see(`Also delivered to ledger (${queue})`)
+            // The planner's choice also overrules a queue that replays to all groups.
+            await call("configure", { queue, options: { requireApproval: true, replayTo: "all" } })
+            await ada.page.reload()
             await ada.see(`Also delivered to ledger (${queue})`)
             await ada.page.getByLabel("Why did they fail?").fill("outage")
             await ada.page.getByLabel("What has fixed it?").fill("restart")
@@ -43,7 +49,7 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
         },
 
         async "an approver sees what a repair changes, and one click sends it"(browser) {
-            const queue = await failedPayloads(['{"payout":12345678901234567890123,"cents":"12","to":{"name":"Ada","iban":"DE02"}}'], { requireApproval: true })
+            const queue = await failedPayloads(['{"payout":12345678901234567890123,"cents":"12","to":{"name":"Ada","iban":"DE02"}}'], { requireApproval: true, replayTo: "all" })
             const ledger = `pop/queue/${queue}?consumerGroup=ledger&subscriptionMode=all&autoAck=true`
             await call(ledger)
             const ada = await person(browser, PLANNER_TOKEN)
@@ -153,6 +159,20 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
             const [tried] = await Promise.all([ada.page.waitForResponse("**/dlq/plans"), ada.page.reload()])
             assert((await tried.json()).planned === 2, await tried.text())
             await ada.leave()
+        },
+
+        async "a message that was delivered too often shows its last reported failure"(browser) {
+            const queue = await failedPayloads(['{"invoice":7}'], { maxDeliveries: 1, retryLimit: 0 },
+                () => ({ status: "failed", delay: 0, error: "KeyError: total", job: "invoice", traceback: TRACE }))
+            assert(await consume(queue, { status: "completed" }) === 0, "the message is delivered again")
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address(`dead-letter?id=${await firstId(queue)}`))
+            await ada.see("never acknowledged")
+            const shown = await ada.page.getByRole("region", { name: "Traceback" }).innerText()
+            assert(shown === `Last reported failure of invoice: KeyError: total\n\n${TRACE}`, shown)
+            await ada.check("last-failure")
+            await ada.leave()
+            await call("dlq/discard", { filter: { queue }, cause: "test", note: "later scenarios need short lists" })
         },
 
         async "a filter for a queue that does not exist offers the near one"(browser) {

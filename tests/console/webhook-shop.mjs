@@ -55,7 +55,7 @@ export async function withShop(answers, scenario) {
     const endpoints = { answers, accepted: {}, requests: [] }
     writePrograms(folder)
     const server = await startEndpoints(folder, endpoints)
-    sql("SELECT queen.use_defaults('0.6')", ...blocks("sql"), `INSERT INTO webhook_endpoint
+    sql(...blocks("sql"), `INSERT INTO webhook_endpoint
         SELECT c, 'https://localhost:${server.address().port}/' || c, 'secret of ' || c FROM generate_series(1, 100) n, concat('shop-', n) c`)
     const as = login => ({ cwd: folder, env: { ...process.env, DATABASE_URL: `user=${login}`, SSL_CERT_FILE: `${folder}/cert.pem` } })
     const python = async (login, program) => (await promisify(execFile)(PYTHON, ["-c", program], as(login))).stdout
@@ -73,7 +73,7 @@ export async function withShop(answers, scenario) {
         await log
         rmSync(folder, { recursive: true })
         // With requireDiscardApproval, open dead letters would prevent the drop.
-        sql("SELECT queen.dlq_move_all('webhooks')", "SELECT queen.drop_queue('webhooks')", "SELECT queen.use_defaults(NULL)", "DROP TABLE webhook_endpoint",
+        sql("SELECT queen.dlq_move_all('webhooks')", "SELECT queen.drop_queue('webhooks')", "DROP TABLE webhook_endpoint",
             "SELECT queen.revoke(privilege, queue, role::text, consumer_group) FROM queen.grants WHERE queue = 'webhooks'", "DROP ROLE webhook_app, webhook_sender")
     }
 }
