@@ -4,6 +4,7 @@ use crate::Language;
 use crate::ledger::{Form, Ledger};
 use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, with};
+use queen_tests::defaults;
 use serde_json::json;
 use std::time::Duration;
 
@@ -72,7 +73,6 @@ async fn check_repairs_and_rebuild(language: Language, batch: Option<u32>) {
 
 pub async fn the_recommended_defaults_block_keys_unless_the_subscriber_declines(language: Language) {
     let scene = Scene::new(language).await;
-    scene.use_defaults().await;
     scene.publish("one", "a1:fail a2").await;
     scene.publish("Default", "b1:fail b2").await;
     scene.subscribe_until_empty(json!({"types": ["a", "b"]})).await;
@@ -81,9 +81,18 @@ pub async fn the_recommended_defaults_block_keys_unless_the_subscriber_declines(
     assert_eq!(scene.calls("done"), ["b2", "a2"]);
 }
 
+pub async fn with_older_defaults_keys_block_from_the_first_subscriber_that_asks(language: Language) {
+    defaults::pin_original("blockOnDeadLetter of a group that an ordered subscriber creates");
+    let scene = Scene::new(language).await;
+    for (key, settings) in [("1", json!({})), ("2", json!({"block_on_dead_letter": true})), ("3", json!({}))] {
+        scene.publish(key, &format!("a{key}.bad:fail a{key}")).await;
+        scene.subscribe_until_empty(settings).await;
+        assert_eq!(scene.handled(), "a1");
+    }
+}
+
 pub async fn a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accident(language: Language) {
     let scene = Scene::new(language).await;
-    scene.use_defaults().await;
     scene.publish("gone", "a1").await;
     let keep_for =
         |seconds: i32| format!(r#"SELECT queen.configure('{QUEUE}', '{{"maxWaitTimeSeconds": {seconds}}}')"#);

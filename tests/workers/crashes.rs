@@ -3,6 +3,7 @@
 use crate::Language;
 use crate::process::wait_for;
 use crate::scene::{Scene, task};
+use queen_tests::defaults;
 use serde_json::json;
 use std::os::unix::process::ExitStatusExt;
 
@@ -22,6 +23,7 @@ pub async fn the_job_of_a_killed_worker_runs_again_as_the_same_attempt(language:
 }
 
 pub async fn a_job_that_always_kills_its_worker_becomes_a_dead_letter(language: Language) {
+    defaults::pin_original("three times a worker's attempts");
     let scene = Scene::new(language).await;
     scene.push([task("poison", &["crash"])]).await;
     let settings = json!({"attempts": 1, "lease": 1});
@@ -40,9 +42,10 @@ pub async fn a_job_that_always_kills_its_worker_becomes_a_dead_letter(language: 
     assert!((1..=3).contains(&scene.attempts("poison").len()));
 }
 
-/// With one attempt, the worker's own limit is three deliveries, which is the least that it ever sets.
+/// Three deliveries are the lowest limit that a worker sets with any defaults.
 pub async fn a_job_that_kills_its_worker_spares_the_jobs_in_the_other_slots(language: Language) {
     let scene = Scene::new(language).await;
+    scene.configure(json!({"maxDeliveries": 3})).await;
     let others: Vec<_> = (1..16).map(|n| n.to_string()).collect();
     let poison = task("poison", &["gate", "gate", "crash"]);
     scene.push(std::iter::once(poison).chain(others.iter().map(|id| task(id, &["gate"])))).await;

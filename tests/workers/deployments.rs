@@ -3,6 +3,7 @@
 use crate::process::{Worker, wait_for};
 use crate::scene::{QUEUE, Scene, job, task, with};
 use crate::{Language, random_faults};
+use queen_tests::defaults;
 use queen_tests::libraries::{CURRENT, Program};
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -35,10 +36,11 @@ impl Deployment {
     async fn new(language: Language, old_library: &str, settings: Settings) -> Self {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../workers/programs/deploy").join(language.main_file);
         let programs = [old_library, CURRENT].map(|release| Program::shared(&source, release));
-        let scene = Scene::new(language).await;
-        if settings == Settings::Database {
-            scene.use_defaults().await;
+        if settings == Settings::Options {
+            // Otherwise jobs would wait even if the option had no effect.
+            defaults::pin_original("`unknownJobsWait`");
         }
+        let scene = Scene::new(language).await;
         // So a second run for one time would be stored.
         scene.session.run(r#"SELECT queen.configure('shop', '{"dedupWindowSeconds": 0}')"#).await;
         let limits = if random_faults::duration().is_some() { (25, 30) } else { (1, 2) };
@@ -197,6 +199,7 @@ async fn report_other(scene: &Scene<'_>, is_stopped: bool) {
 }
 
 pub async fn by_default_a_job_waits_only_while_another_worker_knows_it(language: Language) {
+    defaults::pin_original("a job that no live worker can run");
     let scene = Scene::new(language).await;
     let mut worker = scene.ready_worker(json!({"concurrency": 1})).await;
     let is_known = format!("SELECT queen.has_handler('{QUEUE}', NULL, 'task', 'other')");
@@ -228,7 +231,6 @@ pub async fn with_a_wait_of_0_an_unknown_job_dies_at_once(language: Language) {
 
 pub async fn options_win_over_the_recommended_defaults(language: Language) {
     let scene = Scene::new(language).await;
-    scene.use_defaults().await;
     let mut worker = scene.worker(json!({"attempts": 5, "grace": 30, "timeout": 0.05, "unknown_jobs_wait": 0}));
     scene.push([task("hangs", &["gate"]), job("export", "new", &["done"])]).await;
     scene.settled().await;

@@ -2,9 +2,11 @@
 
 use crate::Language;
 use crate::scene::{Scene, job, task};
+use queen_tests::defaults;
 use serde_json::json;
 
 pub async fn a_later_worker_with_more_attempts_gets_all_of_them(language: Language) {
+    defaults::pin_original("three times a worker's attempts");
     let scene = Scene::new(language).await;
     scene.ready_worker(json!({"attempts": 1})).await.stop().await;
     scene.push([task("hopeless", &["fail"])]).await;

@@ -41,12 +41,6 @@ pub struct Ledger<'a> {
 
 impl<'a> Ledger<'a> {
     pub async fn new(language: Language, form: Form) -> Self {
-        let ledger = Self::with_original_defaults(language, form).await;
-        ledger.scene.use_defaults().await;
-        ledger
-    }
-
-    pub async fn with_original_defaults(language: Language, form: Form) -> Self {
         Self::in_scene(Scene::new(language).await, form).await
     }
 

@@ -211,6 +211,7 @@ fn main() -> ExitCode {
         single_events_wait_for_a_repair_and_a_rebuild_gets_the_same,
         batches_wait_for_a_repair_and_a_rebuild_gets_the_same,
         the_recommended_defaults_block_keys_unless_the_subscriber_declines,
+        with_older_defaults_keys_block_from_the_first_subscriber_that_asks,
         a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accident,
         a_database_that_cannot_count_blocked_keys_causes_no_warning,
         an_event_that_commits_early_blocks_its_key,

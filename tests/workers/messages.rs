@@ -2,7 +2,8 @@
 
 use crate::Language;
 use crate::process::wait_for;
-use crate::scene::{QUEUE, Scene, task, with};
+use crate::scene::{BRIEF_WAIT, QUEUE, Scene, task, with};
+use queen_tests::defaults;
 use queen_tests::session::quote;
 use serde_json::json;
 
@@ -18,7 +19,7 @@ enum Fate {
 /// for the members of a healthy job.
 async fn check(language: Language, messages: &[(&str, &str, &str, Fate)]) {
     let scene = Scene::new(language).await;
-    let mut worker = scene.ready_worker(json!({})).await;
+    let mut worker = scene.ready_worker(json!({"unknown_jobs_wait": BRIEF_WAIT})).await;
     // A router refuses a batch that is too deep for PostgreSQL's parser, but must deliver what its shard has stored.
     let storage = scene.storage().await;
     for (id, payload, headers, fate) in messages {
@@ -106,6 +107,7 @@ pub async fn deep_and_huge_messages_do_not_end_a_worker(language: Language) {
 }
 
 pub async fn jobs_and_queues_of_release_0_1_0_work(language: Language) {
+    defaults::pin_original("The workers of the libraries of 0.1.0 do not set up a queue");
     let scene = Scene::new(language).await;
     let options = json!({"parallel": "all", "maxDeliveries": 15, "deadLetterTo": ".dead", "deadlines": true});
     scene.session.run(&format!("SELECT queen.configure('{QUEUE}', '{options}')")).await;

@@ -104,7 +104,6 @@ fn ids() -> Vec<String> {
 }
 
 async fn with_backlog(scene: Scene<'_>) -> Ledger<'_> {
-    scene.use_defaults().await;
     let ledger = Ledger::in_scene(scene, Form::Event).await;
     ledger.scene.session.run(DURING_INSERT).await;
     ledger.at_commit("PERFORM pg_advisory_xact_lock_shared(1) WHERE NEW.id = 'c3'").await;

@@ -6,6 +6,7 @@ use crate::router::Route;
 use crate::scene::{QUEUE, with};
 use crate::{Language, trial};
 use libtest_mimic::Trial;
+use queen_tests::defaults;
 use queen_tests::relay::Relay;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -115,7 +116,8 @@ async fn a_pool_smaller_than_the_concurrency_costs_no_attempt(language: Language
 }
 
 async fn an_undone_completion_is_repeated_after_a_pause(language: Language, form: Form) {
-    let ledger = Ledger::with_original_defaults(language, form).await;
+    defaults::pin_original("`undoneCompletionFails`");
+    let ledger = Ledger::new(language, form).await;
     ledger.push(&["a"]).await;
     // In an ordered partition, each run counts towards `maxDeliveries`, which the worker derives from the attempts.
     let worker = ledger.worker(json!({"fault": "undo", "attempts": 100}));

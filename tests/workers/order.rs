@@ -55,11 +55,12 @@ pub async fn a_worker_keeps_the_order_of_a_queue_that_another_group_reads(langua
 }
 
 pub async fn ordered_workers_keep_the_order_of_ten_partitions_through_failures_and_deferrals(language: Language) {
-    // Two attempts allow six deliveries, and deferrals must not use them up.
+    // Deferrals must not use up the six deliveries.
     let patient = [["defer"; 7].as_slice(), &["done"]].concat();
     let scripts: [&[&str]; 6] =
         [&["done"], &["sleep:20 fail", "done"], &patient, &["fail", "fail"], &["fatal"], &["defer", "panic", "done"]];
     let scene = Scene::new(language).await;
+    scene.configure(json!({"maxDeliveries": 6})).await;
     let partitions: Vec<_> = (0..10).map(|n| format!("p{n}")).collect();
     let runs_of =
         |partition: usize, number: usize| if number == 0 { &["gate"] } else { scripts[(partition + number) % 6] };

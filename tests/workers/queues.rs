@@ -3,6 +3,7 @@
 use crate::Language;
 use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, task, with};
+use queen_tests::defaults;
 use serde_json::json;
 
 const BACKLOG: usize = 2000;
@@ -38,6 +39,7 @@ pub async fn a_ranked_queue_comes_first(language: Language) {
 }
 
 pub async fn a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention(language: Language) {
+    defaults::pin_original("0; 604800 from some workers");
     let scene = Scene::new(language).await;
     scene.push([task("dead", &["fatal"])]).await;
     scene.ready_worker(json!({})).await.stop().await;
@@ -46,6 +48,7 @@ pub async fn a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_ret
         if language.has_defaults_of_0_1_0 { ("fatal error: no such mailbox", "0") } else { ("", "604800") };
     assert_eq!(scene.session.one(copies).await, copy);
     assert_eq!([scene.option("completedRetentionSeconds").await, scene.option("retentionSeconds").await], [keep, "0"]);
+    assert_eq!(scene.option("deadlines").await, "true");
 
     scene.ready_worker(json!({"keep_finished": 86_400})).await.stop().await;
     assert_eq!(scene.option("completedRetentionSeconds").await, "86400");
@@ -55,6 +58,7 @@ pub async fn a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_ret
 
 pub async fn first_time_is_true_once_in_each_group(language: Language) {
     let scene = Scene::new(language).await;
+    scene.configure(json!({"replayTo": "all"})).await;
     scene.push([task("order", &["first_time fatal", "first_time"])]).await;
     let mut workers = Vec::new();
     for group in ["crm", "mail"] {

@@ -5,6 +5,7 @@ use crate::ledger::{Form, Ledger};
 use crate::process::{Worker, wait_for};
 use crate::scene::{OTHER_BACKENDS, QUEUE, Scene, with};
 use Sent::{AckLeases, CompleteAndPop, OtherAck, Pop, Wait};
+use queen_tests::defaults;
 use queen_tests::pgbouncer::{PgBouncer, unused_port};
 use serde_json::{Value, json};
 
@@ -155,6 +156,7 @@ pub async fn completion_and_pop_share_a_statement_through_pgbouncer(language: La
 }
 
 pub async fn only_several_new_events_with_the_recommended_defaults_cause_a_pause(language: Language) {
+    defaults::pin_original("`gatherEvents`");
     let scene = Scene::new(language).await;
     let mut statements = Statements::record(&scene).await;
     let mut skips_wait_after = async |events: usize| {
@@ -170,7 +172,7 @@ pub async fn only_several_new_events_with_the_recommended_defaults_cause_a_pause
     scene.terminate_backends().await;
     scene.session.wait_for(&format!("SELECT count(*) = 0 FROM {OTHER_BACKENDS}")).await;
 
-    scene.use_defaults().await;
+    scene.move_to_recommended_defaults().await;
     let _recommended = scene.subscriber(json!({}));
     for _ in 0..3 {
         assert!(!skips_wait_after(1).await);

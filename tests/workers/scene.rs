@@ -5,7 +5,7 @@ use crate::router::{self, Route};
 use crate::{Language, processes};
 use queen_tests::relay::Relay;
 use queen_tests::session::{Session, quote};
-use queen_tests::{Cluster, SUPERUSER, shared_cluster};
+use queen_tests::{Cluster, SUPERUSER, defaults, shared_cluster};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::cell::{Cell, Ref, RefCell};
@@ -15,6 +15,8 @@ use std::process::Command;
 /// The queue of the jobs `task` and `thread`.
 pub const QUEUE: &str = "analytics";
 
+/// A wait for unknown jobs, in seconds. Unlike with 0, a worker first gives such a job back, as it does by default.
+pub const BRIEF_WAIT: f64 = 0.05;
 /// A lease or a grace that lasts longer than any case, in seconds.
 pub const ENDLESS: u32 = 3600;
 
@@ -73,7 +75,11 @@ impl<'a> Scene<'a> {
     }
 
     async fn create(cluster: &'a Cluster, second_server: &'a Cluster, language: Language) -> Self {
-        let database = cluster.fresh_database().await;
+        let database = match language.route {
+            Route::Direct | Route::Wide => cluster.fresh_database().await,
+            // Users choose the defaults only on the shards.
+            Route::Router => cluster.database_with_defaults(defaults::ORIGINAL),
+        };
         let shards = match language.route {
             Route::Direct | Route::Wide => Vec::new(),
             Route::Router => router::set_up(cluster, &database, [cluster, second_server]),
@@ -108,14 +114,14 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// Chooses the recommended defaults. A router leaves that to its shards.
-    pub async fn use_defaults(&self) {
-        const CALL: &str = "SELECT queen.use_defaults('0.6')";
+    /// Leaves the defaults that the case has pinned. A router leaves that to its shards.
+    pub async fn move_to_recommended_defaults(&self) {
+        let call = defaults::statement(defaults::of_run());
         if self.shards.is_empty() {
-            self.session.run(CALL).await;
+            self.session.run(&call).await;
         }
         for number in 0..self.shards.len() {
-            self.shard(number).await.run(CALL).await;
+            self.shard(number).await.run(&call).await;
         }
     }
 
@@ -246,6 +252,11 @@ impl<'a> Scene<'a> {
 
     pub async fn assert_no_dead_letter(&self) {
         assert_eq!(self.dead_letters("concat(transaction_id, ': ', error)").await, [""; 0]);
+    }
+
+    /// Sets options of [`QUEUE`].
+    pub async fn configure(&self, options: Value) {
+        self.session.run(&format!("SELECT queen.configure('{QUEUE}', '{options}')")).await;
     }
 
     /// Returns an option of [`QUEUE`].

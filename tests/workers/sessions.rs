@@ -4,7 +4,7 @@ use crate::Language;
 use crate::process::wait_for;
 use crate::scene::{OTHER_BACKENDS, Scene, task};
 use queen_tests::pgbouncer::PgBouncer;
-use queen_tests::{UNUSUAL_DEFAULTS, alter_database};
+use queen_tests::{UNUSUAL_DEFAULTS, alter_database, defaults};
 use serde_json::json;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -153,6 +153,7 @@ pub async fn the_first_line_of_the_log_says_what_a_worker_serves(language: Langu
 }
 
 pub async fn the_log_names_the_defaults_that_apply(language: Language) {
+    defaults::pin_original("Without `use_defaults`");
     let scene = Scene::new(language).await;
     let assert_logged = async |expected: &str| {
         let mut worker = scene.worker(json!({"until_empty": true}));
@@ -162,7 +163,7 @@ pub async fn the_log_names_the_defaults_that_apply(language: Language) {
         assert!(matches!(lines[..], [line] if line.contains("INFO") && line.contains(expected)), "{log}");
     };
     assert_logged("the original defaults, because this database has chosen none. queen.use_defaults").await;
-    scene.use_defaults().await;
+    scene.move_to_recommended_defaults().await;
     let version = scene.session.one("SELECT queen.defaults() ->> 'version'").await;
     assert_logged(&format!("the defaults {version}")).await;
     scene.session.run("ALTER FUNCTION queen.defaults RENAME TO hidden").await;

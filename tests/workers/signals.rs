@@ -79,8 +79,9 @@ pub async fn a_stop_cancels_the_wait_of_an_idle_worker(language: Language) {
 pub async fn stops_are_neither_attempts_nor_crashes(language: Language) {
     for ordered in [false, true] {
         let scene = Scene::new(language).await;
+        scene.configure(json!({"maxDeliveries": 3})).await;
         scene.push([with(task("long", &["gate"]), json!({"partition": "ada"}))]).await;
-        // One attempt allows three deliveries. No lease ends by itself, so each worker must give the job back.
+        // No lease ends by itself, so each worker must give the job back.
         let mut settings = json!({"attempts": 1, "grace": 0.1});
         if ordered {
             settings["ordered"] = json!(true);

@@ -2,8 +2,9 @@
 
 use crate::process::{Worker, wait_for};
 use crate::router::Route;
-use crate::scene::{QUEUE, Scene, job, with};
+use crate::scene::{BRIEF_WAIT, QUEUE, Scene, job, with};
 use crate::{Language, PYTHON};
+use queen_tests::defaults;
 use queen_tests::session::quote;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -63,7 +64,7 @@ pub async fn events_keep_their_order_and_foreign_ones_are_passed(language: Langu
     let odd = [("u1", json!({"id": "no type"})), ("u2", json!({"type": "a"}))];
     scene.push(odd.map(|(id, payload)| json!({"queue": QUEUE, "transactionId": id, "payload": payload}))).await;
     scene.publish("Default", "a3").await;
-    scene.subscribe_until_empty(json!({"types": ["a", "b"]})).await;
+    scene.subscribe_until_empty(json!({"types": ["a", "b"], "unknown_jobs_wait": BRIEF_WAIT})).await;
     assert_eq!(scene.calls("start"), ["a1", "a2", "a2", "b1", "a3"]);
     assert_eq!((scene.attempts("a2"), scene.session.number(PASSED).await), (vec![1, 2], 4));
     let errors = scene.dead_letters("error").await;
@@ -78,7 +79,9 @@ pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) 
         let scene = Scene::new(language).await;
         scene.publish("one", "a1 x1 a2:fail x2 a3").await;
         scene.publish("two", "b4 c5").await;
-        scene.subscribe_until_empty(json!({"types": ["*"], "ignore": ["x"], "batch": 9, "ordered": ordered})).await;
+        let settings =
+            json!({"types": ["*"], "ignore": ["x"], "batch": 9, "ordered": ordered, "block_on_dead_letter": false});
+        scene.subscribe_until_empty(settings).await;
         let mut done = scene.calls("done");
         done.sort();
         assert_eq!((scene.calls("start")[0].split(' ').count(), done.join(", ")), (5, "a1, a3, b4, c5".to_owned()));
@@ -89,6 +92,7 @@ pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) 
 }
 
 pub async fn waits_show_their_reasons_and_failures_their_keys(language: Language) {
+    defaults::pin_original("`logKeys`");
     let scene = Scene::new(language).await;
     let key = format!("shop \"9\"\u{2028}{}", "é".repeat(150));
     let end = format!("{}...\"", "é".repeat(91));
@@ -101,7 +105,7 @@ pub async fn waits_show_their_reasons_and_failures_their_keys(language: Language
     let log = scene.subscribe_until_empty(json!({})).await;
     assert!(log.contains("no rate") && !log.contains("shop"), "{log}");
 
-    scene.use_defaults().await;
+    scene.move_to_recommended_defaults().await;
     scene.publish(&key, "a2:fail").await;
     scene.publish("busy", "a3:defer").await;
     let keyed = |item| with(item, json!({"queue": "passwords", "partition": key}));
@@ -126,7 +130,6 @@ pub async fn waits_show_their_reasons_and_failures_their_keys(language: Language
 
 pub async fn a_deferred_backlog_stays_in_batches(language: Language) {
     let scene = Scene::new(language).await;
-    scene.use_defaults().await;
     scene.publish_batches(4, "defer").await;
     let subscriber = scene.subscriber(json!({"batch": 5, "ordered": false}));
     let warnings = || subscriber.log().matches("keeps being deferred").count();
@@ -165,7 +168,7 @@ pub async fn an_undone_batch_is_split_although_it_has_a_pause(language: Language
 pub async fn batches_that_always_fail_end_as_dead_letters(language: Language) {
     let scene = Scene::new(language).await;
     scene.publish_batches(2, "fail").await;
-    scene.subscribe_until_empty(json!({"batch": 5})).await;
+    scene.subscribe_until_empty(json!({"batch": 5, "block_on_dead_letter": false})).await;
     assert_eq!(scene.dead_letters("transaction_id").await.len(), 10);
     assert_eq!((scene.attempts("a0.4"), scene.attempts("a1.4")), (vec![1, 2], vec![1, 2]));
 }
@@ -215,7 +218,7 @@ pub async fn a_batch_comes_again_after_a_stop_a_deferral_and_a_kill(language: La
     assert_eq!(scene.calls("start")[1].len(), "a1 a2 a3 a4".len());
     scene.publish("three", "a5 a6:defer").await;
     let mut last = scene.subscriber(json!({"batch": 9}));
-    wait_for("more deferrals than deliveries", async || scene.attempts("a5 a6").len() > 8).await;
+    wait_for("more deferrals than deliveries", async || scene.attempts("a5 a6").len() > 11).await;
     scene.open_gate();
     scene.settled().await;
     last.stop().await;
@@ -258,7 +261,8 @@ pub async fn a_rollout_that_adds_a_type_and_its_rollback_lose_no_event(language:
     // Without a wait, it is a dead letter, until the program ignores its type.
     for (event, ignored) in [("b4", json!([])), ("b5", json!(["b"]))] {
         scene.publish("one", event).await;
-        scene.subscribe_until_empty(json!({"ignore": ignored})).await;
+        let settings = json!({"ignore": ignored, "unknown_jobs_wait": 0, "block_on_dead_letter": false});
+        scene.subscribe_until_empty(settings).await;
     }
     assert_eq!(scene.dead_letters("transaction_id").await, ["b4"]);
     assert_eq!(scene.session.number(PASSED).await, 2);

@@ -1,7 +1,8 @@
 //! The contract for traces and error reports, with the SDKs of OpenTelemetry and Sentry.
 
 use crate::Language;
-use crate::scene::{QUEUE, Scene, job, task};
+use crate::scene::{QUEUE, Scene, job, task, with};
+use queen_tests::defaults;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -49,23 +50,26 @@ pub async fn spans_keep_the_contract(language: Language) {
 }
 
 pub async fn the_defaults_decide_whether_a_job_for_later_begins_a_new_trace(language: Language) {
+    defaults::pin_original("`linkDelayedJobs`");
     let scene = Scene::new(language).await;
-    let count_traces = async |id: &str| {
+    let count_traces = async |id: &str, settings: Value| {
         std::fs::write(scene.folder.join("spans"), "").unwrap();
         let done = scene.all("done").len();
         scene.push([task(id, &["again", "done"])]).await;
-        let mut worker = scene.worker(json!({"trace": true}));
+        let mut worker = scene.worker(with(settings, json!({"trace": true})));
         crate::process::wait_for("both jobs", async || scene.all("done").len() == done + 2).await;
         worker.stop().await;
         let attempts = lines(&scene, "spans").into_iter().filter(|span| span["name"] == format!("process {QUEUE}"));
         BTreeSet::from_iter(attempts.map(|span| span["trace"].to_string())).len()
     };
-    assert_eq!(count_traces("original").await, 1);
-    scene.use_defaults().await;
-    assert_eq!(count_traces("recommended").await, 2);
+    assert_eq!(count_traces("original", json!({})).await, 1);
+    assert_eq!(count_traces("chosen", json!({"link": true})).await, 2);
+    scene.move_to_recommended_defaults().await;
+    assert_eq!(count_traces("recommended", json!({})).await, 2);
 }
 
 pub async fn the_defaults_also_hold_for_a_producer_without_a_worker(language: Language) {
+    defaults::pin_original("`linkDelayedJobs`");
     let scene = Scene::new(language).await;
     let count_traces = async |id: &str| {
         std::fs::write(scene.folder.join("spans"), "").unwrap();
@@ -77,7 +81,7 @@ pub async fn the_defaults_also_hold_for_a_producer_without_a_worker(language: La
         (spans.len(), BTreeSet::from_iter(spans.iter().map(|span| span["trace"].to_string())).len())
     };
     assert_eq!(count_traces("original").await, (2, 1));
-    scene.use_defaults().await;
+    scene.move_to_recommended_defaults().await;
     assert_eq!(count_traces("recommended").await, (2, 2));
 }
 

@@ -3,6 +3,7 @@
 use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, job, task, with};
 use crate::{Language, PYTHON};
+use queen_tests::defaults;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
@@ -111,11 +112,7 @@ pub async fn the_probe_passes_although_the_first_queue_cannot_be_read(language: 
 pub async fn a_function_without_its_lease_is_stuck_and_fails_the_probe_only_with_the_recommended_defaults(
     language: Language,
 ) {
-    let case = async |is_recommended: bool| {
-        let scene = Scene::new(language).await;
-        if is_recommended {
-            scene.use_defaults().await;
-        }
+    let case = async |scene: Scene<'_>, is_recommended: bool| {
         let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));
         let _worker = scene.worker(json!({"database": url, "health_file": file, "concurrency": 1, "lease": 3}));
         scene.push([job("thread", "long", &["block"])]).await;
@@ -136,7 +133,10 @@ pub async fn a_function_without_its_lease_is_stuck_and_fails_the_probe_only_with
             }
         }
     };
-    tokio::join!(case(false), case(true));
+    let recommended = Scene::new(language).await;
+    defaults::pin_original("`lostLeasesFailProbe`");
+    let original = Scene::new(language).await;
+    tokio::join!(case(original, false), case(recommended, true));
 }
 
 pub async fn the_probe_passes_during_an_outage_of_the_database(language: Language) {

@@ -53,6 +53,7 @@ pub fn trials() -> Vec<Trial> {
                     progress::healthy_jobs_are_booked_once_behind_pgbouncer,
                     stalls::the_log_names_a_full_pooler,
                     stalls::a_refused_login_fails_the_probe_only_with_the_recommended_defaults,
+                    stalls::with_older_defaults_a_lost_role_also_fails_the_probe,
                 );
                 add!(driver, "short"; stalls::a_lost_role_fails_the_probe);
             }

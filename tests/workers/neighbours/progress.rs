@@ -4,8 +4,8 @@ use super::Driver;
 use super::shop::Shop;
 use crate::process::wait_for;
 use crate::scene::QUEUE;
-use queen_tests::Cluster;
 use queen_tests::pgbouncer::{PgBouncer, unused_port};
+use queen_tests::{Cluster, defaults};
 use serde_json::json;
 
 /// Books 100 jobs among 12 attempts that hang and 6 that wait for a lock, and 49 more while the hanging ones wake.
@@ -34,13 +34,14 @@ async fn book_beside_bad_jobs(shop: &Shop<'_>, healthy_action: &str) -> Vec<Stri
     ids
 }
 
-async fn book_through_restarts(driver: Driver, defaults: &str, healthy_action: &str) {
+async fn book_through_restarts(driver: Driver, healthy_action: &str) {
     let cluster = Cluster::start();
-    let mut shop = Shop::new(&cluster, driver, defaults).await;
+    let mut shop = Shop::new(&cluster, driver).await;
     let mut worker = shop.worker(json!({})).await;
     let mut ids = book_beside_bad_jobs(&shop, healthy_action).await;
     wait_for("the end of surplus sessions", async || shop.sessions("true").await <= shop.allowed_sessions()).await;
     let (left, most, allowed) = (shop.sessions("true").await, shop.most_sessions.get(), shop.allowed_sessions());
+    let defaults = defaults::current();
     println!("{} with {defaults}: {left} sessions of {allowed}, and meanwhile at most {most}", driver.name);
 
     // All connections of the pool are stale after this.
@@ -62,16 +63,17 @@ async fn book_through_restarts(driver: Driver, defaults: &str, healthy_action: &
 }
 
 pub async fn healthy_jobs_are_booked_once_beside_bad_ones_and_through_restarts(driver: Driver) {
-    book_through_restarts(driver, "0.6", "lookup").await;
+    book_through_restarts(driver, "lookup").await;
 }
 
 pub async fn with_older_defaults_only_lookups_can_stall(driver: Driver) {
-    book_through_restarts(driver, "0.5", "book").await;
+    defaults::pin("0.5", "`onceLeavesConnection`");
+    book_through_restarts(driver, "book").await;
 }
 
 pub async fn healthy_jobs_are_booked_once_behind_pgbouncer(driver: Driver) {
     let (cluster, port) = (Cluster::start(), unused_port());
-    let shop = Shop::new(&cluster, driver, "0.6").await;
+    let shop = Shop::new(&cluster, driver).await;
     let settings = format!("ignore_startup_parameters = extra_float_digits{}", shop.scene.pooled_login());
     let pooler = PgBouncer::start_on(port, &cluster, cluster.port(), &settings).await;
     let database = shop.scene.url_at(&pooler.address);
@@ -96,7 +98,7 @@ async fn hold_two_transactions(shop: &Shop<'_>) -> String {
 
 pub async fn an_attempt_holds_nothing_after_a_cancel_a_lost_lease_a_stop_or_a_kill(driver: Driver) {
     let cluster = Cluster::start();
-    let shop = Shop::new(&cluster, driver, "0.6").await;
+    let shop = Shop::new(&cluster, driver).await;
     let cancel = format!("SELECT queen.cancel('{QUEUE}', message_id) FROM queen.messages('{QUEUE}')");
     let seek = format!("SELECT queen.seek('{QUEUE}', '__QUEUE_MODE__', to_end => true)");
     // The pool must be large enough even if the library cannot take a connection back.
@@ -122,7 +124,7 @@ pub async fn an_attempt_holds_nothing_after_a_cancel_a_lost_lease_a_stop_or_a_ki
 
 pub async fn a_pool_of_one_serves_handlers_that_change_their_role(driver: Driver) {
     let cluster = Cluster::start();
-    let shop = Shop::new(&cluster, driver, "0.6").await;
+    let shop = Shop::new(&cluster, driver).await;
     shop.scene.session.run(&format!("CREATE ROLE customer ROLE {}", shop.scene.login())).await;
     let mut worker = shop.worker(json!({"pool_size": 1})).await;
     let mut ids = shop.push("book", 40).await;

@@ -23,9 +23,8 @@ pub struct Shop<'a> {
 }
 
 impl<'a> Shop<'a> {
-    pub async fn new(cluster: &'a Cluster, driver: Driver, defaults: &str) -> Self {
+    pub async fn new(cluster: &'a Cluster, driver: Driver) -> Self {
         let scene = Scene::on(cluster, driver.language).await;
-        scene.session.run(&format!("SELECT queen.use_defaults('{defaults}')")).await;
         scene
             .session
             .run("CREATE TABLE ledger (number serial PRIMARY KEY, id text); CREATE TABLE locked (id text)")

@@ -4,8 +4,8 @@ use super::Driver;
 use super::shop::Shop;
 use crate::process::{Worker, wait_for};
 use crate::scene::with;
-use queen_tests::Cluster;
 use queen_tests::pgbouncer::{PgBouncer, unused_port};
+use queen_tests::{Cluster, defaults};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -41,9 +41,9 @@ async fn reported(shop: &Shop<'_>, [cause, _]: Words) {
     .await;
 }
 
-async fn exhaust(driver: Driver, defaults: &str) {
+async fn exhaust(driver: Driver) {
     let cluster = Cluster::start();
-    let shop = Shop::new(&cluster, driver, defaults).await;
+    let shop = Shop::new(&cluster, driver).await;
     let worker = shop.worker(json!({})).await;
     shop.push("pause lookup", 200).await;
     logged(driver, &worker, EXHAUSTED).await;
@@ -54,16 +54,17 @@ async fn exhaust(driver: Driver, defaults: &str) {
 }
 
 pub async fn with_older_defaults_the_log_names_an_exhausted_pool(driver: Driver) {
-    exhaust(driver, "0.5").await;
+    defaults::pin("0.5", "`onceLeavesConnection`");
+    exhaust(driver).await;
 }
 
 pub async fn the_log_names_an_exhausted_pool_of_unknown_size(driver: Driver) {
-    exhaust(driver, "0.6").await;
+    exhaust(driver).await;
 }
 
 pub async fn ended_attempts_free_a_pool_of_unknown_size_or_fail_the_probe(driver: Driver) {
     let cluster = Cluster::start();
-    let shop = Shop::new(&cluster, driver, "0.6").await;
+    let shop = Shop::new(&cluster, driver).await;
     let worker = shop.worker(json!({"pool_size": 4})).await;
     shop.push_limited("hang", 2).await;
     shop.settled().await;
@@ -88,7 +89,7 @@ async fn worker_has_booked(shop: &Shop<'_>, ids: &[String]) {
 
 pub async fn a_pool_that_cannot_connect_costs_no_attempt(driver: Driver) {
     let cluster = Cluster::start();
-    let shop = Shop::new(&cluster, driver, "0.6").await;
+    let shop = Shop::new(&cluster, driver).await;
     let pool = with(shop.pool_at(cluster.port()), json!({"user": "mistyped"}));
     // With fewer slots, the pauses of these jobs would grow beyond the wait of a case.
     let broken = shop.worker(json!({"pool": pool, "concurrency": 16})).await;
@@ -101,10 +102,12 @@ pub async fn a_pool_that_cannot_connect_costs_no_attempt(driver: Driver) {
 
 pub async fn long_handlers_in_all_slots_raise_no_alarm(driver: Driver) {
     let cluster = Cluster::start();
+    let new = Shop::new(&cluster, driver).await;
+    defaults::pin("0.5", "`onceLeavesConnection`");
+    let old = Shop::new(&cluster, driver).await;
     // With the default pool, most jobs wait for a connection.
     let mut runs = Vec::new();
-    for (defaults, pool_size) in [("0.6", None), ("0.5", Some(17))] {
-        let shop = Shop::new(&cluster, driver, defaults).await;
+    for (shop, pool_size) in [(new, None), (old, Some(17))] {
         let worker = shop.worker(json!({"pool_size": pool_size})).await;
         runs.push((shop.push("linger", 20).await, worker, shop));
     }
@@ -124,7 +127,7 @@ pub async fn long_handlers_in_all_slots_raise_no_alarm(driver: Driver) {
 
 pub async fn the_log_names_a_full_pooler(driver: Driver) {
     let (cluster, port) = (Cluster::start(), unused_port());
-    let shop = Shop::new(&cluster, driver, "0.6").await;
+    let shop = Shop::new(&cluster, driver).await;
     let login = shop.scene.pooled_login();
     let settings = format!("default_pool_size = 4\nignore_startup_parameters = extra_float_digits{login}");
     let pooler = PgBouncer::start_on(port, &cluster, cluster.port(), &settings).await;
@@ -138,7 +141,9 @@ pub async fn the_log_names_a_full_pooler(driver: Driver) {
 
 pub async fn a_refused_login_fails_the_probe_only_with_the_recommended_defaults(driver: Driver) {
     let cluster = Cluster::start();
-    let (old, new) = (Shop::new(&cluster, driver, "0.5").await, Shop::new(&cluster, driver, "0.6").await);
+    let new = Shop::new(&cluster, driver).await;
+    defaults::pin("0.5", "`stallsFailProbe`");
+    let old = Shop::new(&cluster, driver).await;
     let workers = [old.worker(json!({})).await, new.worker(json!({})).await];
     let login = new.scene.login();
     new.scene.session.run(&format!("ALTER ROLE {login} NOLOGIN")).await;
@@ -158,7 +163,7 @@ pub async fn a_refused_login_fails_the_probe_only_with_the_recommended_defaults(
 
 pub async fn a_lost_role_fails_the_probe(driver: Driver) {
     let cluster = Cluster::start();
-    let shop = Shop::new(&cluster, driver, "0.5").await;
+    let shop = Shop::new(&cluster, driver).await;
     let worker = shop.worker(json!({})).await;
     shop.scene.session.run(&format!("REVOKE queen_service FROM {}", shop.scene.login())).await;
     let ids = shop.push("book", 1).await;
@@ -167,4 +172,9 @@ pub async fn a_lost_role_fails_the_probe(driver: Driver) {
     shop.scene.session.run(&format!("GRANT queen_service TO {}", shop.scene.login())).await;
     wait_for("a passing probe", async || shop.passes_probe()).await;
     worker_has_booked(&shop, &ids).await;
+}
+
+pub async fn with_older_defaults_a_lost_role_also_fails_the_probe(driver: Driver) {
+    defaults::pin("0.5", "`stallsFailProbe`");
+    a_lost_role_fails_the_probe(driver).await;
 }

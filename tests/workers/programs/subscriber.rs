@@ -58,7 +58,7 @@ async fn handle_all(events: Vec<Event>, context: Context, State(pool): State<Poo
 pub async fn main() {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let names = |key: &str| Vec::from_iter(SETTINGS[key].as_array().into_iter().flatten().filter_map(Value::as_str));
-    let seconds = |key: &str| SETTINGS[key].as_u64().map(Duration::from_secs);
+    let seconds = |key: &str| SETTINGS[key].as_f64().map(Duration::from_secs_f64);
     let mut subscriber = Subscriber::new("analytics", SETTINGS["group"].as_str().unwrap_or("service"))
         .ignore(names("ignore"))
         .retry(Retry::fixed(2, seconds("pause").unwrap_or(PAUSE)));
