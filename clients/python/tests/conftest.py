@@ -2,8 +2,10 @@
 
 import asyncio
 import os
+import re
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
@@ -12,16 +14,52 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from queen_jobs import Worker, hooks
+from queen_jobs._worker.defaults import delayed_jobs_are_linked
 
 URL = os.environ.get("DATABASE_URL", "DATABASE_URL-is-not-set")
 """Without the variable, only the tests that connect fail: the fallback is no valid connection string."""
 
+DEFAULTS_PAGE = (Path(__file__).parents[3] / "docs/reference/defaults.md").read_text()
+DEFAULTS = os.environ.get("QUEEN_TEST_DEFAULTS") or re.findall(r"use_defaults\('(.+?)'", DEFAULTS_PAGE)[0]
+"""The defaults of a test that pins none. Without the variable, they are those that the manual recommends."""
+ORIGINAL = "original"
+
+BRIEF_WAIT = 0.05
+"""A wait for unknown jobs. Unlike with 0, a worker first gives such a job back, as it does by default."""
+
+
+def use_defaults(connection: psycopg.Connection, version: str = DEFAULTS) -> None:
+    """Choose the defaults of a database."""
+    connection.execute("SELECT queen.use_defaults(nullif(%s, %s))", [version, ORIGINAL])
+
+
+def pin_defaults(connection: psycopg.Connection, version: str, row: str) -> None:
+    """Choose older defaults for the rest of a test. `row` quotes the row of the manual that explains why."""
+    assert row in DEFAULTS_PAGE, f'defaults.md does not say "{row}", so the difference may be a fault'
+    use_defaults(connection, version)
+    delayed_jobs_are_linked.clear()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _defaults_of_run() -> Iterator[None]:
+    """Give the database its defaults, and afterwards those that it had."""
+    if "DATABASE_URL" not in os.environ:
+        yield
+        return
+    with psycopg.connect(URL) as connection:
+        before = value(connection, "SELECT queen.defaults() ->> 'version'") or ORIGINAL
+        use_defaults(connection)
+    yield
+    with psycopg.connect(URL) as connection:
+        use_defaults(connection, before)
+
 
 @pytest.fixture
 def database() -> Iterator[psycopg.Connection]:
-    """Return a connection that commits each statement."""
+    """Return a connection that commits each statement. A pin of its defaults ends with the test."""
     with psycopg.connect(URL, autocommit=True) as connection:
         yield connection
+        use_defaults(connection)
 
 
 @pytest.fixture
@@ -41,6 +79,8 @@ def router(database: psycopg.Connection) -> Iterator[psycopg.Connection]:
         database.execute(f"CREATE DATABASE {name}")
         with psycopg.connect(make_conninfo(URL, dbname=name), autocommit=True) as connection:
             connection.execute("CREATE EXTENSION queen_shards CASCADE")
+            if name != router:
+                use_defaults(connection)
             connection.execute(sql, arguments)
     with psycopg.connect(make_conninfo(URL, dbname=router), autocommit=True) as connection:
         yield connection
@@ -88,11 +128,12 @@ def warnings(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.fixture
 def recommended(database: psycopg.Connection) -> Iterator[psycopg.Connection]:
-    """Return a connection to a database of its own, with the defaults 0.5."""
+    """Return a connection to a database of its own, with the recommended defaults."""
     name = f"recommended_{uuid4().hex}"
     database.execute(f"CREATE DATABASE {name}")
     with psycopg.connect(make_conninfo(URL, dbname=name), autocommit=True) as connection:
-        connection.execute("CREATE EXTENSION IF NOT EXISTS queen; SELECT queen.use_defaults('0.5')")
+        connection.execute("CREATE EXTENSION IF NOT EXISTS queen")
+        use_defaults(connection)
         yield connection
     database.execute(f"DROP DATABASE {name} WITH (FORCE)")
 

@@ -15,7 +15,7 @@ import pytest
 import typing_extensions
 from psycopg.types.json import set_json_dumps
 
-from conftest import running, value, wait_until_settled
+from conftest import ORIGINAL, pin_defaults, running, value, wait_until_settled
 from queen_jobs import Job, Worker, job
 
 CustomerId = NewType("CustomerId", UUID)
@@ -157,6 +157,7 @@ def test_an_unreadable_annotation_affects_only_its_parameter(caplog: pytest.LogC
 async def test_a_worker_converts_and_a_misfit_is_a_dead_letter_at_once(
     database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture
 ) -> None:
+    pin_defaults(database, ORIGINAL, "a job that no live worker can run")
     seen = []
 
     @job(queue, convert=True)

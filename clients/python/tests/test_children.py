@@ -237,6 +237,9 @@ def test_long_only_the_time_after_the_wait_for_a_pool_counts(app: App) -> None:
 def test_long_each_subscriber_has_children_and_a_key_waits_for_the_death_of_one(app: App) -> None:
     for group, kind, name in [("a", "limited", "freeze"), ("a", "plain", "alone"), ("b", "plain", "other")]:
         publish(app.database, f"{app.queue}.{group}", {"type": kind, "name": name}, key="ada")
+    app.database.execute(
+        """SELECT queen.configure_group(%s, 'a', '{"blockOnDeadLetter": false}')""", [f"{app.queue}.a"]
+    )
     app.run("--processes 2", command="queen_jobs child_jobs:a child_jobs:b", GROUPS_OF_EVENTS="a b")
     assert (app.names("dead"), app.names("done")) == (["freeze"], ["alone", "other"])
 

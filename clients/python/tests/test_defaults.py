@@ -8,18 +8,19 @@ from dataclasses import asdict, replace
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import URL, drain, running, value, wait_until_settled
+from conftest import ORIGINAL, URL, drain, pin_defaults, running, use_defaults, value, wait_until_settled
 from queen_jobs import Fatal, JobError, Retry, Subscriber, Worker, current_job, job, publish
-from queen_jobs._worker.defaults import Defaults, delayed_jobs_are_linked
+from queen_jobs._worker.defaults import Defaults
 
 
-@pytest.fixture(autouse=True)
-def recommended(database, queue):
+@pytest.fixture
+def moved_to_0_4(database, queue):
+    """Create the queue before the defaults `0.4`, with which a `Retry()` inherits nothing."""
+    pin_defaults(database, ORIGINAL, "A queue keeps the defaults with which it was created")
     database.execute("SELECT queen.configure(%s)", [queue])
-    database.execute("SELECT queen.use_defaults('0.4')")
+    pin_defaults(database, "0.4", "`retriesInherit`")
     yield
-    database.execute("SELECT queen.use_defaults(NULL); GRANT EXECUTE ON FUNCTION queen.defaults TO queen_consumer")
-    delayed_jobs_are_linked.clear()
+    database.execute("GRANT EXECUTE ON FUNCTION queen.defaults TO queen_consumer")
 
 
 def failing(attempts):
@@ -31,6 +32,7 @@ def failing(attempts):
     return fail
 
 
+@pytest.mark.usefixtures("moved_to_0_4")
 async def test_only_jobs_without_retries_get_those_of_the_database_if_the_login_may_read_them(database, queue):
     attempts, consumer = {}, make_conninfo(URL, options="-c role=queen_consumer")
     jobs = [job(queue, name="plain")(failing(attempts)), job(queue, name="own", retry=Retry())(failing(attempts))]
@@ -49,6 +51,7 @@ async def test_only_jobs_without_retries_get_those_of_the_database_if_the_login_
     await check(consumer, (5, 300))
 
 
+@pytest.mark.usefixtures("moved_to_0_4")
 async def test_only_handlers_without_retries_get_those_of_the_database(database, queue):
     attempts, subscriber = {}, Subscriber(queue, "g")
     for name, retry in [("plain", None), ("own", Retry())]:
@@ -81,7 +84,7 @@ async def test_the_time_limit_of_the_database_applies_unless_one_is_chosen(queue
 
 @pytest.mark.parametrize(("version", "most", "longest"), [("0.5", 5, 300), ("0.6", 13, 3600)])
 async def test_omitted_members_of_a_retry_inherit_from_0_6_on(database, queue, version, most, longest):
-    database.execute("SELECT queen.use_defaults(%s)", [version])
+    pin_defaults(database, version, "`retriesInherit`")
     retries = {"pause": Retry(max_pause=600), "few": Retry(attempts=2), "both": Retry(attempts=5, max_pause=300)}
     of_jobs, of_events, subscriber = {}, {}, Subscriber(f"{queue}-events", "g")
     jobs = [job(queue, name=name, retry=retry)(failing(of_jobs)) for name, retry in retries.items()]
@@ -96,7 +99,6 @@ async def test_omitted_members_of_a_retry_inherit_from_0_6_on(database, queue, v
 
 
 async def test_the_attempts_of_a_job_share_its_inherited_retries_until_it_gets_others(database, queue):
-    database.execute("SELECT queen.use_defaults('0.6')")
     seen = []
 
     @job(queue, retry=Retry())
@@ -112,12 +114,13 @@ async def test_the_attempts_of_a_job_share_its_inherited_retries_until_it_gets_o
 
 
 async def test_the_retries_of_a_running_worker_follow_the_defaults_that_declare_reads(database, queue):
+    pin_defaults(database, "0.5", "`retriesInherit`")
     attempts = []
 
     @job(queue, retry=Retry())
     async def note():
         attempts.append(current_job().max_attempts)
-        database.execute("SELECT queen.use_defaults('0.6')")
+        use_defaults(database)
         await worker.declare(URL)
 
     worker = Worker(note, concurrency=1)
@@ -130,7 +133,6 @@ async def test_an_attempt_sees_the_changed_members_of_a_subclass_of_retry(databa
     class Adjustable(Retry):
         level = 0
 
-    database.execute("SELECT queen.use_defaults('0.6')")
     retry, levels = Adjustable(), []
 
     @job(queue, retry=retry)

@@ -11,7 +11,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from conftest import URL, running, value, wait_for, wait_until_settled
+from conftest import BRIEF_WAIT, URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Retry, StuckError, Worker, current_job, hooks, job, job_state
 from queen_jobs._common import log
 from queen_jobs.testing import capture
@@ -43,7 +43,7 @@ async def test_the_log_names_a_dropped_argument_once_and_cannot_be_forged(
     for _ in range(2):
         push(database, queue, "task", {"dry\nrun": "hunter2"})
     push(database, queue, "a\nERROR \x1b[2J", {})
-    async with running(Worker(job(queue, name="task")(lambda: None))):
+    async with running(Worker(job(queue, name="task")(lambda: None), unknown_jobs_wait=BRIEF_WAIT)):
         await wait_until_settled(database, queue)
     assert caplog.text.count(r"runs without its argument `dry\nrun`") == 1
     assert r"no handler for job type `a\nERROR \x1b[2J`" in caplog.text

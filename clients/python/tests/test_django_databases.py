@@ -13,7 +13,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import URL, value
+from conftest import URL, use_defaults, value
 from test_examples import Project, copy_example
 
 SETTINGS = "config/settings.py"
@@ -91,8 +91,6 @@ def test_other_errors_of_the_migration_stop_tests(shop: Project) -> None:
 
 
 SETUP = """
-CREATE EXTENSION queen;
-SELECT queen.use_defaults('0.6');
 SELECT queen.configure('default', '{"leaseTime": 77}');
 SELECT queen.grant('push', 'default', 'queen_service');
 SELECT queen.schedule('default', 'rare', '0 0 29 2 *', '{}'), queen.schedule('other', 'rare', '0 0 29 2 *', '{}');
@@ -133,6 +131,8 @@ class FewApps(Plain):
 
 def test_a_transactional_test_leaves_the_setup_but_no_jobs(shop: Project) -> None:
     name = shop.database.info.dbname
+    shop.database.execute("CREATE EXTENSION queen")
+    use_defaults(shop.database)
     shop.database.execute(f"{SETUP} GRANT queen_admin TO {name}")
     shop.append(SETTINGS, f"DATABASES['default']['TEST'] = {{'NAME': '{name}'}}")
     shop.append("transactional.py", TRANSACTIONAL_TESTS)

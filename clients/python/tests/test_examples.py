@@ -20,7 +20,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from conftest import URL, value
+from conftest import BRIEF_WAIT, ORIGINAL, URL, pin_defaults, use_defaults, value
 
 ROOT = Path(__file__).parents[3]
 PIP = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
@@ -131,7 +131,7 @@ def copy_example(example: str, parent: Path) -> Path:
 
 @pytest.fixture
 def copy(installed: Path, login: str, tmp_path: Path, database: psycopg.Connection) -> Iterator[Callable[..., Project]]:
-    """Return a function that copies an example, and creates a database for it."""
+    """Return a function that copies an example, and creates a database, whose defaults the migrations choose."""
     with ExitStack() as stack:
 
         def copy(example: str, template: str = login) -> Project:
@@ -148,10 +148,10 @@ def copy(installed: Path, login: str, tmp_path: Path, database: psycopg.Connecti
 
 @pytest.fixture
 def shop(copy: Callable[..., Project]) -> Project:
-    """Return the Django project after its migrations, but with the original defaults."""
+    """Return the Django project after its migrations."""
     project = copy("django")
     project.run("manage.py", "migrate")
-    project.database.execute("SELECT queen.use_defaults(NULL)")
+    use_defaults(project.database)
     return project
 
 
@@ -250,8 +250,9 @@ def of_backend(): fail()
 def test_only_tasks_without_retries_get_those_of_the_database(shop: Project) -> None:
     shop.append("shop/tasks.py", TASKS_THAT_REPORT)
     shop.append("config/settings.py", "TASKS['five'] = TASKS['default'] | {'OPTIONS': {'RETRY': {'attempts': 5}}}")
+    pin_defaults(shop.database, ORIGINAL, "A queue keeps the defaults with which it was created")
     shop.shell("from shop.tasks import *; plain.enqueue(); own.enqueue(); of_backend.enqueue()")
-    shop.database.execute("SELECT queen.use_defaults('0.5')")
+    pin_defaults(shop.database, "0.5", "`retriesInherit`")
     shop.run("manage.py", "queen_worker", "--until-empty", "--timeout=inf")
     attempts = sorted(value(shop.database, "SELECT array_agg(email) FROM shop_order"))
     assert attempts == ["shop.tasks.of_backend 5", "shop.tasks.own 5", "shop.tasks.plain 13"]
@@ -374,7 +375,7 @@ def test_the_backend_follows_djangos_api(shop: Project) -> None:
     )
     for name in ["shop.lazy.found", "shop.tasks.confirm", "shop.tasks.no_task", "shop.gone.task", "this.s", "no_dot"]:
         shop.database.execute(push, [name])
-    with shop.start("manage.py", "queen_worker"):
+    with shop.start("manage.py", "queen_worker", f"--unknown-jobs-wait={BRIEF_WAIT}"):
         shop.wait_until_settled()
     assert f"got {job_id} 2030 [1, 2] {{'n': 3.0}}" in shop.log
     assert "found it" in shop.log
@@ -415,6 +416,7 @@ assert job_state(connection, "default", report.using(priority=1).enqueue("urgent
 
 
 def test_djangos_command_can_only_declare(shop: Project) -> None:
+    pin_defaults(shop.database, ORIGINAL, "0; 604800 from some workers")
     shop.append("shop/tasks.py", REPORT_TASK)
     shop.append("config/settings.py", REPORT_OPTIONS)
     shop.run("manage.py", "queen_worker", "--declare")
@@ -516,7 +518,7 @@ def test_each_task_has_the_options_of_its_backend_and_signals_tell_its_end(shop:
     shop.append("shop/tasks.py", FAILING_TASKS)
     assert "will refuse the job `shop.tasks.confirm`: field `order_id`" in shop.shell(FAILING_CALLS)
     assert value(shop.database, "SELECT count(*) FROM queen.partitions WHERE partition = 'customer'") == 1
-    output = shop.run("manage.py", "queen_worker", "--until-empty")
+    output = shop.run("manage.py", "queen_worker", "--until-empty", f"--unknown-jobs-wait={BRIEF_WAIT}")
     expected = ["charge FAILED", "confirm FAILED", "hang FAILED", "hang_async FAILED", "hang_async READY"]
     expected += ["moved FAILED", "retried FAILED", "retried READY", "retried READY"]
     packages = ["django.tasks", "django_tasks"] if django.VERSION >= (6,) else ["django_tasks"]
@@ -526,7 +528,7 @@ def test_each_task_has_the_options_of_its_backend_and_signals_tell_its_end(shop:
 
 
 def test_a_worker_leaves_a_new_task_to_the_worker_that_has_it(shop: Project) -> None:
-    with shop.start("manage.py", "queen_worker", "--concurrency=64"):
+    with shop.start("manage.py", "queen_worker", "--concurrency=64", f"--unknown-jobs-wait={BRIEF_WAIT}"):
         shop.wait_for(lambda: value(shop.database, "SELECT count(*) FROM queen.workers"))
         shop.append("shop/tasks.py", "@task\ndef export(): pass")
         with shop.start("manage.py", "queen_worker", "--concurrency=1"):
@@ -538,6 +540,7 @@ def test_a_worker_leaves_a_new_task_to_the_worker_that_has_it(shop: Project) -> 
 
 def test_the_backend_has_the_results_that_django_describes(copy: Callable[..., Project], login: str) -> None:
     project = copy("django")
+    use_defaults(project.database)
     shutil.copytree(Path(__file__).parent / "django_api", project.folder / "django_api")
     project.environment["DJANGO_SETTINGS_MODULE"] = "django_api.settings"
     service = project.environment["SERVICE_ROLE"] = f"web_{uuid4().hex}"
@@ -565,6 +568,7 @@ TASKS["default"]["OPTIONS"]["CRON"] = {name: {"cron": crons[name], "task": "shop
 
 def test_a_worker_warns_of_a_fixed_hour_that_is_not_in_djangos_zone(copy: Callable[..., Project]) -> None:
     shop = copy("django")
+    use_defaults(shop.database)
     shop.append("config/settings.py", ZONES)
     shop.append("shop/jobs.py", "from queen_jobs import job\n@job('default', cron='0 3 * * *')\ndef plain(): pass")
     worker = ("manage.py", "queen_worker", "shop.jobs", "--until-empty")

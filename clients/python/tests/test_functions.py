@@ -14,7 +14,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from conftest import URL, running, value, wait_for, wait_until_settled
+from conftest import BRIEF_WAIT, URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Deferred, Fatal, Job, JobError, Retry, Worker, current_job, job
 from queen_jobs._worker.settlement import settle
 
@@ -264,7 +264,7 @@ async def test_a_failing_lookup_is_a_failed_attempt(database: psycopg.Connection
 
     for name in ("known", "unknown", "broken"):
         job(queue, name=name)(lambda: None).enqueue(database)
-    async with running(Worker(lookup=Lookup())):
+    async with running(Worker(lookup=Lookup(), unknown_jobs_wait=BRIEF_WAIT)):
         await wait_until_settled(database, queue)
     assert done == ["known"]
     assert errors(database, queue) == [f"{EXHAUSTED}ImportError: no module", "no handler for job type `unknown`"]

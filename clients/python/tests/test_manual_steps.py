@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import URL, drain, value
+from conftest import ORIGINAL, URL, drain, pin_defaults, value
 from once_sources import open_source
 from queen_jobs import Fatal, Retry, Worker, current_job, hooks, job
 from queen_jobs._drivers.base import resolved
@@ -19,6 +19,8 @@ from queen_jobs._once.sources import borrow
 async def test_an_undone_completion_has_a_pause(
     ordered: bool, database: psycopg.Connection, queue: str, attempts: list[hooks.Attempt]
 ) -> None:
+    pin_defaults(database, ORIGINAL, "`undoneCompletionFails`")
+
     @job(queue, retry=Retry(attempts=1, first_pause=0))
     def forgetful() -> None:
         with psycopg.connect(URL) as connection:

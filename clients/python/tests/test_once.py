@@ -16,7 +16,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from conftest import URL, drain, running, value, wait_for, wait_until_settled
+from conftest import URL, drain, pin_defaults, running, value, wait_for, wait_until_settled
 from once_sources import KINDS, execute, main_or_long, open_source
 from queen_jobs import Deferred, JobError, Retry, Subscriber, Worker, cancel, current_job, hooks, job, once, publish
 from queen_jobs._drivers.base import NO_OPERATION, resolved
@@ -25,7 +25,6 @@ from queen_jobs._once.sources import borrow
 from queen_jobs._once.statements import TRANSACTION_STATUS
 from queen_jobs._once.watchdog import Watched
 from queen_jobs._worker.connection import WorkerConnection
-from queen_jobs._worker.defaults import delayed_jobs_are_linked
 from queen_jobs._worker.settler import Settler
 from queen_jobs._worker.threads import job_threads
 from queen_jobs.testing import adeliver, capture, use_transaction
@@ -229,9 +228,7 @@ async def test_with_the_defaults_0_6_a_key_does_not_wait_for_a_handler_that_has_
     monkeypatch.setattr("queen_jobs._worker.attempt.ABANDON_TIME", 0.01)
     async with open_source(kind) as source, AsyncExitStack() as cleanup:
         cleanup.callback(has_followed.set)
-        cleanup.callback(delayed_jobs_are_linked.clear)
-        cleanup.callback(database.execute, "SELECT queen.use_defaults(NULL)")
-        database.execute("SELECT queen.use_defaults('0.6')")
+        pin_defaults(database, "0.6", "`timeoutsHoldKeys`")
         slow = job(queue, name="slow", retry=NO_RETRY, timeout=0.2)(source.once(body))
         following = job(queue, name="following")(lambda: has_followed.set())
         slow.with_options(key="k").enqueue(database, "late")

@@ -22,13 +22,12 @@ from django.db.backends.signals import connection_created
 from psycopg.conninfo import make_conninfo
 from sqlalchemy.orm import sessionmaker
 
-from conftest import URL, drain, running, value, wait_for, wait_until_settled
+from conftest import DEFAULTS, URL, drain, pin_defaults, running, value, wait_for, wait_until_settled
 from once_sources import KINDS, Source, execute, main_or_long, open_source
 from queen_jobs import Fatal, Subscriber, Worker, cancel, current_job, job, once, publish
 from queen_jobs._drivers.base import resolved
 from queen_jobs._once.pool import Turn, _records
 from queen_jobs._once.sources import transaction_on
-from queen_jobs._worker.defaults import delayed_jobs_are_linked
 from test_once import BLOCKED_SESSIONS, NO_RETRY, TWICE, book, booked, dead_letters, ledger, mark  # noqa: F401
 
 LEDGER_LOCKS = """
@@ -45,14 +44,6 @@ def quick_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
 def forget_refusals() -> Iterator[None]:
     yield
     _records.clear()
-
-
-@pytest.fixture(params=["0.5", "0.6"])
-def defaults(request: pytest.FixtureRequest, database: psycopg.Connection) -> Iterator[str]:
-    database.execute("SELECT queen.use_defaults(%s)", [request.param])
-    yield request.param
-    database.execute("SELECT queen.use_defaults(NULL)")
-    delayed_jobs_are_linked.clear()
 
 
 @pytest.mark.parametrize("kind", main_or_long(KINDS))
@@ -159,7 +150,10 @@ async def test_two_functions_for_one_pool_share_the_transaction(shares_pool, dat
 
 
 @pytest.mark.parametrize("kind", ["sqlalchemy psycopg engine", "async sqlalchemy asyncpg sessionmaker"])
+@pytest.mark.parametrize("defaults", ["0.5", DEFAULTS])
 async def test_a_commit_after_a_rollback_is_an_early_commit_or_warns(kind, defaults, database, queue, warnings):
+    pin_defaults(database, defaults, "`secondCommitIsFatal`")
+
     async def body(entry: str, tx: Any) -> None:
         await resolved(tx.rollback())
         await book(entry, tx)
@@ -171,7 +165,7 @@ async def test_a_commit_after_a_rollback_is_an_early_commit_or_warns(kind, defau
         task = job(queue, retry=TWICE)(source.once(body))
         task.enqueue_many(database, [{"event": "committed"}, {"event": "undone"}])
         await drain(database, Worker(task))
-    is_fatal = defaults == "0.6"
+    is_fatal = defaults != "0.5"
     assert booked(database) == ["committed"] * (1 if is_fatal else 2)
     assert sorted("committed early" in error for error in dead_letters(database, queue)) == [False, is_fatal]
     assert ("each attempt stores" in warnings.text) != is_fatal
@@ -227,7 +221,10 @@ async def test_a_write_to_another_database_of_django_is_named(warnings, monkeypa
     assert "writes to the database `default`" in warnings.text
 
 
+@pytest.mark.parametrize("defaults", ["0.5", DEFAULTS])
 async def test_a_fork_drops_the_connections_or_warns(defaults, database, queue, warnings):
+    pin_defaults(database, defaults, "`forksDropConnections`")
+
     async def body(entry: str, tx: Any) -> None:
         subprocess.run(["true"], check=True)  # noqa: ASYNC221
         subprocess.run(["true"], check=True, preexec_fn=os.getpid)  # noqa: ASYNC221
@@ -244,7 +241,7 @@ async def test_a_fork_drops_the_connections_or_warns(defaults, database, queue, 
             task = job(queue, retry=NO_RETRY)(source.once(body))
             task.enqueue(database, "a")
             await drain(database, Worker(task))
-    sockets, warned = ("1", 0) if defaults == "0.6" else ("2", 1)
+    sockets, warned = ("1", 0) if defaults != "0.5" else ("2", 1)
     assert (booked(database), warnings.text.count("has forked")) == ([sockets] * 2, warned)
 
 

@@ -165,6 +165,7 @@ async def test_a_producers_causation_id_does_not_join_jobs(
 
 
 async def test_first_time_is_true_once_in_each_group(database: psycopg.Connection, queue: str) -> None:
+    database.execute("""SELECT queen.configure(%s, '{"replayTo": "all"}')""", [queue])
     firsts: dict[str, list[bool]] = {"crm": [], "mail": [], "__QUEUE_MODE__": []}
 
     @job(queue)

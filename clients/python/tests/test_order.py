@@ -45,6 +45,7 @@ async def test_a_failed_job_of_an_ordered_partition_is_retried_before_the_next_o
     database.execute("SELECT set_config('queen.default_parallel', %s, false)", [parallel])
     for n in range(1, 7):
         push(database, queue, n, partition)
+    database.execute("""SELECT queen.configure(%s, '{"retryLimit": 3}')""", [queue])
     async with running(Worker(task), CONSUMER_URL):
         await wait_until_settled(database, queue)
     assert starts == [(1, 1), (1, 2), (2, 1), *((3, n) for n in range(1, 7)), (4, 1), (4, 1), (5, 1), (6, 1)]
@@ -113,6 +114,7 @@ async def test_an_ordered_worker_keeps_the_order_through_more_deferrals_than_del
     database.execute("SET queen.default_parallel = 'default'")
     for n in (1, 2):
         push(database, queue, n, "ada")
+    database.execute("""SELECT queen.configure(%s, '{"maxDeliveries": 3}')""", [queue])
     async with running(Worker(task, ordered=True)):
         await wait_until_settled(database, queue)
     assert starts == [1] * 8 + [2]

@@ -11,7 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from conftest import URL, running, value, wait_for, wait_until_settled
+from conftest import ORIGINAL, URL, pin_defaults, running, value, wait_for, wait_until_settled
 from queen_jobs import Worker, current_job, job
 from test_documents import check_functions, check_program, examples
 
@@ -59,6 +59,7 @@ async def test_the_old_example_functions_run(database: psycopg.Connection, old_p
 async def test_what_the_old_library_has_stored_still_counts(
     database: psycopg.Connection, queue: str, old_package: Path
 ) -> None:
+    pin_defaults(database, ORIGINAL, "The workers of the libraries of 0.1.0 do not set up a queue")
     run_old_program(old_package, queue)
     seen = {}
 

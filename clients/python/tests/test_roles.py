@@ -11,7 +11,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from conftest import URL, running, value, wait_for
+from conftest import ORIGINAL, URL, pin_defaults, running, value, wait_for
 from queen_jobs import Worker, job
 
 
@@ -41,6 +41,7 @@ def declare(
 def test_declare_sets_up_the_queues_and_starts_nothing(
     database: psycopg.Connection, queue: str, tmp_path: Path
 ) -> None:
+    pin_defaults(database, ORIGINAL, "0; 604800 from some workers")
     result = declare(tmp_path, queue, "queen_admin")
     assert result.returncode == 0, result.stderr
     options = value(database, "SELECT queen.configure(%s)", queue)

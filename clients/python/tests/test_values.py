@@ -19,7 +19,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic import BaseModel, Field
 
-from conftest import URL, drain, value
+from conftest import ORIGINAL, URL, drain, pin_defaults, value
 from queen_jobs import Subscriber, Worker, job, opentelemetry, publish
 from queen_jobs._worker.replays import Original
 from queen_jobs.testing import CapturedEvent, capture, convert_all_annotations, deliver
@@ -129,6 +129,7 @@ class PartlyReadable:
 async def check_that_only_the_new_defaults_convert(
     kinds: tuple[Any, ...], database: psycopg.Connection, recommended: psycopg.Connection, warnings: Any
 ) -> None:
+    pin_defaults(database, ORIGINAL, "`convertAllAnnotations`")
     payload = {"all": [{"day": "2030-01-02"}] * len(kinds)}
     for connection, day, warned in [(recommended, date(2030, 1, 2), 0), (database, "2030-01-02", len(kinds))]:
         [event] = await received(connection, dict[str, tuple[kinds]], [json.dumps(payload)])

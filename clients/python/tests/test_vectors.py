@@ -10,7 +10,7 @@ from uuid import UUID
 import psycopg
 import pytest
 
-from conftest import running, wait_until_settled
+from conftest import BRIEF_WAIT, running, wait_until_settled
 from queen_jobs import Deferred, Fatal, JobError, Retry, Worker, current_job, job
 from queen_jobs._events.outages import Outages
 from queen_jobs._worker.message import read_job
@@ -97,7 +97,7 @@ async def check_policy(vector: dict[str, Any], is_async: bool, database: psycopg
     five = job(queue, name="five_attempts", timeout=timeout)(function)
     item = f'[{{"queue": "{queue}", "payload": {vector["body"]}}}]'
     database.execute("SELECT queen.push_batch(%s::json)", [item])
-    async with running(Worker(three, five)):
+    async with running(Worker(three, five, unknown_jobs_wait=BRIEF_WAIT)):
         await wait_until_settled(database, queue)
 
     assert script.outcomes == []

@@ -401,6 +401,8 @@ def runs(database: psycopg.Connection, queue: str) -> int:
 
 
 async def test_killed_workers_lose_no_job(database: psycopg.Connection, queue: str) -> None:
+    # Each delivery of job 13 takes a lease and a new process.
+    database.execute("""SELECT queen.configure(%s, '{"maxDeliveries": 6}')""", [queue])
     push_tasks(database, queue, range(1, 21))
     process = start_process(queue)
     unsettled = "SELECT pending + processing FROM queen.queues WHERE queue = %s"

@@ -1,14 +1,26 @@
 // Workers and subscribers take from `queen.use_defaults` what their program has not chosen.
 
 import assert from "node:assert/strict";
-import { before, test } from "node:test";
+import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Context, JobError, job, publish, Subscriber } from "queen-jobs";
-import { column, newQueue, pool, settled, subscribeUntil, url, withLogin, withWorker } from "./support.js";
+import { z } from "zod";
+import {
+  column,
+  newQueue,
+  ORIGINAL,
+  pinDefaults,
+  pool,
+  settled,
+  subscribeUntil,
+  url,
+  useDefaults,
+  withLogin,
+  withWorker,
+} from "./support.js";
 
 const OLD_QUEUE = newQueue();
 
-before(() => pool.query(`SELECT queen.configure('${OLD_QUEUE}'); SELECT queen.use_defaults('0.4')`));
 
 /** Returns a function that always fails, and notes its last attempt. */
 function failing(attempts: Record<string, number>) {
@@ -18,7 +30,10 @@ function failing(attempts: Record<string, number>) {
   };
 }
 
-test("only jobs without retries get those of the database, if the login may read them", async () => {
+test("only jobs without retries get those of the database, if the login may read them", async (t) => {
+  await pinDefaults(t, ORIGINAL, "A queue keeps the defaults with which it was created");
+  await pool.query("SELECT queen.configure($1)", [OLD_QUEUE]);
+  await useDefaults();
   const attempts = {};
   const jobs = [
     job({ queue: OLD_QUEUE, name: "plain" }, failing(attempts)),
@@ -38,6 +53,15 @@ test("only jobs without retries get those of the database, if the login may read
   });
 });
 
+test("with the original defaults, a job has 5 attempts, a misfit does not wait, and a stop waits 30 s", async (t) => {
+  await pinDefaults(t, ORIGINAL, "Without `use_defaults`");
+  const attempts = {};
+  const task = job({ queue: newQueue(), name: "task", schema: z.number() }, failing(attempts));
+  await job<unknown>({ queue: task.queue, name: "task" }).enqueueMany(pool, [1, "no number"]);
+  assert.match(await withWorker({ jobs: [task] }, () => settled(task.queue)), /waits up to 30 s/);
+  assert.deepEqual(attempts, { task: 5 });
+});
+
 test("only handlers without retries get those of the database", async () => {
   const [queue, attempts, quiet] = [newQueue(), {}, () => {}];
   for (const type of ["plain", "own"]) await publish(pool, queue, { type });
@@ -48,9 +72,9 @@ test("only handlers without retries get those of the database", async () => {
   assert.deepEqual(attempts, { plain: 13, own: 5 });
 });
 
-test("with the defaults 0.6, a retry inherits the members that it omits", async () => {
+test("with the defaults 0.6, a retry inherits the members that it omits", async (t) => {
   for (const [version, omitted] of Object.entries({ "0.5": 5, "0.6": 13 })) {
-    await pool.query("SELECT queen.use_defaults($1)", [version]);
+    await pinDefaults(t, version, "`retriesInherit`");
     const queue = newQueue();
     const attempts = {};
     const jobs = [
@@ -64,7 +88,6 @@ test("with the defaults 0.6, a retry inherits the members that it omits", async 
 });
 
 test("a dead letter shows the retries of its job, with the inherited longest pause", async () => {
-  await pool.query("SELECT queen.use_defaults('0.6')");
   const usual = { retryLimit: 0, retryBackoff: "exponential", retryDelay: 1000, retryJitter: 0.2 };
   for (const [retry, expected] of [
     [{}, { retryMaxDelay: 3_600_000 }],
@@ -95,8 +118,8 @@ test("the time limit of the database applies unless the job has its own, or null
 });
 
 for (const [version, expected] of Object.entries({ "0.5": [1, 2, 1], "0.6": [1, 1, 2] })) {
-  test(`with the defaults ${version}, a handler that ignores its timeout writes ${expected.join(", ")}`, async () => {
-    await pool.query("SELECT queen.use_defaults($1)", [version]);
+  test(`with the defaults ${version}, a handler that ignores its timeout writes ${expected.join(", ")}`, async (t) => {
+    await pinDefaults(t, version, "`timeoutsHoldKeys`");
     const queue = newQueue();
     const prices: number[] = [];
     let leased: unknown;

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { after, describe, test } from "node:test";
 import { job, Worker, type WorkerOptions } from "queen-jobs";
 import { z } from "zod";
-import { column, newQueue, pool, settled, until, url, withLogin, withWorker } from "./support.js";
+import { BRIEF_WAIT, column, newQueue, pool, settled, until, url, withLogin, withWorker } from "./support.js";
 
 const folder = mkdtempSync(`${tmpdir()}/queen-health-`);
 after(() => rmSync(folder, { recursive: true }));
@@ -42,7 +42,7 @@ describe("a worker", { concurrency: 4 }, () => {
   test("leaves a job of an unknown type to a live worker that knows it", async () => {
     const mail = job({ queue: newQueue(), name: "mail" }, () => {});
     const attempts = await besideBusyNewCode(mail.queue, () =>
-      withWorker({ jobs: [mail] }, (lines) =>
+      withWorker({ jobs: [mail], unknownJobsWait: BRIEF_WAIT }, (lines) =>
         logged(lines, /given back for 1.0 s: it waits for other code: no handler/),
       ),
     );
@@ -118,7 +118,7 @@ describe("a worker", { concurrency: 4 }, () => {
     await second.enqueue(pool, undefined, { delay: "1h" });
     const log = await withWorker({ jobs: [first, second], untilEmpty: true }, forEver);
     assert.deepEqual(seen, ["first", "first", "second"]);
-    assert.match(log, /the worker stops, and waits up to 30 s for 0 jobs\nthe worker has stopped$/);
+    assert.match(log, /the worker stops, and waits up to 25 s for 0 jobs\nthe worker has stopped$/);
   });
 
   test("does not take a queue that it cannot read for empty", async () => {

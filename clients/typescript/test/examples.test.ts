@@ -7,7 +7,7 @@ import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { before, test } from "node:test";
 import { job } from "queen-jobs";
 import { env, folder, installWithDependencies, run } from "./project.js";
-import { column, PACKAGE, pool, until } from "./support.js";
+import { column, ORIGINAL, PACKAGE, pinDefaults, pool, RECOMMENDED, until } from "./support.js";
 
 const APPLICATION = "example";
 
@@ -83,9 +83,10 @@ before(() => {
   run("npm", "run", "build");
 });
 
-test("the example signs a customer up once, and its worker welcomes her and survives a restart", async () => {
+test("the example signs a customer up once, and its worker welcomes her and survives a restart", async (t) => {
+  await pinDefaults(t, ORIGINAL, "neither `CREATE EXTENSION` nor an update makes the call");
   run("npm", "run", "migrate");
-  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), ["0.6"]);
+  assert.deepEqual(await column("SELECT queen.defaults() ->> 'version'"), [RECOMMENDED]);
   run("npm", "run", "sign-up", "ada@example.com");
   assert.throws(() => run("npm", "run", "sign-up", "ada@example.com"), /duplicate key/);
   await withProgram("worker", async ({ prints, signal }) => {
@@ -108,7 +109,6 @@ test("the example signs a customer up once, and its worker welcomes her and surv
 });
 
 test("the README's first program survives a restart, and ends with its worker", async () => {
-  await pool.query("SELECT queen.use_defaults('0.5')");
   const output = await withProgram("readme-first", async ({ prints, signal }) => {
     await prints("welcome, ada@example.com");
     await cutConnections();

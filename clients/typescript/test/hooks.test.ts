@@ -83,7 +83,7 @@ test("afterAttempt learns each outcome once, and its errors change nothing", asy
   for (const message of ['{"job_type": "fax", "payload": {}}', '{"job_type": "task", "payload": 1}', "[]"]) {
     await pool.query("SELECT queen.push($1, $2)", [task.queue, message]);
   }
-  const log = await withWorker({ jobs: [task], grace: "0s" }, () =>
+  const log = await withWorker({ jobs: [task], grace: "0s", unknownJobsWait: "0s" }, () =>
     until("the attempts", () => finish && ended.length === 6),
   );
   finish?.();

@@ -13,7 +13,18 @@ import { z } from "zod";
 import { TRANSACTION_STATUS } from "../dist/once/statements.js";
 import { Connection } from "../dist/worker/connection/connection.js";
 import { BOOK, booked, deadCodes, options, outcomesOf } from "./ledger.js";
-import { column, inTransaction, newQueue, pool, settled, subscribeUntil, until, url, withWorker } from "./support.js";
+import {
+  column,
+  inTransaction,
+  newQueue,
+  pinDefaults,
+  pool,
+  settled,
+  subscribeUntil,
+  until,
+  url,
+  withWorker,
+} from "./support.js";
 
 const MARK = "SELECT queen.process_once($1, $2, $3)";
 
@@ -311,7 +322,7 @@ test("firstTime warns outside a transaction, and if it is false in a retry", asy
 
 for (const [version, expected] of Object.entries({ "0.4": ["retry", "retry", "done"], "0.5": ["retry", "dead"] })) {
   test(`with the defaults ${version}, two undone completions give ${expected.join(", ")}`, async (t) => {
-    await pool.query("SELECT queen.use_defaults($1)", [version]);
+    await pinDefaults(t, version, "`undoneCompletionFails`");
     let runs = 0;
     const task = job(options(), (_, { complete }) => inTransaction(++runs < 3 ? "ROLLBACK" : "COMMIT", complete));
     const healthy = job({ ...options(1), name: "healthy" }, (_, { complete }) => inTransaction("COMMIT", complete));

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import * as Sentry from "@sentry/node";
 import { job, once } from "queen-jobs";
 import { enableSentry } from "queen-jobs/sentry";
-import { inTransaction, newQueue, pool, settled, until, withWorker } from "./support.js";
+import { BRIEF_WAIT, inTransaction, newQueue, pool, settled, until, withWorker } from "./support.js";
 
 const events: Sentry.Event[] = [];
 Sentry.init({
@@ -40,7 +40,7 @@ test("each final failure is one event, which has nothing of another job", async 
     customers.map((customer) => ({ customer, card })),
   );
   Sentry.addBreadcrumb({ category: "shop", message: "before the jobs" });
-  await withWorker({ jobs: [charge] }, async () => {
+  await withWorker({ jobs: [charge], unknownJobsWait: BRIEF_WAIT }, async () => {
     await settled(queue);
     ids.push(await job<string>({ queue, name: "fax" }).enqueue(pool, card));
     await settled(queue);

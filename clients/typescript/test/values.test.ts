@@ -7,7 +7,7 @@ import { capture } from "queen-jobs/testing";
 import { Warnings } from "../dist/common/log.js";
 import { JsonReader, partsOf } from "../dist/values/decode.js";
 import { scheduledTimeOf } from "../dist/worker/message.js";
-import { column, newQueue, pool, settled, subscribeUntil, vectors, withWorker } from "./support.js";
+import { column, newQueue, pinDefaults, pool, settled, subscribeUntil, vectors, withWorker } from "./support.js";
 
 type Value = { title: string; payload: string; path: string[]; digits: string; safe?: boolean };
 const values = vectors("values") as unknown as Record<"integers" | "decimals" | "unchanged", Value[]>;
@@ -38,8 +38,8 @@ const DIGITS = "1234567890123456789";
 const BIG = `{"id": ${DIGITS}}`;
 
 for (const [version, id] of Object.entries({ "0.4": Number(DIGITS), "0.5": DIGITS })) {
-  test(`with the defaults ${version}, a large integer is a ${typeof id} wherever it is read`, async () => {
-    await pool.query("SELECT queen.use_defaults($1)", [version]);
+  test(`with the defaults ${version}, a large integer is a ${typeof id} wherever it is read`, async (t) => {
+    await pinDefaults(t, version, "`bigIntegersAsStrings`");
     const push = (queue: string, body: string) => pool.query("SELECT queen.push($1, $2, headers => $3)", [queue, body, BIG]);
     const seen: unknown[] = [];
     const task = job({ queue: newQueue(), name: "task" }, (payload: object, { headers, payloadText }: RunningAttempt) => {

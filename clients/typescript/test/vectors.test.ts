@@ -9,7 +9,7 @@ import { z } from "zod";
 import { sha256 } from "../dist/common/sha256.js";
 import { type Call, Outages } from "../dist/events/outages.js";
 import { readJob } from "../dist/worker/message.js";
-import { column, newQueue, pool, settled, vectors, withWorker } from "./support.js";
+import { BRIEF_WAIT, column, newQueue, pool, settled, vectors, withWorker } from "./support.js";
 
 interface EnvelopeVector {
   body: string;
@@ -134,7 +134,7 @@ async function checkPolicy(vector: PolicyVector): Promise<void> {
     });
   });
   await pool.query(`SELECT queen.configure($1, '{"deadLetterTo": ".dead"}'), queen.push($1, $2)`, [queue, vector.body]);
-  await withWorker({ jobs }, () => settled(queue));
+  await withWorker({ jobs, unknownJobsWait: BRIEF_WAIT }, () => settled(queue));
 
   assert.deepEqual(
     runs.map((run) => run.attempt),

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Context, job, LeaseLostError, Worker } from "queen-jobs";
 import { z } from "zod";
 import {
+  BRIEF_WAIT,
   column,
   inTransaction,
   newQueue,
@@ -129,7 +130,7 @@ describe("a worker", { concurrency: 3 }, () => {
     await job<object>({ queue: task.queue, name: "task" }).enqueue(pool, { n: "sesame" });
     const reported = new Set<unknown>();
     const onError = (error: unknown) => reported.add(error) && Promise.reject(new Error("no network"));
-    const log = await withWorker({ jobs: [task], onError }, () => settled(task.queue));
+    const log = await withWorker({ jobs: [task], onError, unknownJobsWait: BRIEF_WAIT }, () => settled(task.queue));
     const errors = await deadLetters(task.queue);
     assert.deepEqual([errors.length, reported], [thrown.length + 1, new Set(thrown)]);
     assert.match(errors.join("\n"), /: plain$/m);
@@ -158,7 +159,7 @@ describe("a worker", { concurrency: 3 }, () => {
     });
     await job({ queue: task.queue, name: forged }).enqueue(pool);
     await job<object>({ queue: task.queue, name: "task" }).enqueue(pool, { text: forged, [forged]: 1 });
-    const log = await withWorker({ jobs: [task] }, () => settled(task.queue));
+    const log = await withWorker({ jobs: [task], unknownJobsWait: "0s" }, () => settled(task.queue));
     assert.doesNotMatch(log, /^2030|(?!\n)[\p{Cc}\u2028]/mu);
     // The type twice, the member, and the error with its stack.
     assert.equal(log.split("\\n2030 ERROR forged \\u001b[2J\\r\\u2028").length - 1, 5, log);

@@ -5,7 +5,7 @@ use crate::{TESTS, url};
 use libtest_mimic::Trial;
 use queen_tests::libraries::{CURRENT, Program};
 use queen_tests::session::Session;
-use queen_tests::{SUPERUSER, shared_cluster};
+use queen_tests::{SUPERUSER, defaults, shared_cluster};
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Instant;
@@ -86,11 +86,11 @@ impl Shop {
 }
 
 async fn roll_out_and_back(old: &Program, new: &Program, canary_signal: &str) {
-    let database = shared_cluster().fresh_database().await;
+    let database = shared_cluster().database_with_defaults(defaults::of_run());
     let shop = Shop { db: Session::open(shared_cluster(), &database).await, database };
     let db = &shop.db;
     db.run(
-        "SELECT queen.use_defaults('0.4'); CREATE SEQUENCE numbers;
+        "CREATE SEQUENCE numbers;
          CREATE TABLE handled (n int, began timestamptz DEFAULT clock_timestamp(), ended timestamptz)",
     )
     .await;

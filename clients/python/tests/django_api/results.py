@@ -32,7 +32,8 @@ unserved = tasks.echo.using(queue_name="unserved")
 
 @pytest.fixture(scope="module", autouse=True)
 def worker() -> Iterator[None]:
-    with subprocess.Popen([sys.executable, "-m", "django", "queen_worker", "--queue=default"]) as process:
+    command = [sys.executable, "-m", "django", "queen_worker", "--queue=default", "--unknown-jobs-wait=0.05"]
+    with subprocess.Popen(command) as process:
         try:
             finished(tasks.echo.enqueue())
             yield
