@@ -29,7 +29,7 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
             await ada.page.getByLabel("Deliver only to the group that has failed").uncheck()
             await ada.see(`Also delivered to ledger (${queue})`)
             // The planner's choice also overrules a queue that replays to all groups.
-            await call("configure", { queue, options: { requireApproval: true, replayTo: "all" } })
+            await call("configure", { queue, options: { requireApproval: true, replayTo: "all" } }, APPROVER_TOKEN)
             await ada.page.reload()
             await ada.see(`Also delivered to ledger (${queue})`)
             await ada.page.getByLabel("Why did they fail?").fill("outage")
