@@ -14,6 +14,7 @@ use crate::pg::rows::invalidation::queues_changed;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::consume::rate_window;
+use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::{dead_letter, discard_request, dlq_event};
 use crate::tables::flows::flow;
 use crate::tables::groups::{first_wait, subscription};
@@ -21,7 +22,7 @@ use crate::tables::outcomes::{group_offsets, kept_outcome, schedule_run};
 use crate::tables::produce::{cron, timer};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, queue_summary};
-use queen_core::options::QueueOptions;
+use queen_core::options::Interface;
 
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
 /// timer is scheduled for it. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE transaction, whose
@@ -105,7 +106,9 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
     records += dead_letter::purge(queue.tenant, &queue.name, None, deletable)?.count;
     // Record sensitive options, such as those for replay approval and retention, in the audit log, because dropping and
     // recreating a queue resets them.
-    let governance = queue.options.governance_changes(&QueueOptions::configured_default());
+    let recreated =
+        compatible_release::queue_defaults(&queue.name, Interface::QueenMq, compatible_release::defaults())?;
+    let governance = queue.options.governance_changes(&recreated);
     dlq_event::note(
         "queue_dropped",
         None,
