@@ -82,6 +82,16 @@ async fn extension_may_be_newer_than_the_sidecar_but_not_older() {
 }
 
 #[tokio::test]
+async fn defaults_may_be_newer_than_the_sidecar() {
+    let http = sidecar_with(&[]).await;
+    let newer = r#"CREATE OR REPLACE FUNCTION queen.defaults(queue text DEFAULT NULL) RETURNS jsonb
+                   LANGUAGE sql AS $$ SELECT '{"version": "10.0"}'::jsonb $$"#;
+    http.sql().await.batch_execute(newer).await.unwrap();
+    // The sidecar reads the defaults to tell whether a misspelt option would have changed anything.
+    assert_eq!(http.configure("q", &json!({"lease_time": 300})).await["leaseTime"], 300);
+}
+
+#[tokio::test]
 async fn prepared_statements_survive_a_change_of_their_result_type() {
     let http = sidecar_with(&[]).await;
     // Each connection that has served a push has prepared its statement.

@@ -152,7 +152,8 @@ async fn resulting_options(context: &Context, queue: &str, change: &Change) -> R
 
 async fn defaults_of(context: &Context, queue: &str) -> Result<Option<Defaults>, Problem> {
     let version = context.app.database.find(context.caller.tenant, DEFAULTS, &[&queue]).await?;
-    Ok(version.as_deref().map(Defaults::parse).transpose().map_err(|_| CallError::Lost)?)
+    // A newer extension can have defaults that this sidecar does not know. They include the newest ones that it knows.
+    Ok(version.map(|version| Defaults::parse(&version).unwrap_or(Defaults::RECOMMENDED)))
 }
 
 fn default_options(queue: &str, defaults: Option<Defaults>) -> Result<QueueOptions, Problem> {
