@@ -175,12 +175,12 @@ def test_the_type_of_a_class_changes_no_route_and_fits_the_class(
 ) -> None:
     class Placed(BaseModel, extra=extra):
         type: ClassVar[str] = "Placed"
-        job_type: str | None
+        job_type: str | None = "other"
 
     @pydantic.dataclasses.dataclass(config={"extra": extra})
     class Record:
         type: ClassVar[str] = "Placed"
-        job_type: str | None
+        job_type: str | None = "other"
 
     for kind in (Placed, Record):
         payload = published(kind(job_type=job_type), headers)
