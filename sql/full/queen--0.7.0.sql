@@ -332,7 +332,7 @@ COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or di
 COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been replayed before it failed.';
 COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list as after to get the next page.';
 COMMENT ON COLUMN queen.dead_letter.job IS 'The name of the job, if the consumer has reported one.';
-COMMENT ON COLUMN queen.dead_letter.traceback IS 'The last 16 KiB of the traceback, masked, if the consumer has reported one.';
+COMMENT ON COLUMN queen.dead_letter.traceback IS 'The last 16 KiB of the traceback, masked, if the consumer has reported one. With the reason max_deliveries or expired, the last reported failure: job, error and traceback.';
 COMMENT ON COLUMN queen.dead_letter.stored_encrypted IS 'Whether the payload is stored encrypted.';
 
 CREATE TYPE queen.dlq_stat AS (
@@ -2598,7 +2598,7 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 -- functions/consume/ack.sql
 
 -- Acknowledges one message as completed, failed, retry, release or dlq. Check success in the result.
--- In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+-- In an ordered partition, completed and a final failure also settle the messages before it; settled in the result is their number.
 -- With the status failed, retry or release, a delay works as in queen.nack.
 --
 -- In a parallel partition, an acknowledgment affects only its own message. In an ordered one, every status but
@@ -2607,9 +2607,10 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 -- - completed: the message is settled, and stays stored. The lease ends with its last message.
 -- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
 --   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
--- - retry: the message comes again at once, and no failure is counted.
--- - release: as retry, but neither a deferral nor the delivery is counted, so it never leads to maxDeliveries. In an
---   ordered partition, this holds for the rest of the lease too.
+-- - retry: the message comes again immediately. Neither a failure nor the delivery is counted. Before the defaults 0.7,
+--   an ordered partition counts the delivery towards maxDeliveries.
+-- - release: gives back a message that you have not tried. Nothing is counted, with any defaults, so it never leads to
+--   maxDeliveries. In an ordered partition, this holds for the rest of the lease too.
 -- - dlq: the message becomes a dead letter now, even if the queue otherwise keeps none.
 --
 -- Arguments:
@@ -2663,7 +2664,7 @@ CREATE FUNCTION queen.ack(
 
 COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) IS
 'Acknowledges one message as completed, failed, retry, release or dlq. Check success in the result.
-In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+In an ordered partition, completed and a final failure also settle the messages before it; settled in the result is their number.
 With the status failed, retry or release, a delay works as in queen.nack.
 Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
          queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
@@ -2822,7 +2823,8 @@ REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, 
 --
 -- A simple consumer needs only this procedure. The lease is completed in the transaction that delivers the next
 -- messages. In an ordered partition, a failure ends the lease, so before queen.nack, complete the earlier messages with
--- queen.ack.
+-- queen.ack. Give back each message that you skip with the status release, or the next call can complete it: see
+-- docs/guides/consume.md#batches.
 --
 -- After a call that has returned fewer messages than batch, the next one first sleeps for gather_ms, and the group's
 -- other consumers with it. When a message arrives in an empty queue, it waits 0.75 × gather_ms for more. Batches need
@@ -4107,7 +4109,7 @@ REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUB
 --
 -- Arguments:
 --   filter    A JSON object whose keys must all match. Null, blank and unknown ones are refused.
---             - queue, consumerGroup, partition: names. Scheduled jobs are for all groups.
+--             - queue, consumerGroup, partition: names. As in a push, partition can be an integer. Scheduled jobs are for all groups.
 --             - state: scheduled, waiting, running or retrying, or a list of them.
 --             - job: the payload's job_type, or the job that the last failure has named.
 --             - text: plain text in the payload, also in its keys, in any letter case.
@@ -5630,10 +5632,12 @@ REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM P
 -- Arguments: The same as in queen.seek.
 -- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
 --         the number of messages that the group has settled, and would get again. skipped is the number of messages that
---         the group has not settled, and would not get any more.
+--         the group has not settled, and would not get any more. A message with a dead letter is settled. With conflation, at
+--         most one message of a partition comes again.
 -- Errors: The same as in queen.seek.
 -- Example: SELECT * FROM queen.seek_preview('orders', 'billing', to_end => true);
--- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.substitute,
+--         queen.dead_letter_record (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: one; queen_shards.of_queue({queue})
@@ -7202,6 +7206,7 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, partition, class, code,
 --                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
 --                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
+--                 As in a push, partition can be an integer.
 --                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
 --                 {"blocking": true} selects those that block their key.
 --   to_queue      Destination queue. NULL means the original queue of each message.
@@ -8071,7 +8076,7 @@ BEGIN
         SELECT 'original_defaults', db,
                'New queues keep every message, and give up on a failing one within seconds. After the statement, they DELETE '
                'settled messages after 7 days, and copies of dead letters after 30.',
-               'SELECT queen.use_defaults(''0.6'');', false
+               'SELECT queen.use_defaults(''0.7'');', false
          WHERE queen.defaults() IS NULL;
 
         -- The configuration of the server.
@@ -8719,10 +8724,10 @@ REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 -- With shards, call it on each shard. On a router, the value new of queen.default_subscription_mode counts as not set.
 --
 -- Arguments:
---   version  '0.6', the earlier '0.5' or '0.4', or NULL for the original defaults.
+--   version  '0.7', the earlier '0.6', '0.5' or '0.4', or NULL for the original defaults.
 -- Result: A line for each setting.
 -- Errors: 22023 (unknown version); 42501 (the login is bound to another tenant than the default one).
--- Example: SELECT queen.use_defaults('0.6');
+-- Example: SELECT queen.use_defaults('0.7');
 -- Tables: queen.compatible_release (inserted, deleted); queen.dlq_event (inserted).
 -- Locks: May wait for another transaction that has called this function.
 -- Read-only: no
@@ -8735,7 +8740,7 @@ CREATE FUNCTION queen.use_defaults(version text)
 
 COMMENT ON FUNCTION queen.use_defaults(text) IS
 'Gives this database the settings that we recommend, and says what they change. Affects all tenants.
-Example: SELECT queen.use_defaults(''0.6'');';
+Example: SELECT queen.use_defaults(''0.7'');';
 REVOKE ALL ON FUNCTION queen.use_defaults(text) FROM PUBLIC;
 
 -- functions/maintain/verify.sql
@@ -11469,6 +11474,13 @@ BEGIN
     IF filter -> 'blocking' NOT IN ('true', '"true"') THEN
         RAISE EXCEPTION 'the only value of the key "blocking" is true' USING ERRCODE = '22023';
     END IF;
+    -- As in a push, 7, 7.0 and "7" are the same key.
+    IF jsonb_typeof(filter -> 'partition') <> 'string' THEN
+        IF (filter -> 'partition')::text !~ '^-?[0-9]+([.]0)?$' THEN
+            RAISE EXCEPTION 'the filter''s partition must be a string or an integer' USING ERRCODE = '22023';
+        END IF;
+        filter := filter || jsonb_build_object('partition', split_part(filter ->> 'partition', '.', 1));
+    END IF;
     SELECT k.key INTO bad FROM jsonb_each(filter - 'blocking') k
      WHERE k.key NOT IN ('queue', 'consumerGroup', 'partition', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to',
                          'payload', 'overtaken')
@@ -12666,6 +12678,9 @@ CREATE FUNCTION queen.recorded_filter(filter jsonb, ids uuid[])
     SET search_path = pg_catalog, pg_temp
     AS $$
 BEGIN
+    IF jsonb_typeof(filter -> 'partition') = 'number' THEN
+        filter := filter || jsonb_build_object('partition', split_part(filter ->> 'partition', '.', 1));
+    END IF;
     IF filter ->> 'payload' IS NULL
        OR NOT EXISTS (SELECT FROM queen.queue q
                        WHERE q.tenant = queen.current_tenant() AND q.name = coalesce(filter ->> 'queue', q.name)

@@ -425,7 +425,7 @@ export interface Api {
                 blocking?: boolean
                 queue?: string
                 consumerGroup?: string
-                partition?: string
+                partition?: string | number
                 class?: string
                 code?: string
                 fingerprint?: string
@@ -448,7 +448,7 @@ export interface Api {
                 blocking?: boolean
                 queue?: string
                 consumerGroup?: string
-                partition?: string
+                partition?: string | number
                 class?: string
                 code?: string
                 fingerprint?: string
@@ -522,7 +522,7 @@ export interface Api {
             filter?: {
                 queue?: string
                 consumerGroup?: string
-                partition?: string
+                partition?: string | number
                 class?: string
                 code?: string
                 fingerprint?: string
@@ -1352,7 +1352,7 @@ export interface JobSelection {
         queue: string
         consumerGroup?: string
         state?: string | string[]
-        partition?: string
+        partition?: string | number
         job?: string
         text?: string
         flowId?: string

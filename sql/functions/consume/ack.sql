@@ -1,5 +1,5 @@
 -- Acknowledges one message as completed, failed, retry, release or dlq. Check success in the result.
--- In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+-- In an ordered partition, completed and a final failure also settle the messages before it; settled in the result is their number.
 -- With the status failed, retry or release, a delay works as in queen.nack.
 --
 -- In a parallel partition, an acknowledgment affects only its own message. In an ordered one, every status but
@@ -8,9 +8,10 @@
 -- - completed: the message is settled, and stays stored. The lease ends with its last message.
 -- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
 --   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
--- - retry: the message comes again at once, and no failure is counted.
--- - release: as retry, but neither a deferral nor the delivery is counted, so it never leads to maxDeliveries. In an
---   ordered partition, this holds for the rest of the lease too.
+-- - retry: the message comes again immediately. Neither a failure nor the delivery is counted. Before the defaults 0.7,
+--   an ordered partition counts the delivery towards maxDeliveries.
+-- - release: gives back a message that you have not tried. Nothing is counted, with any defaults, so it never leads to
+--   maxDeliveries. In an ordered partition, this holds for the rest of the lease too.
 -- - dlq: the message becomes a dead letter now, even if the queue otherwise keeps none.
 --
 -- Arguments:

@@ -4,7 +4,8 @@
 --
 -- A simple consumer needs only this procedure. The lease is completed in the transaction that delivers the next
 -- messages. In an ordered partition, a failure ends the lease, so before queen.nack, complete the earlier messages with
--- queen.ack.
+-- queen.ack. Give back each message that you skip with the status release, or the next call can complete it: see
+-- docs/guides/consume.md#batches.
 --
 -- After a call that has returned fewer messages than batch, the next one first sleeps for gather_ms, and the group's
 -- other consumers with it. When a message arrives in an empty queue, it waits 0.75 × gather_ms for more. Batches need

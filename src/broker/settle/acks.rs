@@ -1,7 +1,7 @@
 //! Finds the partition and the group of acknowledgments, and passes them to the engine of the group's position.
 
 pub use super::failure::{Ack, refused};
-use super::{ordered, parallel};
+use super::{ordered, ordered_offsets, parallel};
 use crate::broker::groups::activity;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
@@ -87,7 +87,7 @@ pub fn apply_one(consumer: &Consumer<'_>, lease: Option<u128>, ack: Ack<'_>) -> 
 pub fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -> Result<bool> {
     match consumer.position() {
         Position::Unread => Ok(false),
-        Position::Ordered(cursor) => ordered::is_in_lease(consumer, &cursor, lease, transaction_id),
+        Position::Ordered(cursor) => ordered_offsets::is_in_lease(consumer, &cursor, lease, transaction_id),
         Position::Parallel(_) => Ok(parallel::lease_of(consumer, Some(lease), transaction_id)?.is_some()),
     }
 }
@@ -106,7 +106,7 @@ pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str, status: Stat
 pub fn find_leased(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -> Result<Option<i64>> {
     match consumer.position() {
         Position::Unread => Ok(None),
-        Position::Ordered(cursor) => ordered::find_leased(consumer, &cursor, lease, transaction_id),
+        Position::Ordered(cursor) => ordered_offsets::find_leased(consumer, &cursor, lease, transaction_id),
         Position::Parallel(_) => Ok(parallel::find_leased(consumer, Some(lease), transaction_id)?.map(|(_, at)| at)),
     }
 }

@@ -7,11 +7,12 @@ use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
 use crate::error::Result;
 use crate::pg::shared::retry_counts;
+use crate::tables::database::compatible_release;
 use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::failed_attempt::{self, FailedAttempt};
 use crate::tables::settle::wait_reason;
-use queen_core::delivery::ack::{AckResult, FailurePolicy, Status};
+use queen_core::delivery::ack::{AckResult, Counting, FailurePolicy, RetryRequest, Status};
 use queen_core::delivery::retry::{self, RetryTiming};
 use queen_core::failure::classify::{classify, read_report};
 use queen_core::failure_text;
@@ -43,13 +44,14 @@ pub struct Ack<'a> {
 impl Ack<'_> {
     /// Returns what remains of `delay`. Messages that are given back together become due together, so a batch stays whole.
     pub fn delay_from(&self, now: i64) -> Option<i64> {
-        let began_at = self.received_at.filter(|_| matches!(self.status, Status::Retry | Status::Release));
+        let began_at =
+            self.received_at.filter(|_| matches!(self.status, Status::Retry | Status::FreeRetry | Status::Release));
         self.delay.map(|delay| delay - began_at.map_or(0, |at| (now - at).min(delay).max(0)))
     }
 
-    /// Returns whether this is how a subscriber returns a failed batch. A deferral has a delay, and no reason.
-    pub fn splits_batch(&self) -> bool {
-        self.status == Status::Retry && (self.delay.is_none() || self.reason.is_some())
+    /// Returns `None` for another status than `retry`.
+    pub fn as_retry(&self) -> Option<RetryRequest<'_>> {
+        (self.status == Status::Retry).then_some(RetryRequest { has_delay: self.delay.is_some(), reason: self.reason })
     }
 }
 
@@ -75,10 +77,20 @@ pub fn policy(consumer: &Consumer<'_>, failing_since: Option<i64>, delay: Option
     let options = &consumer.queue.options;
     let retry_limit = match delay {
         Some(_) => i32::MAX,
-        None if RetryTiming::of(options).is_out_of_time(failing_since, now) => 0,
+        // That message has had its one retry. If the same call completes it, the first failure of the next one is not final.
+        None if RetryTiming::of(options).is_out_of_time(failing_since, now) => options.retry_limit.min(1),
         None => options.retry_limit,
     };
-    FailurePolicy { retry_limit, dead_letter: options.dead_letter_enabled(), conflating: consumer.group.conflation }
+    FailurePolicy {
+        retry_limit,
+        dead_letter: options.dead_letter_enabled(),
+        conflating: consumer.group.conflation,
+        counting: counting(),
+    }
+}
+
+pub fn counting() -> Counting {
+    Counting::of(compatible_release::defaults())
 }
 
 /// Returns the end of the pause before a returned message comes again, or `None` if there is no pause. `failures` is its

@@ -10,6 +10,7 @@ pub mod last_lease;
 pub mod lease;
 pub mod many_leases;
 mod ordered;
+mod ordered_offsets;
 mod parallel;
 pub mod refusal;
 pub mod run_now;

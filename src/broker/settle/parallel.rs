@@ -157,7 +157,7 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
             if verdict == Verdict::Released {
                 ignored_event::clear(consumer.tables, consumer.ids(), message.first..=message.last);
             }
-            let is_split = message.is_split || ack.splits_batch();
+            let is_split = message.is_split || ack.as_retry().is_some_and(|retry| retry.splits_batch());
             let due_at = pause_end(None);
             give_back(consumer, &Delivery { due_at, deferrals, attempts, is_split, ..*message });
             failure::keep_wait_reason(consumer, message.first, due_at, ack.error);

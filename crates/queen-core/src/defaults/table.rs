@@ -53,6 +53,8 @@ pub enum Rule {
     ExpiredBatchesStayWhole,
     /// Messages that a seek has skipped do not make a dead letter overtaken.
     SkippedMessagesDoNotOvertake,
+    /// See [`crate::delivery::ack::Counting`]. The defaults of the database decide this.
+    OrderedPartitionsCountPerMessage,
 }
 
 /// The rules that 0.5.0 has applied to every database, although they harm older programs. The defaults of the database decide
@@ -213,4 +215,8 @@ pub(super) const V0_6: &[Setting] = &[
 ];
 
 #[rustfmt::skip]
-pub(super) const V0_7: &[Setting] = &[];
+pub(super) const V0_7: &[Setting] = &[
+    setting(Database, "an ordered partition counts failures and deliveries", "for each message", "for the whole batch",
+        "a message's pauses and retries come from its own failures, and the status `retry` does not count towards `maxDeliveries`")
+        .with(Rule::OrderedPartitionsCountPerMessage),
+];

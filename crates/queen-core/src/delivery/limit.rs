@@ -46,7 +46,7 @@ pub fn warning(changes: &str) -> Option<&'static str> {
     let changes: serde_json::Value = serde_json::from_str(changes).ok()?;
     (changes["maxDeliveries"].as_f64() == Some(1.0)).then_some(
         "with maxDeliveries 1, all unacknowledged messages of a batch become dead letters together if its lease expires, \
-         or if one fails in an ordered partition; pop one message at a time, or allow 2 deliveries",
+         or if the batch fails in an ordered partition; pop one message at a time, or allow 2 deliveries",
     )
 }
 

@@ -153,7 +153,7 @@ queue_options! {
     "maxElapsedSeconds" => max_elapsed_seconds: i32 = 0, NOT_NEGATIVE, Retries;
 
     /// Deliveries, expired leases included, after which a message becomes a dead letter. A delivery that ends with
-    /// `release` is not counted. In a parallel partition, neither is one that ends with `retry`.
+    /// `release` or `retry` is not counted; [ordered partitions](#retries) have exceptions.
     /// The limit is never exceeded. An expired batch is repeated whole once; its messages come alone from the second expiry, and
     /// for their last redelivery. With a limit of 1, a whole batch becomes dead letters if its lease expires.
     /// [Workers](sql/libraries.md#declare_jobs) raise the limit unless you have set it. 0 means no limit.

@@ -7,19 +7,20 @@ use proptest::prelude::*;
 const NOW: i64 = 1_000;
 const LEASE_ID: u128 = 77;
 
-/// Applies the rules of [`settle`] message by message, which is simple but slow.
+/// Applies the rules of [`settle`] message by message, which is simple but slow. The last result is the number of
+/// earlier failures of the message that has failed.
 fn reference(
     cursor: &Cursor,
     lease_id: Option<u128>,
     acks: &[Acknowledgment],
     policy: &FailurePolicy,
-) -> (Cursor, Option<i64>, Vec<AckResult>) {
+) -> (Cursor, Option<i64>, Vec<AckResult>, i32) {
     let lease = cursor.lease.clone();
     let is_active = lease.as_ref().is_some_and(|l| l.expires_at > NOW);
     let mut results = vec![AckResult::default(); acks.len()];
     if lease_id.is_some() && !(is_active && lease.as_ref().map(|l| l.id) == lease_id) {
         results.iter_mut().for_each(|result| result.error = Some(INVALID_LEASE));
-        return (cursor.clone(), None, results);
+        return (cursor.clone(), None, results, cursor.retries);
     }
     let may_report_failures = lease_id.is_some();
     // Without a lease, any offset can be acknowledged. The test uses offsets up to 100 above the cursor.
@@ -45,12 +46,14 @@ fn reference(
     let mut next = cursor.clone();
     let mut final_failure = None;
     let mut dead_letter = None;
+    let mut earlier_failures = cursor.retries;
     for at in cursor.committed + 1..=end {
         let reports = |status| acks.contains(&Acknowledgment { position: AckedOffset::At(at), status });
         if reports(DeadLetter) || reports(NonRetryable) || reports(Failed) || reports(Retry) || reports(Release) {
             if may_report_failures {
                 next.lease = None;
-                let exhausted = reports(Failed) && cursor.retries >= policy.retry_limit;
+                earlier_failures = next.retries;
+                let exhausted = reports(Failed) && next.retries >= policy.retry_limit;
                 if reports(DeadLetter) || reports(NonRetryable) || exhausted {
                     next = Cursor { committed: at, lease: None, retries: 0 };
                     final_failure = Some(at);
@@ -63,6 +66,9 @@ fn reference(
         }
         if reports(Completed) {
             next.committed = at;
+            if policy.counting == Counting::PerMessage {
+                next.retries = 0;
+            }
             if lease.is_some() && at == end {
                 next = Cursor { committed: at, lease: None, retries: 0 };
             }
@@ -82,11 +88,15 @@ fn reference(
             result.dropped = dead_letter.is_none();
         }
     }
-    (next, dead_letter, results)
+    (next, dead_letter, results, earlier_failures)
 }
 
 fn any_status() -> impl Strategy<Value = Status> {
     prop_oneof![4 => Just(Completed), 1 => Just(Failed), 1 => Just(NonRetryable), 1 => Just(Retry), 1 => Just(Release), 1 => Just(DeadLetter)]
+}
+
+fn any_counting() -> impl Strategy<Value = Counting> {
+    prop_oneof![Just(Counting::PerBatch), Just(Counting::PerMessage)]
 }
 
 fn any_acknowledgment() -> impl Strategy<Value = Acknowledgment> {
@@ -118,8 +128,9 @@ proptest! {
         steps in proptest::collection::vec(any_step(), 1..30),
         retry_limit in 0i32..4,
         dead_letter in any::<bool>(),
+        counting in any_counting(),
     ) {
-        let policy = FailurePolicy { retry_limit, dead_letter, conflating: false };
+        let policy = FailurePolicy { retry_limit, dead_letter, conflating: false, counting };
         let mut cursor = Cursor { committed: -1, lease: None, retries: 0 };
         for step in steps {
             match step {
@@ -138,14 +149,14 @@ proptest! {
                         }
                     }
                     let settled = settle(&cursor, lease_id, NOW, &acks, &policy);
-                    let (expected, dead_letter, results) = reference(&cursor, lease_id, &acks, &policy);
+                    let (expected, dead_letter, results, earlier_failures) = reference(&cursor, lease_id, &acks, &policy);
                     prop_assert_eq!(&settled.cursor, &expected);
                     prop_assert_eq!(settled.dead_letter, dead_letter);
                     prop_assert_eq!(&settled.results, &results);
                     prop_assert_eq!(settled.cursor_changed, settled.cursor != cursor);
-                    prop_assert_eq!(settled.failure_counted, expected.retries > cursor.retries);
+                    prop_assert_eq!(settled.failure_counted, expected.retries > earlier_failures);
                     prop_assert!(settled.cursor.committed >= cursor.committed);
-                    prop_assert_eq!(settled.dead_letter_retries, if dead_letter.is_some() { cursor.retries } else { 0 });
+                    prop_assert_eq!(settled.dead_letter_retries, if dead_letter.is_some() { earlier_failures } else { 0 });
                     cursor = settled.cursor;
                 }
             }
@@ -155,10 +166,10 @@ proptest! {
     #[test]
     fn extreme_numbers_never_overflow(
         committed in any::<i64>(), end in any::<i64>(), at in any::<i64>(), now in any::<i64>(),
-        retries in any::<i32>(), retry_limit in any::<i32>(), status in any_status(),
+        retries in any::<i32>(), retry_limit in any::<i32>(), status in any_status(), counting in any_counting(),
     ) {
         let lease = Some(Lease { id: LEASE_ID, batch_end: end, expires_at: i64::MAX });
-        let policy = FailurePolicy { retry_limit, dead_letter: true, conflating: false };
+        let policy = FailurePolicy { retry_limit, dead_letter: true, conflating: false, counting };
         let cursor = Cursor { committed, lease, retries };
         let ack = Acknowledgment { position: AckedOffset::At(at), status };
         let settled = settle(&cursor, Some(LEASE_ID), now, &[ack], &policy);

@@ -5,8 +5,11 @@
 //! each acknowledgment. The caller then stores the cursor and any dead letter in one transaction.
 
 pub use crate::delivery::delivery_counts::DeliveryCounts;
+pub use counting::{Counting, RetryRequest, Subscribers};
+use std::ops::RangeInclusive;
 pub use verdict::{Verdict, judge};
 
+mod counting;
 #[cfg(test)]
 mod histories;
 #[cfg(test)]
@@ -38,6 +41,8 @@ pub enum Status {
     NonRetryable,
     /// The message was not processed, so it is delivered again without counting a failure.
     Retry,
+    /// A retry whose delivery does not count either, see [`Counting::status_of_retry`].
+    FreeRetry,
     /// The consumer gives the message back, and this delivery does not count.
     Release,
     /// The message must become a dead letter without further retries, even if the queue's option for dead letters is
@@ -73,16 +78,21 @@ impl Status {
         self.precedence() < other.precedence()
     }
 
+    fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::NonRetryable | Self::DeadLetter)
+    }
+
     /// Returns the precedence of the status. If one request reports several statuses for a message, the status with the
     /// highest precedence counts.
     fn precedence(self) -> u8 {
         match self {
             Self::Completed => 0,
             Self::Release => 1,
-            Self::Retry => 2,
-            Self::Failed => 3,
-            Self::NonRetryable => 4,
-            Self::DeadLetter => 5,
+            Self::FreeRetry => 2,
+            Self::Retry => 3,
+            Self::Failed => 4,
+            Self::NonRetryable => 5,
+            Self::DeadLetter => 6,
         }
     }
 }
@@ -94,7 +104,7 @@ pub struct Cursor {
     pub committed: i64,
     /// The last lease of the group, which may have expired.
     pub lease: Option<Lease>,
-    /// Number of counted failures of the current batch.
+    /// Number of counted failures of the next message, or of its batch: see [`Counting`].
     pub retries: i32,
 }
 
@@ -119,6 +129,8 @@ pub struct FailurePolicy {
     /// Whether the group conflates, which means that it gets only the last message of a lease, which replaces all
     /// earlier ones.
     pub conflating: bool,
+    /// Which messages of an ordered lease pay for a failure.
+    pub counting: Counting,
 }
 
 /// The place of an acknowledged message in the partition.
@@ -173,8 +185,11 @@ pub struct Settlement {
     pub cursor: Cursor,
     /// Whether the call has counted a failure, so that the messages are delivered again, possibly after a pause.
     pub failure_counted: bool,
-    /// The last offset of the lease if its delivery does not count, see [`DeliveryCounts::take_back`].
-    pub released_upto: Option<i64>,
+    /// The offsets for which this delivery does not count. They reach to the end of the lease.
+    pub uncounted: Option<RangeInclusive<i64>>,
+    /// Whether the partition goes behind the others that wait. After a free retry, its next pop looks like a first
+    /// delivery, and so would keep its place in line. Released messages have not had their turn.
+    pub yields_turn: bool,
     /// Offset of the message that the caller must store as a dead letter, or `None` if no message became a dead letter.
     pub dead_letter: Option<i64>,
     /// How often the message in `dead_letter` had failed before its last failure. 0 if there is no dead letter.
@@ -235,25 +250,28 @@ pub fn settle(
         return Settlement::unchanged(cursor, vec![refused; acks.len()]);
     };
     let window = Window::of(cursor);
-    let offset = |ack: &Acknowledgment| match ack.position {
-        AckedOffset::At(offset) if window.contains(offset) => Some(offset),
-        _ => None,
-    };
-    let in_window = || acks.iter().filter_map(|ack| Some((offset(ack)?, ack.status)));
+    let offset = |ack: &Acknowledgment| window.offset_of(ack);
 
     // Complete only messages before the first failed one, because completing a later message would skip the failed
     // message, even if the caller may not report failures.
-    let failure = in_window()
-        .filter(|(_, status)| *status != Status::Completed)
-        .min_by_key(|(offset, status)| (*offset, u8::MAX - status.precedence()));
-    let completed = in_window()
+    let failure = first_failure(cursor, acks);
+    let completed = window
+        .reports(acks)
         .filter(|(offset, status)| *status == Status::Completed && failure.is_none_or(|(failed, _)| *offset < failed))
         .map(|(offset, _)| offset)
         .max();
     let completed = completed.map_or(cursor.committed, |offset| offset.max(cursor.committed));
 
     let accepted_failure = failure.filter(|_| caller == Caller::LeaseHolder);
-    let outcome = Outcome::new(cursor, completed, accepted_failure, policy);
+    let failures = policy.failures_behind(cursor, completed);
+    let outcome = Outcome::new(cursor, completed, failures, accepted_failure, policy);
+    let last_paying = match accepted_failure {
+        Some((_, Status::Release | Status::FreeRetry)) => completed,
+        Some((at, status)) if status.is_failure() && policy.spares_followers(window.reports(acks), window.through) => {
+            at
+        }
+        _ => window.through,
+    };
 
     let conflated = conflated(cursor, &outcome.cursor, policy);
     let mut offsets: Vec<i64> = acks.iter().filter_map(offset).collect();
@@ -283,21 +301,49 @@ pub fn settle(
     });
     Settlement {
         results: results.collect(),
-        failure_counted: outcome.cursor.retries > cursor.retries,
-        released_upto: accepted_failure.filter(|(_, status)| *status == Status::Release).map(|_| window.through),
+        failure_counted: outcome.cursor.retries > failures,
+        uncounted: (last_paying < window.through).then(|| last_paying + 1..=window.through),
+        yields_turn: matches!(accepted_failure, Some((_, Status::FreeRetry))),
         dead_letter: outcome.final_failure.filter(|_| outcome.is_dead_letter),
-        dead_letter_retries: if outcome.is_dead_letter { cursor.retries } else { 0 },
+        dead_letter_retries: if outcome.is_dead_letter { failures } else { 0 },
         cursor_changed: outcome.cursor != *cursor,
         cursor: outcome.cursor,
     }
 }
 
+/// Returns the lowest offset that the call does not complete, with the status that counts for it. That one ends the lease.
+pub fn first_failure(cursor: &Cursor, acks: &[Acknowledgment]) -> Option<(i64, Status)> {
+    Window::of(cursor)
+        .reports(acks)
+        .filter(|(_, status)| *status != Status::Completed)
+        .min_by_key(|(offset, status)| (*offset, u8::MAX - status.precedence()))
+}
+
 impl Settlement {
+    /// Returns the time of the first failure that the new cursor counts, given that of the old cursor.
+    pub fn failing_since(&self, before: Option<i64>, now: i64) -> Option<i64> {
+        match self.cursor.retries {
+            0 => None,
+            1 if self.failure_counted => Some(now),
+            _ => before.or(Some(now)),
+        }
+    }
+
+    /// Lowers the counts of the [`Self::uncounted`] messages. `counts` has no settled ones.
+    pub fn take_back_deliveries(&self, counts: &mut DeliveryCounts) {
+        match self.uncounted.clone().map(RangeInclusive::into_inner) {
+            Some((first, last)) if first - 1 > self.cursor.committed => counts.take_back_behind(first - 1, last),
+            Some((_, last)) => counts.take_back(last),
+            None => {}
+        }
+    }
+
     fn unchanged(cursor: &Cursor, results: Vec<AckResult>) -> Self {
         Self {
             cursor: cursor.clone(),
             failure_counted: false,
-            released_upto: None,
+            uncounted: None,
+            yields_turn: false,
             dead_letter: None,
             dead_letter_retries: 0,
             cursor_changed: false,
@@ -327,8 +373,16 @@ impl Window {
         Self { after: cursor.committed, through }
     }
 
-    fn contains(self, offset: i64) -> bool {
-        offset > self.after && offset <= self.through
+    fn offset_of(self, ack: &Acknowledgment) -> Option<i64> {
+        match ack.position {
+            AckedOffset::At(offset) if offset > self.after && offset <= self.through => Some(offset),
+            _ => None,
+        }
+    }
+
+    /// Returns offset and status of each acknowledgment in the window.
+    fn reports(self, acks: &[Acknowledgment]) -> impl Iterator<Item = (i64, Status)> + Clone {
+        acks.iter().filter_map(move |ack| Some((self.offset_of(ack)?, ack.status)))
     }
 }
 
@@ -343,8 +397,14 @@ struct Outcome {
 
 impl Outcome {
     /// Computes the effect on the cursor. `completed` is the highest completed offset, or the cursor's offset if no
-    /// message was completed. `failure` is the lowest failed offset with its status.
-    fn new(cursor: &Cursor, completed: i64, failure: Option<(i64, Status)>, policy: &FailurePolicy) -> Self {
+    /// message was completed. `failures` are those of the message behind it. `failure` is the lowest failed offset with its status.
+    fn new(
+        cursor: &Cursor,
+        completed: i64,
+        failures: i32,
+        failure: Option<(i64, Status)>,
+        policy: &FailurePolicy,
+    ) -> Self {
         let release = |committed, retries| Self {
             cursor: Cursor { committed, lease: None, retries },
             lease_released: true,
@@ -353,15 +413,15 @@ impl Outcome {
         };
         // Move the cursor past the message that has failed for the last time.
         let fail = |at, is_dead_letter| Self { final_failure: Some(at), is_dead_letter, ..release(at, 0) };
-        match failure.map(|(at, status)| (at, judge(status, cursor.retries, policy))) {
+        match failure.map(|(at, status)| (at, judge(status, failures, policy))) {
             Some((at, Verdict::DeadLetter)) => fail(at, true),
             Some((at, Verdict::Dropped)) => fail(at, false),
-            Some((_, Verdict::Retried)) => release(completed, cursor.retries.saturating_add(1)),
-            Some((_, Verdict::Deferred | Verdict::Released)) => release(completed, cursor.retries),
+            Some((_, Verdict::Retried)) => release(completed, failures.saturating_add(1)),
+            Some((_, Verdict::Deferred | Verdict::Released)) => release(completed, failures),
             Some((_, Verdict::Completed)) | None => match &cursor.lease {
                 Some(lease) if completed > cursor.committed && completed >= lease.batch_end => release(completed, 0),
                 _ => Self {
-                    cursor: Cursor { committed: completed, ..cursor.clone() },
+                    cursor: Cursor { committed: completed, lease: cursor.lease.clone(), retries: failures },
                     lease_released: false,
                     final_failure: None,
                     is_dead_letter: false,

@@ -1,12 +1,14 @@
-//! Tests of [`settle`], one for each rule.
+//! Tests of [`settle`], one for each rule. `counting/tests.rs` has what differs if each message has its own count.
 
 use super::Status::{Completed, DeadLetter, Failed, NonRetryable, Retry};
 use super::*;
 
 const NOW: i64 = 1_000;
 const LEASE_ID: u128 = 77;
-const POLICY: FailurePolicy = FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false };
-const DROPPING: FailurePolicy = FailurePolicy { retry_limit: 3, dead_letter: false, conflating: false };
+const POLICY: FailurePolicy =
+    FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false, counting: Counting::PerBatch };
+const DROPPING: FailurePolicy =
+    FailurePolicy { retry_limit: 3, dead_letter: false, conflating: false, counting: Counting::PerBatch };
 
 /// A cursor at offset 0 with an active lease of the messages 1 to 3.
 fn leased(retries: i32) -> Cursor {

@@ -23,7 +23,7 @@ pub enum Verdict {
 pub fn judge(status: Status, failures: i32, policy: &FailurePolicy) -> Verdict {
     match status {
         Status::Completed => Verdict::Completed,
-        Status::Retry => Verdict::Deferred,
+        Status::Retry | Status::FreeRetry => Verdict::Deferred,
         Status::Release => Verdict::Released,
         Status::DeadLetter => Verdict::DeadLetter,
         Status::Failed if failures < policy.retry_limit => Verdict::Retried,
@@ -35,8 +35,10 @@ pub fn judge(status: Status, failures: i32, policy: &FailurePolicy) -> Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::delivery::ack::Counting;
 
-    const POLICY: FailurePolicy = FailurePolicy { retry_limit: 2, dead_letter: true, conflating: false };
+    const POLICY: FailurePolicy =
+        FailurePolicy { retry_limit: 2, dead_letter: true, conflating: false, counting: Counting::PerBatch };
 
     #[test]
     fn a_message_is_retried_up_to_the_limit() {

@@ -98,18 +98,36 @@ impl DeliveryCounts {
             range.count = range.count.saturating_add(1);
         }
         ranges.extend_from_slice(rest);
-        while ranges.len() > MAX_RANGES {
-            // If there are too many ranges, merge the last two, with the lower of their counts, so that no count is too
-            // high.
-            ranges.remove(ranges.len() - 2);
-        }
         self.ranges = ranges;
+        self.merge_surplus();
         self.ranges.first().map_or(1, |range| range.count)
+    }
+
+    /// If there are too many ranges, merges the last ones, with the lowest of their counts, so that no count is too high.
+    fn merge_surplus(&mut self) {
+        while self.ranges.len() > MAX_RANGES {
+            self.ranges.remove(self.ranges.len() - 2);
+        }
     }
 
     /// Takes back the last delivery, which has ended at the offset `end`.
     pub fn take_back(&mut self, end: i64) {
-        for range in self.ranges.iter_mut().filter(|range| range.end <= end) {
+        self.lower(0, end);
+    }
+
+    /// Like [`Self::take_back`], only for the messages behind the unsettled offset `kept`.
+    pub fn take_back_behind(&mut self, kept: i64, end: i64) {
+        let index = self.ranges.partition_point(|range| range.end < kept);
+        if let Some(&around) = self.ranges.get(index).filter(|range| range.end > kept) {
+            self.ranges.insert(index, Range { end: kept, ..around });
+        }
+        self.lower(index + 1, end);
+        self.merge_surplus();
+    }
+
+    /// Subtracts one delivery from the ranges up to the offset `end`, apart from the first `skipped` ones.
+    fn lower(&mut self, skipped: usize, end: i64) {
+        for range in self.ranges.iter_mut().skip(skipped).filter(|range| range.end <= end) {
             range.count -= 1;
         }
         self.ranges.retain(|range| range.count > 0);

@@ -134,3 +134,33 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn taking_back_the_end_of_a_delivery_equals_a_shorter_delivery(
+        earlier in proptest::collection::vec(0i64..10, 0..12), kept in 0i64..12, more in 0i64..12,
+    ) {
+        let mut shorter = DeliveryCounts::default();
+        for end in earlier {
+            shorter.record(0, end);
+        }
+        let mut longer = shorter.clone();
+        shorter.record(0, kept);
+        longer.record(0, kept + more);
+        longer.take_back_behind(kept, kept + more);
+        prop_assert_eq!(longer, shorter);
+    }
+}
+
+#[test]
+fn failures_at_many_offsets_leave_counts_that_can_be_stored() {
+    let mut counts = DeliveryCounts::default();
+    for failed in (1..=40).rev() {
+        let end = counts.ends().last().unwrap_or(100);
+        counts.record(0, end);
+        counts.take_back_behind(failed, end);
+        assert_eq!(DeliveryCounts::from_bytes(&counts.to_bytes()), counts);
+    }
+    assert_eq!((counts.attempts(), counts.ends().count()), (40, MAX_RANGES));
+    assert_eq!([1, 15, 16, 40, 41].map(|offset| counts.attempts_of(offset)), [40, 26, 1, 1, 0]);
+}

@@ -1,0 +1,120 @@
+use super::Counting::{PerBatch, PerMessage};
+use super::*;
+use crate::delivery::ack::Status::{Completed, DeadLetter, Failed, FreeRetry, NonRetryable, Release, Retry};
+use crate::delivery::ack::{AckedOffset, Acknowledgment, DeliveryCounts, Lease, Settlement, first_failure, settle};
+
+const POLICY: FailurePolicy =
+    FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false, counting: PerMessage };
+const SHARED: FailurePolicy = FailurePolicy { counting: PerBatch, ..POLICY };
+const CONFLATING: FailurePolicy = FailurePolicy { conflating: true, ..POLICY };
+
+/// Has leased the messages 1 to 4.
+fn cursor(retries: i32) -> Cursor {
+    Cursor { committed: 0, lease: Some(Lease { id: 7, batch_end: 4, expires_at: 1 }), retries }
+}
+
+fn acknowledgments(reports: &[(i64, Status)]) -> Vec<Acknowledgment> {
+    reports.iter().map(|&(offset, status)| Acknowledgment { position: AckedOffset::At(offset), status }).collect()
+}
+
+fn report(retries: i32, reports: &[(i64, Status)], policy: FailurePolicy) -> Settlement {
+    settle(&cursor(retries), Some(7), 0, &acknowledgments(reports), &policy)
+}
+
+/// Returns the deliveries of the unsettled messages, each of which had two before the call.
+fn deliveries(reports: &[(i64, Status)], policy: FailurePolicy) -> Vec<i32> {
+    let settlement = report(0, reports, policy);
+    let mut counts = DeliveryCounts::of_range(4, 2);
+    counts.advance(settlement.cursor.committed);
+    settlement.take_back_deliveries(&mut counts);
+    assert_eq!(counts.attempts(), counts.attempts_of(settlement.cursor.committed + 1));
+    (settlement.cursor.committed + 1..=4).map(|offset| counts.attempts_of(offset)).collect()
+}
+
+#[test]
+fn only_the_defaults_from_0_7_on_count_for_each_message() {
+    let defaults = [None, Some(Defaults::V0_6), Some(Defaults::V0_7)];
+    assert_eq!(defaults.map(Counting::of), [PerBatch, PerBatch, PerMessage]);
+}
+
+#[test]
+fn the_failures_begin_anew_when_the_cursor_advances() {
+    let failures = |reports: &[_]| [POLICY, SHARED, CONFLATING].map(|policy| report(2, reports, policy).cursor.retries);
+    assert_eq!(failures(&[(1, Completed)]), [0, 2, 2]);
+    assert_eq!(failures(&[(1, Completed), (2, Release)]), [0, 2, 2]);
+    assert_eq!(failures(&[(1, Completed), (2, Failed)]), [1, 3, 3]);
+    assert_eq!(failures(&[(0, Completed), (1, Failed)]), [3, 3, 3]);
+    assert_eq!(failures(&[(2, Failed)]), [3, 3, 3]);
+}
+
+#[test]
+fn a_failure_behind_a_completion_is_judged_as_the_first() {
+    let retried = report(3, &[(1, Completed), (2, Failed)], POLICY);
+    assert_eq!((retried.dead_letter, retried.failure_counted), (None, true));
+    let dead = report(3, &[(1, Completed), (2, DeadLetter)], POLICY);
+    assert_eq!((dead.dead_letter, dead.dead_letter_retries), (Some(2), 0));
+}
+
+#[test]
+fn the_time_of_the_first_failure_goes_with_its_count() {
+    let since = |reports: &[_]| report(1, reports, POLICY).failing_since(Some(5), 9);
+    assert_eq!(since(&[(1, Failed)]), Some(5));
+    assert_eq!(since(&[(1, Release)]), Some(5));
+    assert_eq!(since(&[(1, Completed), (2, Failed)]), Some(9));
+    assert_eq!(since(&[(1, Completed)]), None);
+}
+
+#[test]
+fn a_failure_costs_the_messages_behind_it_no_delivery() {
+    assert_eq!(deliveries(&[(1, Failed)], POLICY), [2, 1, 1, 1]);
+    assert_eq!(deliveries(&[(3, Failed)], POLICY), [2, 2, 2, 1]);
+    assert_eq!(deliveries(&[(1, Completed), (2, Failed), (3, Release), (4, Release)], POLICY), [2, 1, 1]);
+    assert_eq!(deliveries(&[(1, Failed), (2, Completed), (4, Failed)], POLICY), [2, 1, 1, 1]);
+    assert_eq!(deliveries(&[(2, DeadLetter)], POLICY), [1, 1]);
+    assert_eq!(deliveries(&[(2, NonRetryable)], POLICY), [1, 1]);
+    assert_eq!(report(0, &[(3, Completed), (4, Failed)], POLICY).uncounted, None);
+    for policy in [SHARED, CONFLATING] {
+        assert_eq!(deliveries(&[(1, Failed)], policy), [2; 4]);
+    }
+}
+
+#[test]
+fn a_call_that_fails_its_whole_lease_gives_no_delivery_back() {
+    assert_eq!(deliveries(&[1, 2, 3, 4].map(|offset| (offset, Failed)), POLICY), [2; 4]);
+    assert_eq!(deliveries(&[1, 2, 3, 4].map(|offset| (offset, DeadLetter)), POLICY), [2; 3]);
+}
+
+#[test]
+fn a_release_and_a_retry_apply_to_the_whole_lease() {
+    for policy in [POLICY, SHARED, CONFLATING] {
+        assert_eq!(deliveries(&[(1, Completed), (3, Release)], policy), [1; 3]);
+        assert_eq!(deliveries(&[(1, Completed), (3, FreeRetry)], policy), [1; 3]);
+        assert_eq!(deliveries(&[(1, Completed), (3, Retry)], policy), [2; 3]);
+    }
+}
+
+#[test]
+fn a_key_gives_up_its_turn_after_a_free_retry() {
+    let yields = |status| report(0, &[(1, status)], POLICY).yields_turn;
+    assert_eq!([FreeRetry, Release, Retry, Failed, Completed].map(yields), [true, false, false, false, false]);
+}
+
+#[test]
+fn a_retry_is_free_unless_it_would_repeat_for_ever() {
+    let requests = [(true, None), (false, None), (true, Some("busy")), (true, Some("undone"))];
+    let statuses = |counting: Counting, subscribers| {
+        requests.map(|(has_delay, reason)| counting.status_of_retry(RetryRequest { has_delay, reason }, subscribers))
+    };
+    assert_eq!(statuses(PerMessage, Subscribers::None), [FreeRetry, FreeRetry, FreeRetry, Retry]);
+    assert_eq!(statuses(PerMessage, Subscribers::Ordered), [FreeRetry, Retry, Retry, Retry]);
+    assert_eq!(statuses(PerMessage, Subscribers::Unordered), [FreeRetry, Retry, Retry, Retry]);
+    assert_eq!(statuses(PerBatch, Subscribers::Unordered), [Release, Retry, Retry, Retry]);
+    assert_eq!(statuses(PerBatch, Subscribers::Ordered), [Retry; 4]);
+    assert_eq!(statuses(PerBatch, Subscribers::None), [Retry; 4]);
+}
+
+#[test]
+fn the_first_failure_is_the_lowest_one_in_the_lease() {
+    let acks = acknowledgments(&[(0, Failed), (3, DeadLetter), (1, Completed), (2, Retry), (2, Failed)]);
+    assert_eq!(first_failure(&cursor(0), &acks), Some((2, Failed)));
+}

@@ -1,0 +1,153 @@
+//! The limits of the rule that an ordered partition counts for each message. `http/retry_law.rs` has the rule itself.
+
+use crate::support::{Batch, Db};
+use queen_tests::defaults::{self, RECOMMENDED};
+
+/// Returns a queue `q` without pauses, whose key `k` has the messages from 1 to `count`.
+async fn queue_with(version: &'static str, count: i32) -> Db {
+    defaults::pin(version, "an ordered partition counts failures and deliveries");
+    let db = Db::new().await;
+    db.retry_at_once("q").await;
+    db.run(&format!("SELECT queen.push('q', '1', 'k', n::text) FROM generate_series(1, {count}) n")).await;
+    db
+}
+
+async fn next_batch(db: &Db) -> Option<Batch> {
+    Some(db.pop("'q', batch => 200, lease_seconds => 5").await).filter(|batch| !batch.ids.is_empty())
+}
+
+async fn report(db: &Db, statuses: &[(&str, &str)]) -> String {
+    db.ack_all(&next_batch(db).await.expect("a batch"), statuses).await
+}
+
+async fn dead_letters(db: &Db) -> String {
+    db.rows("SELECT string_agg(transaction_id, ' ' ORDER BY transaction_id::int) FROM queen.dlq('q')").await
+}
+
+#[tokio::test]
+async fn a_consumer_that_fails_whole_batches_gets_no_more_dead_letters_than_with_older_defaults() {
+    for version in ["0.6", RECOMMENDED] {
+        let db = queue_with(version, 30).await;
+        while let Some(batch) = next_batch(&db).await {
+            let status = if batch.ids.split(' ').any(|id| id == "20") { "failed" } else { "completed" };
+            db.ack_all(&batch, &batch.ids.split(' ').map(|id| (id, status)).collect::<Vec<_>>()).await;
+        }
+        assert_eq!(dead_letters(&db).await, "1 20", "{version}");
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_is_retried_for_ever_starves_no_other() {
+    for backlog in [1, 300] {
+        let db = queue_with(RECOMMENDED, backlog).await;
+        let mut turns = String::new();
+        for round in 0..30 {
+            if round == 25 {
+                db.push_to("q", "o", "a b").await;
+            }
+            db.run("SELECT pg_sleep(0.001)").await;
+            let batch = db.pop("'q'").await;
+            db.run("SELECT pg_sleep(0.001)").await;
+            db.ack(&batch, &batch.ids, if batch.partitions == "k" { "retry" } else { "completed" }).await;
+            turns += &batch.ids;
+        }
+        assert_eq!(turns, "1".repeat(25) + "1a1b1", "{backlog}");
+        assert_eq!(dead_letters(&db).await, "~");
+        db.verify().await;
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_crashes_its_consumers_is_found_among_failing_neighbours() {
+    let db = queue_with(RECOMMENDED, 9).await;
+    let mut runs = [0; 10];
+    while let Some(batch) = next_batch(&db).await {
+        for id in batch.ids.split(' ') {
+            let n: usize = id.parse().expect("a number");
+            runs[n] += 1;
+            if n == 5 {
+                db.run("SELECT pg_sleep(6)").await;
+                break;
+            }
+            let status = if [2, 7].contains(&n) && runs[n] <= 12 { "failed" } else { "completed" };
+            if db.ack(&batch, id, status).await == "ok released" {
+                break;
+            }
+        }
+    }
+    assert_eq!(runs[1..], [1, 13, 1, 1, 20, 1, 13, 1, 1]);
+    assert_eq!(dead_letters(&db).await, "5");
+}
+
+#[tokio::test]
+async fn the_time_limit_of_retries_begins_anew_with_each_message() {
+    for (version, verdicts) in [("0.6", "ok released\nok released dlq"), (RECOMMENDED, "ok released\nok released")] {
+        let db = queue_with(version, 3).await;
+        db.configure("q", r#"{"maxElapsedSeconds": 60}"#).await;
+        report(&db, &[("1", "failed")]).await;
+        db.run("SELECT pg_sleep(61)").await;
+        assert_eq!(report(&db, &[("1", "completed"), ("2", "failed")]).await, verdicts);
+        if version == RECOMMENDED {
+            assert_eq!(report(&db, &[("2", "failed")]).await, "ok released");
+            db.run("SELECT pg_sleep(61)").await;
+            assert_eq!(report(&db, &[("2", "failed")]).await, "ok released dlq");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_rule_follows_the_database_in_a_queue_that_is_failing() {
+    let db = queue_with("0.6", 4).await;
+    report(&db, &[("1", "failed")]).await;
+    for (version, done, failed, cursor) in
+        [("0.6", "1", "2", "0|2|f"), (RECOMMENDED, "2", "3", "1|1|f"), ("0.6", "3", "4", "2|2|f")]
+    {
+        db.session().await.run(&defaults::statement(version)).await;
+        report(&db, &[(done, "completed"), (failed, "failed")]).await;
+        assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, cursor);
+    }
+}
+
+#[tokio::test]
+async fn a_completion_that_is_always_undone_ends_as_a_dead_letter() {
+    for (reason, dead) in [("undone", "1"), ("busy", "~")] {
+        let db = queue_with(RECOMMENDED, 1).await;
+        for _ in 0..21 {
+            db.run(&format!(
+                "SELECT queen.nack(lease_id, '1', status => 'retry', reason => '{reason}') FROM queen.pop('q')"
+            ))
+            .await;
+        }
+        assert_eq!(dead_letters(&db).await, dead);
+    }
+}
+
+#[tokio::test]
+async fn a_failure_behind_unacknowledged_messages_ends_after_its_retries() {
+    for (conflates, attempt) in [(false, 1), (true, 14)] {
+        let db = queue_with(RECOMMENDED, 3).await;
+        let pop = format!("'q', 'g', 3, conflation => {conflates}");
+        for _ in 0..13 {
+            assert_eq!(dead_letters(&db).await, "~");
+            db.ack(&db.pop(&pop).await, "2", "failed").await;
+        }
+        assert_eq!(dead_letters(&db).await, "2");
+        let next = db.pop(&pop).await;
+        assert_eq!((next.ids.as_str(), next.attempt), ("3", attempt));
+    }
+}
+
+#[tokio::test]
+async fn next_completes_no_message_that_was_released_behind_a_failure() {
+    let db = queue_with(RECOMMENDED, 3).await;
+    db.push_to("q", "o", "a b").await;
+    db.push("q", "x").await;
+    let call =
+        |lease: &str| format!("CALL queen.next('q', lease_id => {lease}, batch => 9, timeout_ms => 0, gather_ms => 0)");
+    let lease = format!("'{}'", &db.rows(&call("NULL")).await[..36]);
+    db.run(&format!("SELECT queen.ack('{}', '1', lease_id => {lease})", db.partition_id("q", "k").await)).await;
+    db.run(&format!("SELECT queen.nack({lease}, '2', 'timeout')")).await;
+    db.run(&format!("SELECT queen.nack({lease}, id, status => 'release') FROM unnest('{{3,a,b,x}}'::text[]) id")).await;
+    let again = db.rows(&call(&lease)).await;
+    assert!(again.ends_with("|0") && again.matches("transaction_id").count() == 5, "{again}");
+}
