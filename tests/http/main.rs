@@ -23,6 +23,7 @@ mod dead_letter_fields;
 mod dead_letters;
 mod discard_requests;
 mod disconnects;
+mod documented_batches;
 mod fresh_names;
 mod harmless_input;
 mod health;
@@ -30,6 +31,7 @@ mod http_details;
 mod invalid_keys;
 mod job_results;
 mod jobs;
+mod last_failure;
 mod lease;
 mod limits;
 mod load;
@@ -40,6 +42,7 @@ mod memory_limits;
 mod message_fields;
 mod messages;
 mod nginx;
+mod numeric_keys;
 mod odd_payloads;
 mod planned_repairs;
 mod pop;
@@ -52,6 +55,7 @@ mod raw;
 mod redaction;
 mod released_buffers;
 mod requests;
+mod retry_law;
 mod schedules;
 mod server_keepalives;
 mod service_routes;
@@ -95,10 +99,14 @@ async fn sidecar_with(environment: &[(&str, &str)]) -> Sidecar {
 
 /// Returns the sidecar that the tests of a cluster share in turn. Each test uses its own queues: see [`unique_queue`].
 fn shared_sidecar() -> &'static Sidecar {
-    static OF_CLUSTER: Mutex<BTreeMap<&Path, &Sidecar>> = Mutex::new(BTreeMap::new());
+    static OF_CLUSTER: Mutex<BTreeMap<(&Path, &str), &Sidecar>> = Mutex::new(BTreeMap::new());
     let cluster = shared_cluster();
     let start = || &*Box::leak(Box::new(Sidecar::start(cluster, &queen_tests::pool::lasting_database(cluster))));
-    OF_CLUSTER.lock().unwrap_or_else(|e| e.into_inner()).entry(cluster.socket_dir()).or_insert_with(start)
+    OF_CLUSTER
+        .lock()
+        .unwrap_or_else(|e| e.into_inner())
+        .entry((cluster.socket_dir(), queen_tests::defaults::current()))
+        .or_insert_with(start)
 }
 
 /// Returns a queue name that no other test uses.
