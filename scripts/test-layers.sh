@@ -3,6 +3,7 @@
 # PG_CONFIG            selects the PostgreSQL
 # QUEEN_TEST_PROFILE   build profile of the extension (default: quick)
 # QUEEN_LONG=1         includes the long and random tests
+# QUEEN_TEST_DEFAULTS  a version, or `original`, in place of the recommended defaults
 # QUEEN_TEST_SEED      seed of the random tests (default: a fixed one, and a fresh one with QUEEN_LONG=1)
 
 pg_config=${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}
@@ -19,6 +20,8 @@ hint_after_failure="To repeat the random choices, set QUEEN_TEST_SEED=$QUEEN_TES
 
 # The layers that exercise the extension's use of PostgreSQL's C functions.
 assertion_layers=(sql semantics races model durability twin)
+# The layers of the broker and of HTTP, which a long run repeats whole with the original defaults.
+original_layers=(semantics dead_letters races durability twin failover http)
 
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
 packages=(--workspace --exclude queen --exclude queen-benches --exclude queen-test-macros --features queen-jobs/opentelemetry)
@@ -123,6 +126,16 @@ run_layer() {
 # Runs the tests of a layer that match a filter in databases with unusual formats: UNUSUAL_DEFAULTS in tests/common/mod.rs.
 run_with_unusual_defaults() {
     env "PGRX_PG_CONFIG_PATH=$1" QUEEN_TEST_UNUSUAL=1 "$cargo" test "${packages[@]}" --test "$2" -- "${@:3}"
+}
+
+# run_with_original_defaults SERVER_PG_CONFIG LAYER
+# Repeats the layer's tests of tests/original.txt without `use_defaults`, and in a long run all of them.
+run_with_original_defaults() {
+    local filters=()
+    if [ "${QUEEN_LONG:-}" != 1 ] || ! is_among "$2" "${original_layers[@]}"; then
+        mapfile -t filters < <(listed_tests tests/original.txt "$2")
+    fi
+    QUEEN_TEST_DEFAULTS=original run_layer "$1" "$2" "${filters[@]}"
 }
 
 # install_into SERVER_PG_CONFIG BUILD_PG_CONFIG

@@ -57,6 +57,11 @@ pub fn statement(version: &str) -> String {
     format!("SELECT queen.use_defaults({argument})")
 }
 
+/// Returns the statement for a test that needs the recommended defaults, also in a run with other ones.
+pub fn recommended() -> String {
+    statement(RECOMMENDED)
+}
+
 /// Returns the statements for a test that installs the extension itself.
 pub fn installation() -> String {
     format!("CREATE EXTENSION queen; {}", statement(current()))

@@ -128,10 +128,7 @@ fn normalize(text: &str) -> String {
     lines
 }
 
-/// Returns whether the examples of a page need the recommended defaults, and do not choose them. A frozen page has a hyphen
-/// for each slash of its path.
-pub fn assume_defaults(page: &str, blocks: &[Block]) -> bool {
-    let page = page.replace('/', "-");
-    (page.starts_with("docs-guides-") || page.starts_with("docs-concepts."))
-        && !blocks.iter().any(|block| block.code.contains("queen.use_defaults("))
+/// Returns whether the examples of a page call `use_defaults` themselves.
+pub fn choose_defaults(blocks: &[Block]) -> bool {
+    blocks.iter().any(|block| block.code.contains("queen.use_defaults("))
 }

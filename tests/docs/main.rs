@@ -4,7 +4,7 @@
 //!
 //! - Fenced blocks tagged `sql` run in one psql session per page, as superuser. Each block tagged `sh` runs in its own
 //!   shell, with the QUEEN_URL of a sidecar for the same database. `sql no-run` and `sh no-run` skip a block.
-//! - The database of a guide, and of the concepts, has the recommended defaults, unless the page chooses them itself.
+//! - The database has the recommended defaults, unless the page chooses them itself.
 //! - A block must not fail, unless the `text` block after it contains an `ERROR`.
 //! - A `text` block directly after a block is its expected output. Only words are compared, not the layout of tables.
 //!   UUIDs and times are masked.
@@ -18,7 +18,7 @@ mod markdown;
 mod mentions;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use queen_tests::shared_cluster;
+use queen_tests::{defaults, shared_cluster};
 use std::fs;
 use std::path::Path;
 
@@ -62,9 +62,8 @@ fn run(name: &str, document: &Path) -> Result<(), Failed> {
         return Ok(());
     }
     let cluster = shared_cluster();
-    let database = cluster.fresh_database_blocking();
-    if examples::assume_defaults(name, &blocks) {
-        cluster.psql(&database, "SELECT queen.use_defaults('0.6')");
-    }
+    // A page that chooses its defaults must work in a database that has none yet.
+    let version = if examples::choose_defaults(&blocks) { defaults::ORIGINAL } else { defaults::RECOMMENDED };
+    let database = cluster.database_with_defaults(version);
     examples::failures(cluster, &database, name, &blocks)?.into_iter().next().map_or(Ok(()), |first| Err(first.into()))
 }

@@ -170,6 +170,7 @@ async fn failed_and_completed_acks_of_two_requests_are_not_merged() {
     let http = shared_sidecar();
     for _ in 0..5 {
         let q = unique_queue();
+        http.configure(&q, &json!({"retryBackoff": "none"})).await;
         http.push(&q, &[json!(1), json!(2), json!(3)]).await;
         let popped = http.pop(&q, "").await;
         // The ack that is processed first ends the lease, so the other one is rejected.

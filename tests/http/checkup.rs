@@ -2,6 +2,7 @@
 
 use crate::dead_letters::{ADA, AUTHENTICATION};
 use crate::sidecar_with;
+use queen_tests::defaults;
 use queen_tests::sidecar::{Method, Value};
 
 const ROUTE: &str = "/api/v1/system/checkup";
@@ -12,6 +13,7 @@ fn kinds(checkup: &Value) -> Vec<&str> {
 
 #[tokio::test]
 async fn findings_of_the_sidecar_come_first_and_the_list_is_bounded() {
+    defaults::pin_original("Without `use_defaults`");
     let folder = format!("/tmp/queen-checkup-{}", std::process::id());
     let http = sidecar_with(&[("FILE_BUFFER_DIR", &folder)]).await;
     let second = sidecar_with(&[&AUTHENTICATION[..], &[("FILE_BUFFER_DIR", &folder)]].concat()).await;

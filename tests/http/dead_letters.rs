@@ -2,7 +2,7 @@
 
 use crate::{shared_sidecar, sidecar_with, unique_queue};
 use queen_tests::sidecar::{Method, Response, Sidecar, Value, json};
-use queen_tests::{Client, shared_cluster};
+use queen_tests::{Client, defaults, shared_cluster};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -606,7 +606,8 @@ async fn only_admins_change_approval_retention_and_encryption() {
     configure(GRACE, "replace", json!({"leaseTime": 9})).await.expect(403);
     // Published clients always send all options, so options that do not change must be accepted.
     let same = json!({"requireApproval": true, "retentionSeconds": "60", "encryptionEnabled": false, "leaseTime": 9});
-    for (mode, retries) in [("merge", 3), ("replace", 3)] {
+    let retries = defaults::by_defaults(3, 12);
+    for mode in ["merge", "replace"] {
         let options = configure(GRACE, mode, same.clone()).await.expect(200)["options"].clone();
         let kept = (&options["requireApproval"], &options["retentionSeconds"], &options["leaseTime"]);
         assert_eq!((kept, &options["retryLimit"]), ((&json!(true), &json!(60), &json!(9)), &json!(retries)), "{mode}");
@@ -617,6 +618,7 @@ async fn only_admins_change_approval_retention_and_encryption() {
 
 #[tokio::test]
 async fn with_the_behaviour_of_the_first_release_a_retention_period_does_not_turn_retention_on() {
+    defaults::pin_original("retentionEnabled");
     let http = sidecar_with(&AUTHENTICATION).await;
     http.sql().await.batch_execute("SELECT queen.set_compatibility('0.0.1')").await.unwrap();
     // Sending the same period again changes nothing, so it needs no admin.
@@ -743,6 +745,7 @@ async fn payload_chars_shortens_the_payloads_of_dead_letters() {
 
 #[tokio::test]
 async fn a_queue_with_the_recommended_defaults_keeps_them_over_http() {
+    defaults::pin_original("retryLimit");
     let http = sidecar_with(&AUTHENTICATION).await;
     let sql = http.sql().await;
     sql.batch_execute("SELECT queen.push('old', '1')").await.unwrap();

@@ -484,7 +484,7 @@ async fn min_pop_wait_time_lets_the_batch_of_a_waiting_pop_fill() {
 async fn waiting_pop_gets_the_first_message_after_its_queue_was_dropped_and_created_again() {
     let http = sidecar().await;
     http.push("q", &[json!(1)]).await;
-    let waiting = http.pop("q", "consumerGroup=new&wait=true&timeout=20000");
+    let waiting = http.pop("q", "consumerGroup=new&subscriptionMode=new&wait=true&timeout=20000");
     let drop_and_push = async {
         tokio::time::sleep(Duration::from_millis(500)).await;
         http.delete("/api/v1/resources/queues/q").await.expect(200);

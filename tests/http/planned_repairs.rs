@@ -40,7 +40,7 @@ async fn the_routes_show_a_repair_by_role_and_send_it_after_the_approval() {
 
 #[tokio::test]
 async fn the_command_line_shows_a_repair_and_its_other_groups_and_sends_it() {
-    let db = DeadLetterDatabase::create(1, json!({"requireApproval": true})).await;
+    let db = DeadLetterDatabase::create(1, json!({"requireApproval": true, "replayTo": "all"})).await;
     shared_cluster().psql(&db.database, "SELECT queen.pop('q', 'billing')");
     let (ada, bob) = (create_login(&["queen_operator"]), create_login(&["queen_operator"]));
     let listed = db.queen(&ada, &["list", "--json"]).json();

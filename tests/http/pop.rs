@@ -1,6 +1,7 @@
 //! `GET /api/v1/pop…`: parameters, responses, pops from several queues, and conflation.
 
 use crate::{payloads_of, shared_sidecar, unique_queue};
+use queen_tests::defaults;
 use queen_tests::sidecar::{Sidecar, Value, json};
 use std::collections::HashSet;
 
@@ -180,7 +181,7 @@ async fn first_pop_of_a_group_decides_where_the_group_starts() {
         ("subscriptionMode=anything", 1),
         ("subscriptionMode=%20NEW_only%20", 0),
         ("subscriptionMode=new", 0),
-        ("", 0),
+        ("", defaults::by_defaults(0, 1)),
         ("subscriptionMode=all&subscriptionFrom=now", 0),
         ("subscriptionFrom=2000-01-01T00:00:00Z", 1),
         ("subscriptionMode=all&subscriptionFrom=2999-01-01T00:00:00Z", 0),
@@ -237,7 +238,10 @@ async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
     let popped = http.pop(&q, "").await;
     http.ack_all(&[(&popped[0], "completed"), (&popped[1], "retry")]).await;
     let again = http.pop(&q, "").await;
-    assert_eq!((payloads_of(&again), &again[0]["deliveryAttempt"]), (vec![&json!(2)], &json!(2)));
+    assert_eq!(
+        (payloads_of(&again), &again[0]["deliveryAttempt"]),
+        (vec![&json!(2)], &json!(defaults::by_defaults(2, 1)))
+    );
     http.ack(&again[0], "completed").await;
     http.push(&q, &[json!(3)]).await;
     assert_eq!(http.pop(&q, "").await[0]["deliveryAttempt"], 1);
@@ -283,7 +287,7 @@ async fn consumers_of_a_parallel_queue_get_different_messages_of_one_partition()
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(0)]).await;
     assert_eq!(http.configure(&q, &json!({})).await["parallel"], "none");
-    http.configure(&q, &json!({"parallel": "all"})).await;
+    http.configure(&q, &json!({"parallel": "all", "retryBackoff": "none"})).await;
     http.push(&q, &[json!(1), json!(2), json!(3)]).await;
     let mut leased = Vec::new();
     for _ in 0..3 {

@@ -121,7 +121,8 @@ async fn three_customers_in_trouble_are_not_a_group_that_is_behind() {
     let cluster = queen_tests::shared_cluster();
     let database = cluster.fresh_database().await;
     let sql = cluster.client(&database).await;
-    let setup = r#"SELECT queen.use_defaults('0.6');
+    sql.batch_execute(&queen_tests::defaults::recommended()).await.unwrap();
+    let setup = r#"
         SELECT queen.configure_group('orders', g, '{"blockOnDeadLetter": true}'), queen.report_worker('w', g, '{orders}')
           FROM unnest('{webhooks, broken, hanging}'::text[]) g;
         UPDATE queen.worker_report SET seen_at = now() + '1 hour'"#;

@@ -36,7 +36,7 @@ async fn a_session_decompresses_one_block_for_many_jobs_of_a_batch() {
 async fn a_pop_that_checks_deadlines_decompresses_its_messages_once() {
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let session = Session::open(&cluster, &cluster.fresh_database().await).await;
-    session.run("SELECT queen.use_defaults('0.6'); SET log_min_messages = debug2").await;
+    session.run("SET log_min_messages = debug2").await;
     for (queue, pop, rows) in [
         ("part", "pop('part')", "1"),
         ("whole", "pop('whole', batch => 20)", "20"),

@@ -79,6 +79,6 @@ async fn a_healthy_key_writes_the_usual_wal_records_with_and_without_the_option(
             }
         }
         // The same as in `wal_records.rs`.
-        assert_eq!(lowest, [5, 2, 3], "{options}");
+        assert_eq!(lowest, [4, 2, 3], "{options}");
     }
 }

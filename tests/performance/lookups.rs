@@ -9,7 +9,7 @@ const CALLS: usize = 50;
 async fn scans<const N: usize>(setup: &str, statement: &str, tables: [&str; N]) -> [usize; N] {
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let session = Session::open(&cluster, &cluster.fresh_database().await).await;
-    for sql in ["SELECT queen.use_defaults('0.6')", setup, statement, "SELECT pg_stat_force_next_flush()"] {
+    for sql in [setup, statement, "SELECT pg_stat_force_next_flush()"] {
         session.run(sql).await;
     }
     session.run("SELECT pg_stat_reset()").await;

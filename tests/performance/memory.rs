@@ -77,7 +77,6 @@ async fn needed_keys_keeps_no_memory_for_each_segment() {
 async fn a_pop_that_checks_deadlines_keeps_only_a_few_megabytes_decompressed() {
     let database = cluster().fresh_database().await;
     let backend = Backend::open(&database).await;
-    backend.run("SELECT queen.use_defaults('0.6')").await;
     let many_small = "queen.push_many('small', array_fill('1'::jsonb, ARRAY[900]), n::text)";
     let large = "queen.push('large', to_jsonb(repeat('x', 100000)))";
     backend.run(&format!("SELECT {large} FROM generate_series(1, 450)")).await;

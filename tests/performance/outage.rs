@@ -12,7 +12,6 @@ async fn push_to_all(backend: &Backend) {
 /// All keys of `billing` are blocked, and the other groups have caught up.
 async fn outage(database: &str, others: &[&str]) -> Backend {
     let backend = Backend::open(database).await;
-    backend.run("SELECT queen.use_defaults('0.6')").await;
     backend.run(r#"SELECT queen.configure_group('orders', 'billing', '{"blockOnDeadLetter": true}')"#).await;
     push_to_all(&backend).await;
     let fail = "SELECT count(queen.ack(partition_id, transaction_id, 'dlq', 'billing', lease_id))

@@ -1,6 +1,7 @@
 //! Single messages write few WAL records. `docs/internals/architecture.md` contains the same numbers.
 
 use crate::support::{Backend, cluster};
+use queen_tests::defaults;
 use tokio_postgres::SimpleQueryMessage;
 
 /// Rounds of each measurement. The lowest number counts, because now and then PostgreSQL also removes old row versions
@@ -43,11 +44,15 @@ async fn records_of_one_message(parallel: &str, waiting: usize) -> [u64; 3] {
 
 #[tokio::test]
 async fn message_in_a_drained_partition_writes_few_wal_records() {
+    assert_eq!(records_of_one_message("none", 0).await, [4, 2, 3]);
+    defaults::pin_original("overlappingPushes");
     assert_eq!(records_of_one_message("none", 0).await, [5, 2, 3]);
 }
 
 #[tokio::test]
 async fn message_in_a_full_queue_writes_few_wal_records() {
+    assert_eq!(records_of_one_message("none", 100).await, [2, 2, 2]);
+    defaults::pin_original("overlappingPushes");
     assert_eq!(records_of_one_message("none", 100).await, [3, 2, 2]);
 }
 

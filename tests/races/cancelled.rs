@@ -12,6 +12,7 @@ const TRIES: u64 = 120;
 #[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn pop_cancelled_while_it_searches_for_hints_ends_no_session() {
     let s = sessions(1).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"maxDeliveries": 0}')"#).await;
     let db = s[0].one("SELECT current_database()").await;
     s[0].run(&format!(
         "SELECT count(*) FROM queen.push_batch((SELECT json_agg(json_build_object('queue', 'q', 'partition', n::text, 'payload', n))

@@ -13,7 +13,7 @@ async fn sessions<const N: usize>() -> [Session; N] {
     for _ in 0..N {
         sessions.push(Session::open(cluster, &database).await);
     }
-    sessions[0].run("SELECT queen.use_defaults('0.6')").await;
+    sessions[0].run(&queen_tests::defaults::recommended()).await;
     std::array::from_fn(|_| sessions.remove(0))
 }
 

@@ -118,7 +118,7 @@ async fn a_retry_is_found_although_its_nack_has_waited_for_a_lock() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_pops_do_not_file_the_same_expired_retry() {
     let [session, open, observer] = sessions().await;
-    create(&session, json!({"parallel": "all"})).await;
+    create(&session, json!({"parallel": "all", "deadlines": false})).await;
     session
         .run(
             r#"SELECT queen.push('q', '1', transaction_id => id, headers => '{"x-deadline": "2001-01-01T00:00:00Z"}')

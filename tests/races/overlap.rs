@@ -2,6 +2,7 @@
 
 use crate::first_contact::{drain, sessions};
 use queen_tests::Cluster;
+use queen_tests::defaults;
 use queen_tests::session::{BackgroundCall, Session, batch, sqlstate};
 use queen_tests::stopped_commit::{StoppedCommit, commit_behind};
 
@@ -195,6 +196,7 @@ async fn a_push_that_does_not_overlap_waits_for_those_that_do() {
 
 #[tokio::test]
 async fn by_default_only_parallel_partitions_overlap() {
+    defaults::pin_original("overlappingPushes");
     let s = sessions(4).await;
     for (partition, overlaps) in [("Default", true), ("customer", false)] {
         let push = format!("SELECT queen.push('q', '1', '{partition}')");

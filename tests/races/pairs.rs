@@ -56,7 +56,10 @@ const CALLS: &[(&str, &str)] = &[
 /// Creates a queue with a leased batch, a pending message, a dead letter, and a group `h` that has completed all
 /// messages. Returns the placeholders of the calls with their values.
 async fn set_up(s: &Session, q: &str) -> Vec<(&'static str, String)> {
-    s.run(&format!(r#"SELECT queen.configure('{q}', '{{"maxWaitTimeSeconds": 3600, "retryBackoff": "none"}}')"#)).await;
+    s.run(&format!(
+        r#"SELECT queen.configure('{q}', '{{"maxWaitTimeSeconds": 3600, "retryBackoff": "none", "replayTo": "all"}}')"#
+    ))
+    .await;
     for group in ["g", "h"] {
         s.run(&format!("SELECT queen.pop('{q}', '{group}', subscription_mode => 'all')")).await;
     }

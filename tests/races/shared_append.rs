@@ -13,6 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 pub const WITHOUT_OVERLAP: &str = r#"SELECT queen.configure('q', '{"overlappingPushes": "none"}')"#;
+/// Lets the engine of a test choose between the two ways to append.
+pub const OVERLAP_IF_PARALLEL: &str = r#"SELECT queen.configure('q', '{"overlappingPushes": "parallel"}')"#;
 
 /// The pushes of one session whose result is known.
 #[derive(Default)]
@@ -54,7 +56,7 @@ async fn push_while_disturbed(producers: DisturbedProducers) {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;
     let admin = Session::open(cluster, &db).await;
-    // Appends overlap in parallel partitions.
+    admin.run(OVERLAP_IF_PARALLEL).await;
     let overlaps = queen_tests::by_engine(false, true);
     admin.append("q", "Default", &["first"]).await;
     admin.pop("'q', 'g', auto_ack => true, subscription_mode => 'all'").await;

@@ -2,6 +2,7 @@
 
 use crate::first_contact::{drain, sessions};
 use crate::overlap::push;
+use crate::shared_append::OVERLAP_IF_PARALLEL;
 use queen_tests::frozen::Frozen;
 use queen_tests::session::{BackgroundCall, Session};
 use queen_tests::stopped_commit::{StoppedCommit, commit_behind};
@@ -11,6 +12,7 @@ const HOLD: &str = "BEGIN; SELECT queen.push('q', '0'), queen.flush()";
 /// Returns an observer, a holder and seven producers. Where appends overlap, those have met a crowd.
 async fn scene() -> Vec<Session> {
     let s = sessions(17).await;
+    s[0].run(OVERLAP_IF_PARALLEL).await;
     s[0].run(&push("old")).await;
     if queen_tests::by_engine(false, true) {
         let mut crowd = Vec::new();

@@ -1,6 +1,7 @@
 //! `queen_sidecar` may call `configure`, as the sidecar of release 0.0.1 does, but not to change governance options.
 
 use crate::{database, rows, try_rows};
+use queen_tests::defaults;
 use queen_tests::shared_cluster;
 
 fn configure(queue: &str, options: &str, mode: &str) -> String {
@@ -12,6 +13,7 @@ fn configure(queue: &str, options: &str, mode: &str) -> String {
 
 #[tokio::test]
 async fn the_sidecars_role_configures_queues_as_a_read_write_client_does() {
+    defaults::pin_original("retryBackoff");
     let (db, _) = database().await;
     shared_cluster().create_login("first_sidecar", &["queen_sidecar"]);
     let sidecar = shared_cluster().client_as(&db, "first_sidecar").await;

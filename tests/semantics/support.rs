@@ -46,6 +46,14 @@ impl Db {
         Self::open(shared_cluster().database_with_stopped_clock()).await
     }
 
+    /// For a test of groups that skip the stored messages.
+    pub async fn with_groups_starting_at_the_end() -> Self {
+        let name = shared_cluster().database_with_stopped_clock();
+        shared_cluster()
+            .psql(&name, &queen_tests::alter_database(&name, &[("queen.default_subscription_mode", "new")]));
+        Self::open(name).await
+    }
+
     /// For a test that sets the clock.
     pub async fn with_clock() -> (Self, queen_tests::clock::Clock) {
         let name = shared_cluster().fresh_database().await;

@@ -16,7 +16,7 @@ mod upgrade;
 mod walk;
 
 use queen_tests::session::Session;
-use queen_tests::{Cluster, SUPERUSER};
+use queen_tests::{Cluster, SUPERUSER, defaults};
 use tokio::sync::OnceCell;
 
 /// The database of each server.
@@ -43,6 +43,7 @@ impl Setup {
         for (n, shard) in shards.iter().enumerate() {
             let set_shard = format!("SELECT queen_shards.set_shard({n}, {})", shards.len());
             shard.psql(DATABASE, &format!("{set_shard}; ALTER ROLE queen_router LOGIN"));
+            shard.psql(DATABASE, &defaults::statement(defaults::current()));
         }
         router.psql(DATABASE, &set_router(&shards.iter().collect::<Vec<_>>()));
         Setup { router, shards }

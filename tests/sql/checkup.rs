@@ -1,5 +1,6 @@
 //! The statements of `queen.checkup()` run as printed, and end their findings.
 
+use queen_tests::defaults::ORIGINAL;
 use queen_tests::{Cluster, shared_cluster};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -51,7 +52,7 @@ pub fn each_statement_ends_its_finding() {
         ("track_counts", "off"),
     ]);
     let (name, queue) = (format!(r#""{}""#, ODD.replace('"', r#""""#)), ODD.replace('\'', "''"));
-    cluster.psql("postgres", &format!("ALTER DATABASE {} RENAME TO {name}", cluster.fresh_database_blocking()));
+    cluster.psql("postgres", &format!("ALTER DATABASE {} RENAME TO {name}", cluster.database_with_defaults(ORIGINAL)));
     let neglect = format!(
         r#"SET standard_conforming_strings = on;
            CREATE ROLE app;
@@ -136,7 +137,7 @@ pub fn a_trigger_with_the_rights_of_its_caller_is_mended_too() {
 
 pub fn a_value_that_overrides_the_recommended_defaults_is_a_decision() {
     let cluster = shared_cluster();
-    let database = &cluster.fresh_database_blocking();
+    let database = &cluster.database_with_defaults(ORIGINAL);
     let create = |queue| {
         format!(
             r#"SELECT queen.configure('{queue}', '{{"replayTo": "all"}}'), queen.pop('{queue}', 'a'), queen.pop('{queue}', 'b');"#
@@ -148,7 +149,7 @@ pub fn a_value_that_overrides_the_recommended_defaults_is_a_decision() {
 
 pub fn a_tenant_sees_and_mends_only_its_own_queues() {
     let cluster = shared_cluster();
-    let database = &cluster.fresh_database_blocking();
+    let database = &cluster.database_with_defaults(ORIGINAL);
     let admin = &format!("{TENANT} SET ROLE queen_admin;");
     cluster.psql(database, &format!("SELECT queen.configure('ours'); {admin} SELECT queen.configure('theirs')"));
     let theirs = findings(cluster, database, admin);

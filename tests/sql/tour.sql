@@ -19,7 +19,7 @@ SELECT index, transaction_id, queue, status, "offset"
                           {"queue": "orders", "partition": "bob", "payload": null, "transactionId": "order-3"}]');
 
 -- A new group starts with new messages, unless it uses subscription_mode => 'all'.
-SELECT * FROM queen.pop('orders', 'late');
+SELECT * FROM queen.pop('orders', 'late', subscription_mode => 'new');
 SELECT partition, "offset", transaction_id, payload_text, delivery_attempt
   FROM queen.pop('orders', 'billing', batch => 10, max_partitions => 2, subscription_mode => 'all');
 SELECT count(*) AS "leased by somebody" FROM queen.pop('orders', 'billing', batch => 10, max_partitions => 2);

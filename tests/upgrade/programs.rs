@@ -2,12 +2,12 @@
 //! tests. A program for 0.0.1 gets the switch.
 
 use crate::{examples, frozen, markdown, releases, try_check};
-use queen_tests::{Cluster, NO_BACKGROUND_WORKER, SUPERUSER, compare, shared_cluster};
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER, SUPERUSER, compare, defaults, shared_cluster};
 use std::fs;
 use std::process::Command;
 
 fn database_for(cluster: &Cluster, release: &str) -> String {
-    let database = cluster.fresh_database_blocking();
+    let database = cluster.database_with_defaults(defaults::ORIGINAL);
     cluster.psql(&database, &format!("SELECT queen.set_compatibility('{release}')"));
     database
 }
@@ -16,6 +16,12 @@ fn database_for(cluster: &Cluster, release: &str) -> String {
 fn recommended_call(release: &str) -> Option<String> {
     let readme = fs::read_to_string(frozen(release, "examples").join("README.txt")).ok()?;
     readme.lines().find(|line| line.contains("queen.use_defaults(")).map(str::to_owned)
+}
+
+/// Up to 0.6.0, only the guides and the concepts were recorded with the recommended defaults.
+fn was_recorded_with_defaults(release: &str, file: &str) -> bool {
+    let is_later = releases().into_iter().skip_while(|&older| older != "0.6.0").skip(1).any(|later| later == release);
+    is_later || file.starts_with("docs-guides-") || file.starts_with("docs-concepts.")
 }
 
 /// Compares the differences from a release with the file that lists them. There, a line that begins with `# ` gives the
@@ -80,7 +86,8 @@ fn the_examples_of_the_documents_print_the_same() {
             let blocks = markdown::blocks(&fs::read_to_string(page.path()).expect("a page"));
             let name = page.file_name().into_string().expect("a name");
             let database = database_for(cluster, release);
-            if let Some(call) = recommended_call(release).filter(|_| examples::assume_defaults(&name, &blocks)) {
+            let needs_call = was_recorded_with_defaults(release, &name) && !examples::choose_defaults(&blocks);
+            if let Some(call) = recommended_call(release).filter(|_| needs_call) {
                 cluster.psql(&database, &call);
             }
             examples::failures(cluster, &database, &name, &blocks).expect("psql").concat()
@@ -104,6 +111,9 @@ fn the_golden_tests_print_the_same() {
         let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER, ("queen.timer_horizon_days", "90")]);
         let run = |script: &str| {
             let database = database_for(&cluster, release);
+            if let Some(call) = recommended_call(release).filter(|_| was_recorded_with_defaults(release, script)) {
+                cluster.psql(&database, &call);
+            }
             // The output was recorded with this setting.
             cluster.psql(&database, &format!("ALTER DATABASE {database} SET queen.default_parallel = 'none'"));
             let psql = cluster.psql_command(&database);

@@ -104,7 +104,8 @@ fn the_newest_dump_has_something_in_every_table_column_and_option() {
 /// The next release freezes this data set. Without this test, a gap would show only then.
 #[test]
 fn the_data_set_has_something_in_every_table_column_and_option() {
-    let database = shared_cluster().fresh_database_blocking();
+    // The data set goes through all defaults.
+    let database = shared_cluster().database_with_defaults(queen_tests::defaults::ORIGINAL);
     crate::create_roles_of_data_set();
     check("fill", &database, &["--expect", "/dev/null"]);
 }

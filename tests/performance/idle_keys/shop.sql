@@ -1,7 +1,6 @@
 -- The queue `orders` with a key for each order, which keeps settled events for 7 days. Each paragraph is a transaction.
 -- `billing` is an ordered subscriber, `analytics` an unordered one, and `shipping` calls pop.
 SET statement_timeout = 0;
-SELECT queen.use_defaults('0.5');
 
 SELECT queen.configure('orders', '{"namespace": "shop"}');
 SELECT queen.declare_events('orders', 'billing', '{"handlers": [{"types": ["*"]}]}');

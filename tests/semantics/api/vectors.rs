@@ -2,6 +2,7 @@
 //! over HTTP.
 
 use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, UNRESOLVABLE, ack_items, messages};
+use queen_tests::defaults;
 use serde_json::{Value, json};
 
 async fn push_json(db: &Db, items: Value) -> Value {
@@ -68,6 +69,7 @@ async fn a_pop_without_a_group_uses_queue_mode() {
 
 #[queen_tests::on_both_engines]
 async fn a_new_group_gets_only_later_messages_by_default() {
+    defaults::pin_original("a new group starts at");
     let db = Db::new().await;
     db.push("q", "a").await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "");
@@ -139,6 +141,7 @@ async fn a_failed_second_message_redelivers_all_but_the_first() {
 
 #[queen_tests::on_ordered_engine]
 async fn the_fourth_failure_is_final() {
+    defaults::pin_original("retryLimit");
     let db = Db::new().await;
     db.retry_at_once("q").await;
     lease_three(&db).await;

@@ -1,6 +1,7 @@
 //! As `vectors.rs`, for transactions, configuration, dead letters and groups.
 
 use crate::support::{Batch, Db, INVALID_LEASE, LEASES, verdict_columns};
+use queen_tests::defaults;
 
 /// Pushes m1 m2 m3 and leases them.
 async fn lease_three(db: &Db) -> Batch {
@@ -50,6 +51,7 @@ async fn an_empty_transaction_is_refused() {
 
 #[queen_tests::on_both_engines]
 async fn merge_keeps_the_lease_time_of_a_pushed_queue_and_replace_does_not() {
+    defaults::pin_original("leaseTime");
     let db = Db::new().await;
     db.push("q", "a").await;
     assert_eq!(db.rows("SELECT queen.configure('q') ->> 'leaseTime'").await, "60");

@@ -72,7 +72,7 @@ async fn pop_matching_selects_queues_by_exact_namespace_and_task() {
 
 #[queen_tests::on_both_engines]
 async fn pop_matching_finds_queues_created_later() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     let pop = "queen.pop_matching('s', consumer_group => 'g', batch => 9, max_partitions => 0)";
     db.push("s.one", "old").await;
     assert_eq!(db.pop_from(pop).await.ids, "");
@@ -102,7 +102,7 @@ async fn a_busy_queue_does_not_prevent_pops_from_others_of_its_namespace() {
 /// group then missed messages pushed to them.
 #[queen_tests::on_both_engines]
 async fn the_first_pop_matching_subscribes_the_group_to_every_matching_queue() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("s.a", "old").await;
     db.push("s.b", "old").await;
     let pop = "queen.pop_matching('s', consumer_group => 'g', batch => 1, auto_ack => true)";

@@ -110,7 +110,7 @@ async fn messages_in_a_buffer_window_are_due_when_it_ends_or_is_full() {
 // The first pop of a group subscribes it, and only later messages are delivered. So that pop must not wait.
 #[queen_tests::on_both_engines]
 async fn an_unsubscribed_group_is_due_at_once() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.configure("q", "{}").await;
     let watches = r#"[["q", "new"], ["q", "new", "p"], ["q", null], ["q", null, "p"], ["q", "new", null]]"#;
     assert_eq!(due_words(&db, watches).await, "now - now - now");

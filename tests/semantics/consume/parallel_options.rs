@@ -5,7 +5,7 @@ use crate::support::Db;
 #[tokio::test]
 async fn an_expired_retry_files_no_other_message() {
     let db = Db::new().await;
-    db.configure("q", r#"{"parallel": "all", "retryBackoff": "none"}"#).await;
+    db.configure("q", r#"{"parallel": "all", "retryBackoff": "none", "deadlines": false}"#).await;
     db.run(
         r#"SELECT queen.push('q', '1', transaction_id => id, headers => '{"x-deadline": "2001-01-01T00:00:00Z"}')
              FROM unnest('{a, b, c, d, e}'::text[]) id"#,

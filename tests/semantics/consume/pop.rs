@@ -2,6 +2,7 @@
 
 use crate::support::{Db, LEASES, messages};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 
 #[queen_tests::on_ordered_engine]
 async fn messages_are_delivered_in_order_from_the_first_unacknowledged_one() {
@@ -30,6 +31,7 @@ async fn leased_messages_are_skipped_until_their_lease_expires() {
     // A parallel partition would deliver two expired messages separately.
     let ids = by_engine("a b", "a");
     db.push("s.t", ids).await;
+    db.configure("s.t", r#"{"maxDeliveries": 0}"#).await;
     let calls = [
         "queen.pop('s.t', 'g', batch => 9, subscription_mode => 'all')",
         "queen.pop('s.t', 'g', batch => 9, partition => 'Default')",
@@ -71,7 +73,7 @@ async fn the_lease_time_is_that_of_the_call_or_of_the_queue() {
     db.configure("configured", "{}").await;
     db.configure("set", r#"{"leaseTime": 1000}"#).await;
     for (queue, arguments, seconds) in [
-        ("pushed", "", 60),
+        ("pushed", "", defaults::by_defaults(60, 300)),
         ("configured", "", 300),
         ("set", "", 1000),
         ("pushed", ", lease_seconds => 7", 7),
@@ -137,6 +139,7 @@ async fn a_rolled_back_pop_leaves_no_lease_and_is_no_attempt() {
 
 #[queen_tests::on_ordered_engine]
 async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
+    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     db.push("q", "a b c").await;
     for attempt in 1..=3 {
@@ -196,16 +199,17 @@ async fn only_a_pop_without_a_partition_creates_the_queue() {
             "SELECT queue, namespace, task, partitions, options ->> 'leaseTime' FROM queen.queues WHERE queue = 'a.b'"
         )
         .await,
-        "a.b|a|b|0|60"
+        defaults::by_defaults("a.b|a|b|0|60", "a.b|a|b|0|300")
     );
     assert_eq!(
         db.rows("SELECT consumer_group, queue, subscription_mode FROM queen.consumer_groups WHERE queue = 'a.b'").await,
-        "g|a.b|new"
+        defaults::by_defaults("g|a.b|new", "g|a.b|all")
     );
 }
 
 #[queen_tests::on_both_engines]
 async fn a_notice_tells_a_new_group_how_many_messages_it_skips() {
+    defaults::pin_original("a new group starts at");
     let db = Db::new().await;
     db.push_to("q", "p1", "a b").await;
     db.push_to("q", "p2", "c").await;

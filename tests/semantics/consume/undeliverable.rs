@@ -2,6 +2,7 @@
 
 use crate::support::{Db, quote};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 use serde_json::json;
 
 /// Pushes messages with these ids in one call. The optional deadline is in seconds from now.
@@ -71,6 +72,7 @@ async fn a_batch_ends_before_an_expired_message() {
 
 #[queen_tests::on_both_engines]
 async fn deadlines_apply_only_if_the_queue_enables_them() {
+    defaults::pin_original("deadlines");
     let db = Db::new().await;
     push(&db, "q", &[("a", Some(-60))]).await;
     db.run(r#"SELECT queen.push('q', '1', transaction_id => 'b', headers => '{"x-deadline": "soon"}')"#).await;

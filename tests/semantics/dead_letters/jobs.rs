@@ -1,6 +1,7 @@
 //! A dead letter has the name of its job, and its traceback.
 
 use crate::support::{Db, quote};
+use queen_tests::defaults;
 use serde_json::{Value, json};
 
 const POP: &str = "'q', 'g', subscription_mode => 'all'";
@@ -72,5 +73,5 @@ async fn a_dead_letter_shows_the_retries_of_its_worker() {
                    p("retryLimit" int, "retryBackoff" text, "retryDelay" int, "retryMaxDelay" int, "retryJitter" float)"#;
     assert_eq!(db.rows(&format!("{shown} WHERE transaction_id = 'a'")).await, "0|fixed|10|2147483647|1");
     let others = "SELECT DISTINCT retry_policy ->> 'retryLimit' FROM queen.dlq('q') WHERE transaction_id <> 'a'";
-    assert_eq!(db.rows(others).await, "3");
+    assert_eq!(db.rows(others).await, defaults::by_defaults("3", "12"));
 }

@@ -2,6 +2,7 @@
 
 use crate::dead_letters::plans::{create_plan, query_json, run_replays};
 use crate::support::Db;
+use queen_tests::defaults;
 use serde_json::json;
 
 /// Pops each message of partition `p` as group `g`. Files those with these ids as dead letters, and completes the others.
@@ -176,6 +177,7 @@ async fn a_replay_from_another_key_is_a_new_message() {
 
 #[queen_tests::on_ordered_engine]
 async fn an_ignored_event_and_the_replay_of_another_group_overtake_nothing() {
+    defaults::pin_original("replayTo");
     let db = Db::new().await;
     db.configure("q", r#"{"replayTo": "group"}"#).await;
     let subscriber = r#"'q', 'g', '{"handlers": [{"types": ["Priced"]}]}'"#;

@@ -1,6 +1,7 @@
 //! A group that starts with new messages gets those since a consumer first waited for it.
 
 use crate::support::Db;
+use queen_tests::defaults;
 use queen_tests::session::Session;
 use queen_tests::shared_cluster;
 
@@ -15,6 +16,7 @@ async fn queue() -> Db {
 
 #[tokio::test]
 async fn first_pop_of_any_session_gets_the_messages_since_the_first_wait() {
+    defaults::pin_original("a new group starts at");
     let db = queue().await;
     let other = db.session().await;
     db.configure("q", r#"{"namespace": "n"}"#).await;
@@ -61,6 +63,7 @@ async fn next_that_cannot_subscribe_yet_counts_as_a_wait() {
 
 #[tokio::test]
 async fn first_pop_still_chooses_the_mode_and_may_roll_back() {
+    defaults::pin_original("a new group starts at");
     let db = queue().await;
     db.run(WAIT).await;
     db.run("CALL queen.wait('q', 'all', 0)").await;
@@ -84,6 +87,7 @@ async fn group_that_has_only_waited_holds_back_no_retention() {
 
 #[tokio::test]
 async fn drops_forget_the_first_wait() {
+    defaults::pin_original("a new group starts at");
     for drop in ["drop_consumer_group('g')", "drop_consumer_group('g', 'q')", "drop_queue('q')"] {
         let db = queue().await;
         db.run(WAIT).await;
@@ -95,6 +99,7 @@ async fn drops_forget_the_first_wait() {
 
 #[tokio::test]
 async fn wait_works_at_each_isolation_level_and_records_nothing_if_read_only() {
+    defaults::pin_original("a new group starts at");
     let db = queue().await;
     db.configure("q", r#"{"groupIdleSeconds": 3600}"#).await;
     let (reader, strict) = (db.session().await, db.session().await);

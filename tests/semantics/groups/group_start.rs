@@ -24,7 +24,7 @@ async fn the_message_that_creates_a_queue_between_two_pops_is_delivered() {
 
 #[queen_tests::on_both_engines]
 async fn a_message_that_is_stored_before_the_first_pop_and_commits_after_it_is_delivered() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     let producer = db.session().await;
     // The open transaction finds its partition, or only its queue, or neither.
     for existing in [Some("Default"), Some("other"), None] {
@@ -48,7 +48,7 @@ async fn a_message_that_is_stored_before_the_first_pop_and_commits_after_it_is_d
 
 #[tokio::test]
 async fn an_open_append_is_found_among_many_partitions_and_its_job_is_completed() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     let producer = db.session().await;
     db.run("SELECT count(queen.push('shop.q', '0', n::text)) FROM generate_series(1000, 2100) n").await;
     let id = producer.rows("BEGIN; SELECT message_id FROM queen.push('shop.q', '1', '2100', 'open')").await;
@@ -61,7 +61,7 @@ async fn an_open_append_is_found_among_many_partitions_and_its_job_is_completed(
 
 #[tokio::test]
 async fn a_queue_that_joins_the_namespace_is_read_from_the_first_pop_on() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("other", "old").await;
     db.pop_from(BY_NAMESPACE).await;
     db.configure("other", r#"{"namespace": "shop"}"#).await;
@@ -71,7 +71,7 @@ async fn a_queue_that_joins_the_namespace_is_read_from_the_first_pop_on() {
 
 #[tokio::test]
 async fn a_dropped_group_starts_anew_only_where_it_was_dropped() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.pop_from(BY_NAMESPACE).await;
     db.push("shop.a", "a").await;
     db.push("shop.b", "b").await;
@@ -99,7 +99,7 @@ async fn a_drop_in_another_namespace_leaves_the_start_alone() {
 
 #[tokio::test]
 async fn open_appends_count_in_more_queues_than_one_pop_subscribes_to() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     let (producer, push) =
         (db.session().await, "SELECT count(queen.push('n.' || n, '1')) FROM generate_series(1, 510) n");
     db.run(push).await;

@@ -2,6 +2,7 @@
 
 use crate::support::{Batch, Db, INVALID_LEASE};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 
 /// Pushes a b, c and d, with a day between them.
 async fn push_on_three_days(db: &Db) {
@@ -157,6 +158,7 @@ async fn a_preview_of_a_seek_predicts_its_effect() {
 
 #[queen_tests::on_both_engines]
 async fn a_dropped_group_is_subscribed_again_by_its_next_pop() {
+    defaults::pin_original("a new group starts at");
     let db = Db::new().await;
     db.push("q", "a").await;
     db.push_to("q", "p2", "b").await;
@@ -173,7 +175,7 @@ async fn a_dropped_group_is_subscribed_again_by_its_next_pop() {
 
 #[queen_tests::on_both_engines]
 async fn a_group_dropped_without_its_subscription_starts_at_the_subscription_again() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("q", "old").await;
     db.pop("'q', 'new'").await;
     db.pop("'q', 'all', batch => 9, auto_ack => true, subscription_mode => 'all'").await;

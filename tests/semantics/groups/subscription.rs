@@ -1,9 +1,11 @@
 //! The subscription of a consumer group decides with which message it starts. The group's first pop stores it.
 
 use crate::support::Db;
+use queen_tests::defaults;
 
 #[queen_tests::on_both_engines]
 async fn a_named_group_starts_with_new_messages_by_default() {
+    defaults::pin_original("a new group starts at");
     let db = Db::new().await;
     db.push("q", "old").await;
     assert_eq!(db.pop("'q', 'g', batch => 9").await.ids, "");
@@ -134,7 +136,7 @@ async fn subscription_from_now_means_mode_new() {
 
 #[queen_tests::on_both_engines]
 async fn only_the_first_pop_sets_the_subscription() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("q", "old").await;
     db.pop("'q', 'g'").await;
     let subscription = db.rows("SELECT subscription_mode, subscription_timestamp FROM queen.consumer_groups").await;
@@ -163,7 +165,7 @@ async fn partitions_created_later_are_always_read_from_their_start() {
 
 #[queen_tests::on_both_engines]
 async fn a_pop_of_a_partition_that_does_not_exist_yet_subscribes_the_group() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("q", "old").await;
     assert_eq!(db.pop("'q', 'g', partition => 'later'").await.ids, "");
     db.run("SELECT queen.push('q', '1', 'later', 'first')").await;
@@ -185,6 +187,7 @@ async fn a_pop_without_messages_subscribes_the_group() {
 
 #[queen_tests::on_both_engines]
 async fn a_pop_of_a_named_partition_uses_its_own_mode_unless_the_group_is_subscribed() {
+    defaults::pin_original("a new group starts at");
     let db = Db::new().await;
     db.push_to("q", "p1", "a").await;
     db.push_to("q", "p2", "b").await;
@@ -208,7 +211,7 @@ async fn the_default_mode_can_be_configured() {
 
 #[queen_tests::on_both_engines]
 async fn a_rolled_back_first_pop_does_not_subscribe_the_group() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.push("q", "a").await;
     db.run("BEGIN; SELECT * FROM queen.pop('q', 'g'); ROLLBACK").await;
     assert_eq!(db.rows("SELECT count(*) FROM queen.subscription").await, "0");

@@ -1,6 +1,7 @@
 //! Automatic maintenance drops partitions without messages. Consumers and producers that know them do not notice.
 
 use crate::support::Db;
+use queen_tests::defaults;
 
 /// Deletes all messages of the queue, then runs two rounds of automatic maintenance: the first that sees the partitions
 /// empty drops them, and both delete rows that are no longer needed.
@@ -107,6 +108,7 @@ async fn a_partition_stays_while_a_consumer_or_a_producer_uses_it() {
 
 #[queen_tests::on_both_engines]
 async fn retention_goes_on_waiting_for_a_group_that_pops_by_name() {
+    defaults::pin_original("retention waits for");
     let db = Db::new().await;
     db.configure("q", r#"{"completedRetentionSeconds": 500}"#).await;
     let (fast, slow) = ("'q', 'fast', subscription_mode => 'all', auto_ack => true", "'q', 'slow', partition => 'eu'");
@@ -183,6 +185,7 @@ async fn a_dead_job_stays_dead_when_its_partition_is_empty() {
 
 #[queen_tests::on_both_engines]
 async fn a_partition_for_each_request_goes_and_its_only_reader_misses_nothing() {
+    defaults::pin_original("retention waits for");
     let db = Db::new().await;
     db.configure("q", r#"{"completedRetentionSeconds": 500}"#).await;
     let pop = |n| {

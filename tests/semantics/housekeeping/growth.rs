@@ -20,7 +20,7 @@ const TABLES: &str = "pg_class WHERE relnamespace = 'queen'::regnamespace AND re
 
 async fn shop() -> (Db, Clock) {
     let (db, clock) = Db::with_clock().await;
-    db.run("SELECT queen.use_defaults('0.6')").await;
+    db.run(&queen_tests::defaults::recommended()).await;
     db.run(include_str!("growth.sql")).await;
     (db, clock)
 }

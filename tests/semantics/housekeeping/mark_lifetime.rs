@@ -72,7 +72,7 @@ async fn the_checkup_warns_only_of_groups_with_marks_and_its_statement_keeps_the
 
 #[tokio::test]
 async fn each_group_follows_the_longest_retention_of_its_queues_in_its_tenant() {
-    let db = with_defaults("0.6").await;
+    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
     for (queue, days, group) in [("week", 7, "a"), ("week", 7, "b"), ("long", 60, "b"), ("ever", 0, "c")] {
         book_new(&db, queue, days, group).await;
     }
@@ -88,7 +88,7 @@ async fn each_group_follows_the_longest_retention_of_its_queues_in_its_tenant() 
 
 #[tokio::test]
 async fn the_marks_of_a_dropped_group_and_those_for_all_groups_follow_any_queue() {
-    let db = with_defaults("0.6").await;
+    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
     book_new(&db, "long", 60, "ledger").await;
     book_new(&db, "week", 7, "mailer").await;
     db.run("SELECT queen.process_once(name, gen_random_uuid()) FROM unnest('{mailer,other}'::text[]) name").await;
@@ -102,7 +102,7 @@ async fn the_marks_of_a_dropped_group_and_those_for_all_groups_follow_any_queue(
 
 #[tokio::test]
 async fn housekeeping_reads_few_of_the_marks_that_stay_and_follows_a_shorter_retention() {
-    let db = with_defaults("0.6").await;
+    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
     for (queue, days, group) in [("year", 365, "ledger"), ("week", 7, "mailer"), ("ever", 0, "audit")] {
         book_new(&db, queue, days, group).await;
     }
@@ -173,7 +173,7 @@ async fn each_group_has_one_horizon_and_marks_of_unknown_groups_count_for_all() 
 
 #[tokio::test]
 async fn an_older_release_may_have_deleted_the_marks_before_the_oldest() {
-    let db = with_defaults("0.6").await;
+    let db = with_defaults(queen_tests::defaults::RECOMMENDED).await;
     add_marks(&db, "ledger", 1, "now() - interval '1 day'").await;
     book_new(&db, "q", 0, "ledger").await;
     pass_days(&db, 40).await;

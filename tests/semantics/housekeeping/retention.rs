@@ -1,6 +1,7 @@
 //! Retention: which messages maintenance removes, and how consumers continue afterwards.
 
 use crate::support::Db;
+use queen_tests::defaults;
 
 /// Runs maintenance and returns the number of removed messages.
 async fn maintain(db: &Db) -> String {
@@ -128,6 +129,7 @@ async fn an_error_in_one_queue_does_not_stop_the_retention_of_others() {
 /// Regression: a group that had read one named partition prevented the removal of messages in all other partitions.
 #[queen_tests::on_both_engines]
 async fn completed_retention_does_not_wait_for_groups_that_read_only_other_partitions() {
+    defaults::pin_original("retention waits for");
     let db = Db::new().await;
     db.push_to("q", "other", "x").await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "completedRetentionSeconds": 500}"#).await;
@@ -140,7 +142,7 @@ async fn completed_retention_does_not_wait_for_groups_that_read_only_other_parti
 /// partition.
 #[queen_tests::on_both_engines]
 async fn completed_retention_does_not_wait_for_groups_subscribed_after_the_messages() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "completedRetentionSeconds": 500}"#).await;
     db.pop("'q', 'all', batch => 9, subscription_mode => 'all', auto_ack => true").await;
     db.pop("'q', 'new'").await;
@@ -217,7 +219,7 @@ async fn offsets_continue_after_all_messages_were_removed() {
 
 #[queen_tests::on_both_engines]
 async fn an_emptied_partition_delivers_new_messages_to_old_and_new_groups() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 500}"#).await;
     db.push("q", "a b c").await;
     db.pop("'q', 'old'").await;

@@ -2,6 +2,7 @@
 
 use crate::dead_letters::plans::{create_plan, file_dead_letters, status};
 use crate::support::Db;
+use queen_tests::defaults;
 
 async fn maintain_after(db: &Db, seconds: i32) {
     db.run(&format!("SELECT pg_sleep({seconds})")).await;
@@ -11,7 +12,7 @@ async fn maintain_after(db: &Db, seconds: i32) {
 #[queen_tests::on_both_engines]
 async fn messages_that_are_deleted_unread_are_counted_for_each_group_and_reported_for_a_day() {
     for option in ["retentionSeconds", "maxWaitTimeSeconds"] {
-        let db = Db::new().await;
+        let db = Db::with_groups_starting_at_the_end().await;
         db.configure("q", &format!(r#"{{"{option}": 60}}"#)).await;
         db.push("q", "a b c").await;
         db.run("SELECT queen.pop('q', g, n, auto_ack => true, subscription_mode => 'all') FROM (VALUES ('done', 3), ('slow', 1)) v(g, n)").await;
@@ -82,6 +83,7 @@ async fn only_a_completed_canary_widens_its_plan() {
 
 #[tokio::test]
 async fn configure_warns_of_options_that_defeat_each_other() {
+    defaults::pin_original("completedRetentionSeconds");
     let db = Db::new().await;
     for (options, warning) in [
         (
@@ -105,6 +107,7 @@ async fn configure_warns_of_options_that_defeat_each_other() {
 
 #[tokio::test]
 async fn a_group_that_finds_a_queue_late_learns_what_was_deleted() {
+    defaults::pin_original("retention waits for");
     for option in ["retentionSeconds", "completedRetentionSeconds"] {
         let db = Db::new().await;
         let polls =

@@ -2,6 +2,7 @@
 
 use crate::api::sidecar_queries::query_json;
 use crate::support::{Db, move_dead_letter};
+use queen_tests::defaults;
 use serde_json::json;
 
 const QUESTIONS: [&str; 9] = [
@@ -75,6 +76,7 @@ async fn assert_totals_cover_all_pages(db: &Db) {
 
 #[tokio::test]
 async fn idle_partitions_that_no_group_reads_are_pending() {
+    defaults::pin_original("completedRetentionSeconds");
     let db = with_idle_keys().await;
     assert_eq!(db.rows("SELECT pending, distribution FROM queen.group_lag('q', NULL, 0)").await, "36|{0,4,4,4,4,4,4}");
     compare_after_each(&db, &["SELECT queen.push('q', '2', key) FROM unnest('{k1,k12,new}'::text[]) key"]).await;

@@ -23,7 +23,8 @@ async fn answer(db: &Db, times: usize, call: &str) {
 /// `shop-5` has three messages, and the first has got this answer. Then so many other keys have flowed.
 async fn shop(first_answer: &str, others: usize) -> Db {
     let db = Db::new().await;
-    db.run("SET statement_timeout = 0; SELECT queen.use_defaults('0.6')").await;
+    db.run("SET statement_timeout = 0").await;
+    db.run(&queen_tests::defaults::recommended()).await;
     db.run(r#"SELECT queen.configure_group('q', 'g', '{"blockOnDeadLetter": true}')"#).await;
     db.push_to("q", "shop-5", "a b c").await;
     answer(&db, 1, first_answer).await;

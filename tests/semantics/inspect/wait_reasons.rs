@@ -80,7 +80,7 @@ async fn untried_messages_wait_for_the_first_of_their_key_only_where_order_is_ke
         let db = Db::new().await;
         db.configure("q", &format!(r#"{{"parallel": "{parallel}"}}"#)).await;
         db.push("q", "a b c").await;
-        db.run("SELECT queen.use_defaults('0.6')").await;
+        db.run(&queen_tests::defaults::recommended()).await;
         db.run(
             "SELECT queen.ack_batch(json_agg(json_build_object(
                         'partitionId', partition_id, 'leaseId', lease_id, 'transactionId', transaction_id,

@@ -83,6 +83,7 @@ async fn an_item_with_a_time_becomes_a_timer() {
     );
     let statuses = db.rows(&format!("SELECT string_agg(status, ' ') FROM {}", call(&items))).await;
     assert_eq!(statuses, "scheduled rescheduled scheduled scheduled");
+    db.run("SELECT queen.flush()").await;
     let timers = "SELECT count(*) FILTER (WHERE timer_key = 'at' AND deliver_at = now() + '2 days'),
                          count(*) FILTER (WHERE deliver_at - interval '3600.5 s' BETWEEN now() AND clock_timestamp()),
                          count(*) FILTER (WHERE deliver_at <= clock_timestamp()), count(*) FROM queen.timers";

@@ -1,6 +1,7 @@
 //! Who decides an option of a queue: an administrator, a worker or the defaults.
 
 use crate::support::Db;
+use queen_tests::defaults;
 use serde_json::json;
 
 async fn with_defaults(version: &str) -> Db {
@@ -109,6 +110,7 @@ async fn a_chosen_rate_limit_outlasts_a_deployment() {
 
 #[tokio::test]
 async fn the_flags_in_the_rows_of_releases_count_as_choices() {
+    defaults::pin_original("an option from configure");
     let db = Db::new().await;
     for (flag, expected) in [
         ("hasOwnLimit", "all|0|true|.dead|60"),

@@ -1,6 +1,7 @@
 //! `set_compatibility('0.0.1')` gives a database the behaviour of that release.
 
 use crate::support::{Db, ack_items, move_dead_letter, push_and_file_dead_letter};
+use queen_tests::defaults;
 use queen_tests::shared_cluster;
 
 const ON: &str = "SELECT queen.set_compatibility('0.0.1')";
@@ -115,6 +116,7 @@ async fn new_queues_are_ordered_unless_a_user_chooses_otherwise() {
 
 #[queen_tests::on_both_engines]
 async fn a_failed_message_comes_again_at_once() {
+    defaults::pin_original("retryBackoff");
     let db = Db::new().await;
     assert_eq!(option(&db, "'before'", "retryBackoff").await, "exponential");
     db.run(ON).await;
@@ -128,6 +130,7 @@ async fn a_failed_message_comes_again_at_once() {
 
 #[queen_tests::on_both_engines]
 async fn a_retention_period_alone_deletes_nothing() {
+    defaults::pin_original("completedRetentionSeconds");
     let db = first_release().await;
     for period in ["retentionSeconds", "completedRetentionSeconds"] {
         let arguments = format!(r#"'{period}', '{{"{period}": 5}}'"#);

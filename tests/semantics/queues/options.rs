@@ -2,6 +2,7 @@
 
 use crate::support::{Db, quote};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 use queen_tests::shared_cluster;
 
 async fn option(db: &Db, queue: &str, name: &str) -> String {
@@ -10,6 +11,7 @@ async fn option(db: &Db, queue: &str, name: &str) -> String {
 
 #[tokio::test]
 async fn configure_creates_a_queue_with_defaults_and_returns_all_options() {
+    defaults::pin_original("retryLimit");
     let db = Db::new().await;
     let response: serde_json::Value = serde_json::from_str(&db.rows("SELECT queen.configure('a.b')").await).unwrap();
     let expected = serde_json::json!({"namespace": "", "task": "", "priority": 0, "leaseTime": 300, "retryLimit": 3, "retryDelay": 1000,
@@ -30,6 +32,7 @@ async fn configure_creates_a_queue_with_defaults_and_returns_all_options() {
 
 #[tokio::test]
 async fn queues_that_sql_functions_create_have_other_defaults() {
+    defaults::pin_original("retryBackoff");
     let db = Db::new().await;
     let item = r#"[{"queue": "Q", "payload": 1}]"#;
     for (queue, create, defaults) in [
@@ -78,7 +81,12 @@ async fn merge_keeps_other_options_and_replace_resets_them() {
     assert_eq!(option(&db, "q", "leaseTime").await, "300");
     assert_eq!(option(&db, "q", "namespace").await, "n");
     db.run(r#"SELECT queen.configure('q', '{"ttl": 1, "priority": null}', 'replace')"#).await;
-    for (name, value) in [("retryLimit", "3"), ("namespace", ""), ("ttl", "1"), ("priority", "0")] {
+    for (name, value) in [
+        ("retryLimit", defaults::by_defaults("3", "12")),
+        ("namespace", defaults::by_defaults("", "q")),
+        ("ttl", "1"),
+        ("priority", "0"),
+    ] {
         assert_eq!(option(&db, "q", name).await, value, "{name}");
     }
 }

@@ -1,6 +1,7 @@
 //! `queen.use_defaults`: what it changes, and what it leaves alone.
 
 use crate::support::Db;
+use queen_tests::defaults;
 
 const USE: &str = "SELECT queen.use_defaults('0.4')";
 const WEEK: i32 = 604_800;
@@ -39,6 +40,7 @@ async fn new_queues_get_the_same_options_whoever_creates_them() {
 
 #[tokio::test]
 async fn a_queue_keeps_its_defaults_and_explicit_values() {
+    defaults::pin_original("retryLimit");
     let db = with_defaults().await;
     db.configure("new", r#"{"retryLimit": 1, "maxDeliveries": 2, "completedRetentionSeconds": 0}"#).await;
     db.run(r#"SELECT queen.declare_jobs('new', settings => '{"keepSeconds": 5}')"#).await;
@@ -54,6 +56,7 @@ async fn a_queue_keeps_its_defaults_and_explicit_values() {
 
 #[tokio::test]
 async fn the_call_names_deletions_is_audited_and_leaves_the_compatibility_alone() {
+    defaults::pin_original("the audit log records it");
     let db = Db::new().await;
     db.run("SELECT queen.configure('q')").await;
     let choices = "SELECT queen.compatibility(), queen.defaults() IS NOT NULL";
@@ -68,6 +71,7 @@ async fn the_call_names_deletions_is_audited_and_leaves_the_compatibility_alone(
 
 #[test]
 fn a_dump_keeps_the_choice() {
+    defaults::pin_original("dumps with data keep the choice");
     let cluster = queen_tests::shared_cluster();
     let (source, target) = (cluster.fresh_database_blocking(), cluster.empty_database());
     cluster.psql(&source, &format!("SELECT queen.configure('old'); {USE}; SELECT queen.configure('new')"));
@@ -78,6 +82,7 @@ fn a_dump_keeps_the_choice() {
 
 #[tokio::test]
 async fn a_new_group_gets_the_stored_messages_unless_somebody_has_chosen_otherwise() {
+    defaults::pin_original("a new group starts at");
     let db = with_defaults().await;
     db.push("new", "a").await;
     for (pop, expected) in [("'new', 'g'", "a"), ("'old', 'g'", ""), ("'new', 'h', subscription_mode => 'new'", "")] {
@@ -207,6 +212,7 @@ async fn copies_of_dead_letters_expire_and_are_in_no_namespace() {
 
 #[tokio::test]
 async fn problems_name_a_queue_that_the_reader_of_its_namespace_misses() {
+    defaults::pin_original("namespace and task");
     let db = Db::new().await;
     let problems = "FROM queen.problems() WHERE kind = 'outside_namespace'";
     db.run("SELECT queen.configure('shop.it''s'), queen.push('shop.paid', '1')").await;

@@ -121,7 +121,7 @@ async fn an_ack_of_a_message_outside_the_lease_is_unresolvable() {
 
 #[queen_tests::on_both_engines]
 async fn acks_for_unknown_groups_and_partitions_are_refused() {
-    let db = Db::new().await;
+    let db = Db::with_groups_starting_at_the_end().await;
     let batch = leased(&db).await;
     let unknown_group = Batch { group: "nobody".to_owned(), ..batch.clone() };
     for status in ["completed", "failed"] {

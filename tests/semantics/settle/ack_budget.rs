@@ -2,6 +2,7 @@
 
 use crate::support::{Batch, Db};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 
 const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
@@ -14,7 +15,7 @@ async fn leased(db: &Db) -> Batch {
 #[queen_tests::on_ordered_engine]
 async fn a_failed_message_is_redelivered_until_its_retries_are_used_up() {
     let db = Db::new().await;
-    db.retry_at_once("q").await;
+    db.configure("q", r#"{"retryBackoff": "none", "retryLimit": 3}"#).await;
     db.push("q", "a b").await;
     for failures in 1..=3 {
         let batch = db.pop("'q', batch => 2").await;
@@ -107,6 +108,7 @@ async fn failed_messages_are_filed_if_either_option_is_on_and_status_dlq_always_
 
 #[queen_tests::on_both_engines]
 async fn the_status_retry_uses_up_no_retries() {
+    defaults::pin_original("an ordered partition counts failures and deliveries");
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 1}"#).await;
     db.push("q", "a").await;
@@ -120,6 +122,7 @@ async fn the_status_retry_uses_up_no_retries() {
 
 #[queen_tests::on_both_engines]
 async fn expiry_release_renewal_and_status_retry_do_not_change_the_retry_count() {
+    defaults::pin_original("an ordered partition counts failures and deliveries");
     let db = Db::new().await;
     db.retry_at_once("q").await;
     db.push("q", "a").await;
@@ -166,6 +169,7 @@ async fn completing_the_last_message_ends_the_lease_and_resets_the_retry_count()
 
 #[queen_tests::on_ordered_engine]
 async fn a_partial_completion_keeps_the_lease_and_the_retry_count() {
+    defaults::pin_original("an ordered partition counts failures and deliveries");
     let db = Db::new().await;
     db.retry_at_once("q").await;
     let batch = leased(&db).await;

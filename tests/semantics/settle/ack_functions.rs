@@ -2,6 +2,7 @@
 
 use crate::support::{Batch, Db, INVALID_LEASE, ack_items, quote, verdict_columns};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum AckFunction {
@@ -164,6 +165,7 @@ async fn ack_lease_completes_the_rest_after_a_partial_ack() {
 
 #[queen_tests::on_both_engines]
 async fn every_function_refuses_an_expired_lease() {
+    defaults::pin_original("the lease of a batch expires for the first time");
     for function in ACK_FUNCTIONS {
         if function == AckFunction::AckWithoutLease {
             continue;

@@ -2,6 +2,7 @@
 
 use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, LEASES, UNRESOLVABLE, verdict_columns};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 
 const UNKNOWN_LEASE: &str = "0190aaaa-0000-7000-8000-00000000000f";
 
@@ -46,6 +47,7 @@ async fn release_keeps_completed_messages() {
 
 #[queen_tests::on_both_engines]
 async fn an_expired_or_unknown_lease_cannot_be_used() {
+    defaults::pin_original("the lease of a batch expires for the first time");
     let db = Db::new().await;
     let batch = lease_two_partitions(&db).await;
     db.expire_leases().await;
@@ -98,7 +100,7 @@ async fn renew_lease_returns_the_earliest_end_of_all_partitions() {
     db.run("UPDATE queen.cursor SET expires_at = expires_at + interval '5000 s' WHERE pid = (SELECT min(pid) FROM queen.partition)").await;
     let response = db
         .rows(&format!(
-            "SELECT renewed < now() + interval '200 s' FROM queen.renew_lease('{}', 100) renewed",
+            "SELECT renewed < now() + interval '500 s' FROM queen.renew_lease('{}', 400) renewed",
             batch.lease
         ))
         .await;

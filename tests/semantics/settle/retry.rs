@@ -2,8 +2,9 @@
 
 use crate::support::{Batch, Db, quote};
 use queen_tests::by_engine;
+use queen_tests::defaults;
 
-const BACKOFF: &str = r#"{"retryBackoff": "exponential", "retryDelay": 600000, "retryMaxDelay": 2000000}"#;
+const BACKOFF: &str = r#"{"retryBackoff": "exponential", "retryDelay": 600000, "retryMaxDelay": 2000000, "retryJitter": 0, "retryLimit": 3}"#;
 
 /// A subquery for the end of each pause. It is NULL for messages that need not wait.
 const PAUSES: &str = "(SELECT gid, pid, seq, not_before FROM queen.cursor
@@ -95,7 +96,7 @@ async fn other_partitions_and_groups_do_not_pause() {
 #[queen_tests::on_both_engines]
 async fn a_fixed_pause_lasts_as_long_as_the_retry_delay() {
     let db = Db::new().await;
-    db.configure("q", r#"{"retryBackoff": "fixed", "retryDelay": 90000}"#).await;
+    db.configure("q", r#"{"retryBackoff": "fixed", "retryDelay": 90000, "retryJitter": 0}"#).await;
     db.push("q", "a").await;
     for _ in 0..2 {
         let batch = pop_one(&db).await;
@@ -297,7 +298,7 @@ async fn the_queues_rules_decide_which_failures_are_retried_unless_the_consumer_
     assert_eq!(nack("no such account", "failed", "NULL").await, "t");
     assert_eq!(
         db.rows("SELECT reason, failure_class, error_code, retry_count, attempts FROM queen.dlq()").await,
-        by_engine("fatal|permanent|ACCOUNT|3|5", "fatal|permanent|ACCOUNT|3|4")
+        format!("fatal|permanent|ACCOUNT|3|{}", defaults::by_defaults(by_engine(5, 4), 4))
     );
 }
 

@@ -1,6 +1,7 @@
 //! Encryption at rest: the first key encrypts payloads, and every key decrypts them.
 
 use crate::support::{Batch, Db, messages};
+use queen_tests::defaults;
 
 /// Two keys in the format of `queen.encryption_keys`.
 const KEY_ONE: &str = "one:0101010101010101010101010101010101010101010101010101010101010101";
@@ -111,6 +112,7 @@ async fn the_first_key_encrypts_and_later_keys_still_decrypt() {
 
 #[queen_tests::on_both_engines]
 async fn a_payload_without_its_key_is_returned_encrypted_and_flagged() {
+    defaults::pin_original("a pop that lacks a key");
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
     db.run("SELECT queen.push('q', '\"secret\"', transaction_id => 'a')").await;

@@ -1,6 +1,7 @@
 //! Which keys a database needs, and what happens without one.
 
 use crate::support::Db;
+use queen_tests::defaults;
 use queen_tests::shared_cluster;
 use std::process::Command;
 
@@ -94,6 +95,7 @@ async fn the_list_of_places_has_each_table_that_can_hold_an_encrypted_value() {
 
 #[queen_tests::on_both_engines]
 async fn a_pop_without_the_key_warns_and_is_a_problem_for_a_day() {
+    defaults::pin_original("a pop that lacks a key");
     let db = Db::new().await;
     db.run(&format!("SET queen.encryption_keys = '{}'", key("old", "a"))).await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;

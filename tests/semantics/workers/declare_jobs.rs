@@ -2,6 +2,7 @@
 
 use crate::dead_letters::plans::query_json;
 use crate::support::Db;
+use queen_tests::defaults;
 use queen_tests::session::Session;
 use queen_tests::shared_cluster;
 use serde_json::{Value, json};
@@ -37,6 +38,7 @@ async fn options(db: &Db) -> String {
 
 #[tokio::test]
 async fn later_workers_raise_the_limit_and_none_lowers_it() {
+    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     assert_eq!(declare(&db, "g", json!({"attempts": 5})).await, quiet("parallel"));
     assert_eq!(options(&db).await, "all|15|.dead|true|~");
@@ -51,6 +53,7 @@ async fn later_workers_raise_the_limit_and_none_lowers_it() {
 
 #[tokio::test]
 async fn a_limit_that_a_released_library_has_set_is_raised() {
+    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     declare_as_released(&db, 5).await;
     // Nothing is stored that 0.1.0 has not stored, so this is also the state after an update.
@@ -61,6 +64,7 @@ async fn a_limit_that_a_released_library_has_set_is_raised() {
 
 #[tokio::test]
 async fn an_administrators_limit_and_target_stay() {
+    defaults::pin_original("completedRetentionSeconds");
     let db = Db::new().await;
     for (first, limit) in [("released", 0), ("released", 15), ("current", 0), ("current", 6), ("none", 0)] {
         db.run("SELECT queen.drop_queue('q')").await;
@@ -110,6 +114,7 @@ async fn an_ordered_queue_with_another_group_keeps_all_its_options() {
 
 #[tokio::test]
 async fn an_ordered_worker_leaves_parallel_alone_and_later_workers_follow_it() {
+    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     let settings = json!({"ordered": true, "copies": false, "keepSeconds": 60});
     assert_eq!(declare(&db, "billing", settings).await, quiet("ordered"));
@@ -132,6 +137,7 @@ async fn an_ordered_worker_leaves_parallel_alone_and_later_workers_follow_it() {
 
 #[tokio::test]
 async fn a_queue_that_an_administrator_has_made_ordered_keeps_the_order_of_all_workers() {
+    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     declare(&db, "g", json!({})).await;
     db.configure("q", r#"{"parallel": "none"}"#).await;
@@ -143,6 +149,7 @@ async fn a_queue_that_an_administrator_has_made_ordered_keeps_the_order_of_all_w
 
 #[tokio::test]
 async fn a_worker_never_turns_on_a_retention_that_deletes_waiting_jobs() {
+    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     db.configure("q", r#"{"retentionSeconds": 5, "retentionEnabled": false}"#).await;
     assert_eq!(declare(&db, "g", json!({"keepSeconds": 60})).await, quiet("parallel"));
@@ -153,6 +160,7 @@ async fn a_worker_never_turns_on_a_retention_that_deletes_waiting_jobs() {
 
 #[tokio::test]
 async fn a_default_of_a_worker_deletes_no_messages_of_another_group() {
+    defaults::pin_original("maxDeliveries");
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all"}"#).await;
     db.pop("'q', 'audit'").await;

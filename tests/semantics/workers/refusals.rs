@@ -2,6 +2,7 @@
 
 use crate::outcomes::results::POP;
 use crate::support::Db;
+use queen_tests::defaults;
 use std::time::Duration;
 
 /// Pops a job, refuses it twice as after a lost answer, and gives it back. Returns the pause.
@@ -19,6 +20,7 @@ async fn refuse(db: &Db, arguments: &str) -> String {
 
 #[queen_tests::on_both_engines]
 async fn the_wait_begins_at_the_first_refusal_by_any_worker_and_costs_no_rate() {
+    defaults::pin_original("unknownJobsWait");
     let (db, clock) = Db::with_clock().await;
     db.configure("q", r#"{"rateLimit": 2, "ratePeriodSeconds": 3600}"#).await;
     db.push("q", "a b c").await;

@@ -5,7 +5,7 @@ use super::*;
 
 async fn recommended() -> Db {
     let db = Db::new().await;
-    db.run("SELECT queen.use_defaults('0.6')").await;
+    db.run(&queen_tests::defaults::recommended()).await;
     db
 }
 

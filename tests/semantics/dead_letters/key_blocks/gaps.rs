@@ -1,6 +1,7 @@
 //! A call tells what groups will repeat, skip or lack, and is silent if there is nothing.
 
 use super::*;
+use queen_tests::defaults;
 
 const MOVE: &str = "SELECT queen.dlq_move_v1(id) -> 'warnings' FROM queen.dlq('q', 'g')";
 
@@ -164,6 +165,7 @@ async fn a_seek_a_drop_and_an_erasure_count_unhandled_events() {
 
 #[queen_tests::on_both_engines]
 async fn a_seek_or_a_replay_counts_what_is_older_than_the_marks() {
+    defaults::pin_original("completedRetentionSeconds");
     let db = Db::new().await;
     publish(&db, "k", "a b").await;
     drain(&db, "g").await;
@@ -190,7 +192,7 @@ async fn a_seek_or_a_replay_counts_what_is_older_than_the_marks() {
 #[tokio::test]
 async fn a_late_rewind_is_silent_if_the_marks_follow_the_retention() {
     let db = Db::new().await;
-    db.run("SELECT queen.use_defaults('0.6')").await;
+    db.run(&queen_tests::defaults::recommended()).await;
     start(&db, r#"{"completedRetentionSeconds": 0}"#).await;
     drain(&db, "g").await;
     db.run("SELECT queen.process_once('c', gen_random_uuid(), 'g')").await;
@@ -254,7 +256,7 @@ async fn a_dead_letter_without_followers_counts_as_unhandled() {
         fail_next(&db, "g").await;
         pass_days(&db, 1).await;
         assert_seek_warns(&db, "to_timestamp => now()", of_seek);
-        assert_seek_warns(&db, "to_timestamp => '-infinity'", "");
+        assert_seek_warns(&db, "to_timestamp => '-infinity'", "gets 1 message(s) again that have open dead letters");
         assert_warns(&db, erase, "loses 1 message(s)");
         db.run(&discard("test")).await;
         assert_warns(&db, erase, "");
@@ -295,7 +297,7 @@ async fn messages_that_a_group_would_never_get_do_not_count() {
 #[tokio::test]
 async fn a_replay_to_all_groups_reads_no_other_queue() {
     let db = Db::new().await;
-    db.run("SELECT queen.use_defaults('0.6')").await;
+    db.run(&queen_tests::defaults::recommended()).await;
     start_blocked(&db, r#"{"replayTo": "all"}"#).await;
     db.run("SELECT queen.configure('q' || n), queen.configure_group('q', 'g' || n % 5) FROM generate_series(1, 60) n")
         .await;

@@ -1,6 +1,7 @@
 //! A new group that follows the decisions of another.
 
 use super::*;
+use queen_tests::defaults;
 
 async fn rebuild(db: &Db, group: &str) -> String {
     declare(db, group, json!({"rebuildOf": "g"})).await
@@ -36,6 +37,7 @@ async fn a_rebuild_gets_the_last_decision_for_each_event_even_before_its_source(
 
 #[tokio::test]
 async fn a_rebuild_warns_of_what_it_cannot_follow_and_blocks_by_itself() {
+    defaults::pin("0.5", "blockOnDeadLetter of a group that exists before");
     let db = Db::new().await;
     start_blocked(&db, "{}").await;
     assert!(rebuild(&db, "r").await.contains("1 blocked key(s)"));
