@@ -2763,7 +2763,7 @@ REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
 -- functions/consume/nack.sql
 
 -- Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
--- With a delay, queen delivers it again after that time, whatever retryLimit is.
+-- With a delay, queen delivers it again after that time, whatever retryLimit is, until it reaches maxDeliveries.
 -- In an ordered partition, first acknowledge the messages before the failed one.
 --
 -- It does the same as queen.ack with the status failed, but needs only the lease, not the partition and the group. Call
@@ -2810,7 +2810,7 @@ CREATE FUNCTION queen.nack(
 
 COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) IS
 'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
-With a delay, queen delivers it again after that time, whatever retryLimit is.
+With a delay, queen delivers it again after that time, whatever retryLimit is, until it reaches maxDeliveries.
 In an ordered partition, first acknowledge the messages before the failed one.
 Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
 REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) FROM PUBLIC;
@@ -5586,7 +5586,8 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 -- to_timestamp.
 --
 -- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
--- Others count the messages that are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
+-- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once
+-- remembers (docs/reference/gaps.md).
 --
 -- Arguments:
 --   queue           Queue name.
@@ -9189,7 +9190,8 @@ REVOKE ALL ON FUNCTION queen.keep_schedule(text, boolean, text, text, text, json
 --   nothing for the group, for example only replays for another one. queen.has_work tells whether events are left.
 -- - A batch has events of one handler, from any partitions, and those of each in order. After a failure, give all its
 --   events back with the status retry and no delay: each then comes alone, as after an expired lease. With the status release,
---   they come as a batch again. Without order, so they do after a retry with a delay and no reason, which counts in deferrals.
+--   they come as a batch again. So they do after a retry with a delay and no reason, which counts in deferrals without order.
+--   Before the defaults 0.7, that retry splits an ordered batch.
 -- - An event of the group that has no handler in settings is left to a living worker that has reported its type
 --   (queen.report_worker). For a second, waits of the same session do not return for it. The event is delivered if there is no
 --   such worker, if 1000 events wait for one, or if the session pops again and again without a wait: see queen.refuse_job.

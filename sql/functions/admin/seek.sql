@@ -5,7 +5,8 @@
 -- to_timestamp.
 --
 -- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
--- Others count the messages that are deleted, or older than what queen.process_once remembers (docs/reference/gaps.md).
+-- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once
+-- remembers (docs/reference/gaps.md).
 --
 -- Arguments:
 --   queue           Queue name.

@@ -1,5 +1,5 @@
 -- Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
--- With a delay, queen delivers it again after that time, whatever retryLimit is.
+-- With a delay, queen delivers it again after that time, whatever retryLimit is, until it reaches maxDeliveries.
 -- In an ordered partition, first acknowledge the messages before the failed one.
 --
 -- It does the same as queen.ack with the status failed, but needs only the lease, not the partition and the group. Call
