@@ -6,6 +6,7 @@ mod markdown;
 use crate::{DATABASE, Setup};
 use markdown::{Language, blocks, mask_times};
 use queen_tests::compare;
+use queen_tests::defaults;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
@@ -14,6 +15,7 @@ const TOGETHER: &str = "{orders,orders.repair,refunds,shop.orders,shop.invoices}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn examples_of_the_reference_have_the_same_results() {
+    defaults::pin_original("With shards, make either call on each shard");
     let setup =
         Setup::of((0..4).map(|_| queen_tests::Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER])).collect());
     setup.router.psql(DATABASE, &format!("SELECT queen.place(q, 2) FROM unnest('{TOGETHER}'::text[]) q"));

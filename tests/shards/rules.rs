@@ -223,7 +223,7 @@ async fn a_worker_declares_releases_and_fails_through_a_router() {
         assert_eq!(router.one(&declare).await, "parallel");
         let options =
             format!("SELECT concat(o -> 'maxDeliveries', o ->> 'deadLetterTo') FROM queen.configure('{queue}') o");
-        assert_eq!(setup.shard(n).await.one(&options).await, if n == 0 { "6.dead" } else { "6" });
+        assert_eq!(setup.shard(n).await.one(&options).await, if n == 0 { "20.dead" } else { "20" });
         router.run(&format!("SELECT queen.push('{queue}', '1')")).await;
         let pop = format!("queen.pop('{queue}', 'g', subscription_mode => 'all') m");
         let batch = |status: &str| {

@@ -117,7 +117,7 @@ fn a_read_only_login_dumps_before_and_after_an_update_and_each_way_of_restoring_
         without_roles.pg_restore(&dump, &copy, &way);
         assert_whole(&source, &without_roles, &copy, &way);
         let kept = without_roles.psql(&copy, GRANTS);
-        assert_eq!(kept.lines().filter_map(|grant| grant.split('|').nth(1)).collect::<Vec<_>>(), ["queen_service"; 2]);
+        assert_eq!(kept.lines().filter_map(|grant| grant.split('|').nth(1)).collect::<Vec<_>>(), ["queen_service"; 3]);
 
         for way in [&["--data-only"][..], &["--data-only", "--disable-triggers"]] {
             restore_after_migrations(&source, &dump, &migrations, way);
@@ -201,8 +201,12 @@ fn the_update_gives_new_tables_only_to_those_who_could_dump() {
             &database,
             &format!("{} REVOKE ALL ON queen.trace FROM partial; {history}", let_read("queen", "readers, partial")),
         );
+        let tables = "SELECT count(*) FROM pg_tables WHERE schemaname = 'queen'";
+        let tables_before = cluster.psql(&database, tables);
         let said = stderr(&cluster.try_psql(&database, UPDATE));
-        assert!(said.matches("GRANT SELECT ON").count() == 1 && said.contains(" TO readers;"), "{release}: {said}");
+        let has_new_tables = cluster.psql(&database, tables) != tables_before;
+        assert_eq!(said.matches("GRANT SELECT ON").count(), usize::from(has_new_tables), "{release}: {said}");
+        assert_eq!(said.contains(" TO readers;"), has_new_tables, "{release}: {said}");
         assert!(script_by("reader", &database).contains("GRANT SELECT ON TABLE queen.setup_event TO readers;"));
         assert_eq!(cluster.psql(&database, FINDING), "");
     }
