@@ -81,12 +81,9 @@ async fn merge_keeps_other_options_and_replace_resets_them() {
     assert_eq!(option(&db, "q", "leaseTime").await, "300");
     assert_eq!(option(&db, "q", "namespace").await, "n");
     db.run(r#"SELECT queen.configure('q', '{"ttl": 1, "priority": null}', 'replace')"#).await;
-    for (name, value) in [
-        ("retryLimit", defaults::by_defaults("3", "12")),
-        ("namespace", defaults::by_defaults("", "q")),
-        ("ttl", "1"),
-        ("priority", "0"),
-    ] {
+    for (name, value) in
+        [("retryLimit", defaults::by_defaults("3", "12")), ("namespace", ""), ("ttl", "1"), ("priority", "0")]
+    {
         assert_eq!(option(&db, "q", name).await, value, "{name}");
     }
 }
