@@ -6,7 +6,9 @@ use queen_tests::sidecar::{Sidecar, Value, json};
 use queen_tests::{Client, defaults};
 use std::collections::HashSet;
 
-const MESSAGES: usize = 60;
+const RANDOM_SCRIPTS: usize = 60;
+/// The others succeed, and fill the largest batch.
+const MESSAGES: usize = 280;
 const RETRY_LIMIT: usize = 12;
 const RULE: &str = "an ordered partition counts failures and deliveries";
 /// The queue option `parallel`, and the size of a batch.
@@ -158,7 +160,8 @@ impl Consumer<'_> {
 /// Returns for each layout the messages that break the law.
 async fn violations(interface: Interface, seed: u64) -> Vec<Vec<String>> {
     let mut random = fastrand::Rng::with_seed(seed);
-    let scripts: Vec<Script> = (0..MESSAGES).map(|_| random_script(&mut random)).collect();
+    let mut scripts: Vec<Script> = (0..RANDOM_SCRIPTS).map(|_| random_script(&mut random)).collect();
+    scripts.resize(MESSAGES, vec!["completed"]);
     let http = sidecar().await;
     let (sql, mut found) = (http.sql().await, Vec::new());
     for (parallel, batch) in LAYOUTS {
