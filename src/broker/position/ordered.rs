@@ -76,6 +76,8 @@ pub(super) fn unsettled(cursor: &Cursor, now: i64) -> Vec<Delivery> {
     let Cursor { gid, pid, .. } = *cursor;
     let committed = cursor.leased_after();
     let mut ends: Vec<i64> = cursor.deliveries.ends().chain(cursor.lease.iter().map(|lease| lease.batch_end)).collect();
+    let retried = cursor.deliveries.retried();
+    ends.extend(retried);
     if !ends.is_empty() || cursor.replay_at.is_some() || cursor.not_before.is_some_and(|end| end > now) {
         // Only the first message can have failed, or have been released with a delay, so it gets a range of its own.
         ends.push(committed + 1);
@@ -87,6 +89,7 @@ pub(super) fn unsettled(cursor: &Cursor, now: i64) -> Vec<Delivery> {
     let range = |last| {
         let mut range = Delivery::new(gid, pid, now, first, last);
         range.attempts = cursor.deliveries.attempts_of(last);
+        range.deferrals = retried.is_some().into();
         if first == committed + 1 {
             range.due_at = cursor.busy_until(now).unwrap_or(now);
             (range.failures, range.failing_since) = (cursor.retries, cursor.failing_since);

@@ -16,8 +16,8 @@ use crate::tables::groups::{event_type, ignored_event};
 use crate::tables::position::cursor::Cursor;
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{
-    AckResult, AckedOffset, Acknowledgment, Counting, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers,
-    UNRESOLVABLE, first_failure, settle,
+    AckResult, AckedOffset, Acknowledgment, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers, UNRESOLVABLE,
+    first_failure, settle,
 };
 use std::cell::LazyCell;
 
@@ -41,6 +41,7 @@ pub(super) fn acks(
     let report = if lease.is_some() { Report::of(cursor, &items, acks, now) } else { Report::default() };
     let policy = failure::policy(consumer, cursor.failing_since, report.delay, now);
     let mut settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
+    settlement.end_failures_of(cursor.failing_offset(policy.conflating), &policy);
 
     let blocked_by = store_failure(consumer, cursor, &settlement, &report, &span, now)?;
     store_results(consumer, cursor, &settlement, &items, acks);
@@ -188,15 +189,12 @@ fn store_cursor(
     cursor.lease = next.lease.clone();
     cursor.retries = next.retries;
     cursor.failing_since = settlement.failing_since(before.failing_since, now);
-    cursor.not_before =
-        failure::pause_end(consumer, report.delay, settlement.failure_counted.then_some(next.retries), now);
-    // Without a lease, only the counts of deliveries tell which message a conflating group has failed.
-    let has_passed_failed =
-        consumer.group.conflation && next.committed >= before.failing_offset(consumer.group.conflation);
-    if has_passed_failed && before.lease.is_none() && failure::counting() == Counting::PerMessage {
-        cursor.forget_failures();
-    }
+    let failures = settlement.failure_counted.then_some(next.retries);
+    cursor.not_before = failure::pause_end(consumer, settlement.delay(report.delay), failures, now);
     settlement.take_back_deliveries(&mut cursor.deliveries);
+    if let Some(returned) = settlement.returned.filter(|_| cursor.not_before.is_some()) {
+        cursor.deliveries.note_return(returned);
+    }
     if let Some(offsets) = settlement.uncounted.clone()
         && ignored_event::has_any(consumer.tables, cursor.gid)
     {
@@ -209,11 +207,7 @@ fn store_cursor(
         let reason = report.acks.first().and_then(|ack| ack.error);
         failure::keep_wait_reason(consumer, cursor.failing_offset(consumer.group.conflation), due_at, reason);
     }
-    if settlement.yields_turn {
-        delivery_hints::replace_cursor_and_yield(consumer, before, &mut cursor);
-    } else {
-        delivery_hints::replace_cursor(consumer, before, &cursor);
-    }
+    delivery_hints::replace_cursor(consumer, before, &cursor);
     transaction::require_durable();
     if before.hinted_at().is_some() && cursor.lease.is_none() {
         // Only one consumer can lease the partition, unless it becomes parallel now.

@@ -122,21 +122,6 @@ pub fn replace_cursor(consumer: &Consumer<'_>, before: &Cursor, after: &Cursor) 
     }
 }
 
-/// Like [`replace_cursor`] for a lease whose messages were given back, and puts the partition last in line.
-pub fn replace_cursor_and_yield(consumer: &Consumer<'_>, before: &Cursor, after: &mut Cursor) {
-    let Consumer { tables, group, .. } = *consumer;
-    if !group.registered || after.not_before.is_some() {
-        return replace_cursor(consumer, before, after);
-    }
-    let now = clock::now();
-    after.hint_at = Some(now);
-    cursor::replace(tables, after);
-    for time in before.hint_at.into_iter().chain(before.hinted_at()) {
-        delivery_hint::delete_exact(tables, after.gid, time, after.pid);
-    }
-    delivery_hint::insert(tables, after.gid, now, after.pid);
-}
-
 /// Calls [`position::move_all`], and updates the hints.
 pub fn move_group(tables: &Tables, group: &Subscription, pids: &[i64], target: impl Fn(i64, &[Delivery]) -> i64) {
     position::move_all(tables, group.gid, pids, &target, &mut |pid, upto, cursors| match cursors {

@@ -165,7 +165,7 @@ impl Cursor {
     /// Returns the offset of the message that the failures and the pause belong to. A group that `conflates` has got only
     /// the last one of its lease.
     pub fn failing_offset(&self, conflates: bool) -> i64 {
-        let delivered = || self.lease.as_ref().map(|lease| lease.batch_end).or(self.deliveries.ends().last());
+        let delivered = || self.lease.as_ref().map(|lease| lease.batch_end).or(self.deliveries.last_received());
         conflates.then(delivered).flatten().unwrap_or(self.leased_after() + 1)
     }
 

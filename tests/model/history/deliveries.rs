@@ -235,6 +235,7 @@ impl History {
                 // A hole can lie before the batch.
                 position.settle_up_to(offset - 1);
             }
+            position.messages.values_mut().for_each(|one| (one.is_returned, one.deferrals) = (false, 0));
             let progress = position.messages.entry(offset).or_default();
             progress.attempts += 1;
             // All rows have the attempt of the first message, and only the first can have failed.

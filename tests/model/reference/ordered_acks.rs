@@ -150,6 +150,14 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
             let spared = position.messages.range_mut(first..).map(|(_, one)| one);
             spared.filter(|one| one.lease.is_some() && one.attempts > 0).for_each(|one| one.attempts -= 1);
         }
+        if let Some((_, ack)) = failure.filter(|_| position.messages.values().all(|one| one.attempts == 0)) {
+            let offset = if conflates { call.last_offset } else { position.next_offset() };
+            let is_retried = ack.status == Status::Retry;
+            if is_retried || (conflates && ack.status == Status::Release && position.failures.pause_end.is_some()) {
+                let progress = position.messages.entry(offset).or_default();
+                (progress.is_returned, progress.deferrals) = (true, is_retried.into());
+            }
+        }
         let lease_released = is_finished || failure.is_some();
         if lease_released {
             position.end_ordered_lease();

@@ -22,7 +22,10 @@ pub struct Progress {
     /// Stays here after it has expired.
     pub lease: Option<Lease>,
     pub attempts: i64,
+    /// An ordered partition remembers one, until its next delivery, and only if no message has an attempt.
     pub deferrals: i64,
+    /// Whether an ordered partition has a pause for it, although its delivery has not counted.
+    pub is_returned: bool,
     /// Only in a parallel partition.
     pub failures: Failures,
 }
@@ -91,7 +94,11 @@ impl Position {
     /// Returns the offset of the message that a conflating group has got last.
     pub fn last_delivered(&self) -> Option<i64> {
         let leased = self.ordered_lease().map(|(offset, _)| offset);
-        leased.or(self.messages.iter().rfind(|(_, progress)| progress.attempts > 0).map(|(&offset, _)| offset))
+        leased.or(self
+            .messages
+            .iter()
+            .rfind(|(_, progress)| progress.attempts > 0 || progress.is_returned)
+            .map(|(&offset, _)| offset))
     }
 
     pub fn settle_up_to(&mut self, offset: i64) {

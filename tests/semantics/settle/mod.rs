@@ -18,4 +18,5 @@ mod release;
 mod repeated_acks;
 mod replaced_messages;
 mod retry;
+mod returned;
 mod run_now;

@@ -47,7 +47,8 @@ impl Rule {
         if table::IMPLIED_BY_V0_5.contains(&self) {
             return defaults >= Some(Defaults::V0_5);
         }
-        defaults.is_some_and(|defaults| defaults.changes().any(|setting| setting.rule == Some(self)))
+        // Backwards, because each acknowledgment asks for the newest rule.
+        defaults.is_some_and(|defaults| defaults.changes().rev().any(|setting| setting.rule == Some(self)))
     }
 }
 
@@ -96,7 +97,7 @@ impl Defaults {
     }
 
     /// Returns the settings of all versions up to this one, also those that a later one replaces.
-    fn changes(self) -> impl Iterator<Item = &'static Setting> {
+    fn changes(self) -> impl DoubleEndedIterator<Item = &'static Setting> {
         VERSIONS.iter().filter(move |(version, _)| *version <= self).flat_map(|(_, settings)| *settings)
     }
 

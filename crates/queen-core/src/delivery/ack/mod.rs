@@ -4,7 +4,7 @@
 //! The caller has already replaced the transaction ids by offsets. [`settle`] returns the new cursor and the result of
 //! each acknowledgment. The caller then stores the cursor and any dead letter in one transaction.
 
-pub use crate::delivery::delivery_counts::DeliveryCounts;
+pub use crate::delivery::delivery_counts::{DeliveryCounts, Returned};
 pub use counting::{Counting, RetryRequest, Subscribers};
 use std::ops::RangeInclusive;
 pub use verdict::{Verdict, judge};
@@ -187,9 +187,8 @@ pub struct Settlement {
     pub failure_counted: bool,
     /// The offsets for which this delivery does not count. They reach to the end of the lease.
     pub uncounted: Option<RangeInclusive<i64>>,
-    /// Whether the partition goes behind the others that wait. After a free retry, its next pop looks like a first
-    /// delivery, and so would keep its place in line. Released messages have not had their turn.
-    pub yields_turn: bool,
+    /// The message that a free retry has given back, or the release of a conflating group.
+    pub returned: Option<Returned>,
     /// Offset of the message that the caller must store as a dead letter, or `None` if no message became a dead letter.
     pub dead_letter: Option<i64>,
     /// How often the message in `dead_letter` had failed before its last failure. 0 if there is no dead letter.
@@ -303,7 +302,7 @@ pub fn settle(
         results: results.collect(),
         failure_counted: outcome.cursor.retries > failures,
         uncounted: (last_paying < window.through).then(|| last_paying + 1..=window.through),
-        yields_turn: matches!(accepted_failure, Some((_, Status::FreeRetry))),
+        returned: accepted_failure.and_then(|(_, status)| policy.returned(status, completed, window.through)),
         dead_letter: outcome.final_failure.filter(|_| outcome.is_dead_letter),
         dead_letter_retries: if outcome.is_dead_letter { failures } else { 0 },
         cursor_changed: outcome.cursor != *cursor,
@@ -329,6 +328,20 @@ impl Settlement {
         }
     }
 
+    /// Returns the delay that applies, given the consumer's. A free retry always has one, which puts its partition behind
+    /// the others that wait. Otherwise its next pop would look like a first delivery, and keep its place in line.
+    pub fn delay(&self, chosen: Option<i64>) -> Option<i64> {
+        chosen.or(self.returned.filter(|one| one.is_retried).map(|_| 0))
+    }
+
+    /// Ends the count of failures if the call has settled their message, which is at `failing`. [`settle`] cannot tell that
+    /// for a conflating group whose lease has ended.
+    pub fn end_failures_of(&mut self, failing: i64, policy: &FailurePolicy) {
+        if policy.conflating && policy.counting == Counting::PerMessage && self.cursor.committed >= failing {
+            self.cursor.retries = 0;
+        }
+    }
+
     /// Lowers the counts of the [`Self::uncounted`] messages. `counts` has no settled ones.
     pub fn take_back_deliveries(&self, counts: &mut DeliveryCounts) {
         match self.uncounted.clone().map(RangeInclusive::into_inner) {
@@ -343,7 +356,7 @@ impl Settlement {
             cursor: cursor.clone(),
             failure_counted: false,
             uncounted: None,
-            yields_turn: false,
+            returned: None,
             dead_letter: None,
             dead_letter_retries: 0,
             cursor_changed: false,

@@ -19,6 +19,17 @@ const EXPIRIES_BYTES: usize = 16;
 pub struct DeliveryCounts {
     ranges: Vec<Range>,
     expiries: Option<Expiries>,
+    /// Only without ranges.
+    returned: Option<Returned>,
+}
+
+/// A message that its consumer has given back, and whose delivery does not count.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Returned {
+    /// The first unsettled offset, or the one that a conflating group has got.
+    pub offset: i64,
+    /// Whether it has had its turn, unlike a released one.
+    pub is_retried: bool,
 }
 
 /// Which messages have been in expired leases.
@@ -41,7 +52,7 @@ struct Range {
 impl DeliveryCounts {
     /// Creates delivery counts in which all messages up to and including `end` were delivered `count` times.
     pub fn of_range(end: i64, count: i32) -> Self {
-        Self { ranges: if count > 0 { vec![Range { end, count }] } else { Vec::new() }, expiries: None }
+        Self { ranges: if count > 0 { vec![Range { end, count }] } else { Vec::new() }, ..Self::default() }
     }
 
     /// Creates the counts of messages up to and including `end` that have the same history.
@@ -85,6 +96,7 @@ impl DeliveryCounts {
     /// delivery. `first` must be the first unsettled offset. Removes the counts of offsets before `first`.
     pub fn record(&mut self, first: i64, end: i64) -> i32 {
         self.advance(first.saturating_sub(1));
+        self.returned = None;
         let end = end.max(first);
         let inside = self.ranges.partition_point(|range| range.end <= end);
         let (delivered, rest) = self.ranges.split_at(inside);
@@ -125,6 +137,21 @@ impl DeliveryCounts {
         self.merge_surplus();
     }
 
+    /// Remembers a message until the next delivery, unless a count still tells of it.
+    pub fn note_return(&mut self, returned: Returned) {
+        self.returned = self.ranges.is_empty().then_some(returned);
+    }
+
+    /// Returns the offset of a retried message that has no count.
+    pub fn retried(&self) -> Option<i64> {
+        self.returned.filter(|one| one.is_retried).map(|one| one.offset)
+    }
+
+    /// Returns the last unsettled offset that the group is known to have got.
+    pub fn last_received(&self) -> Option<i64> {
+        self.ends().last().or(self.returned.map(|one| one.offset))
+    }
+
     /// Subtracts one delivery from the ranges up to the offset `end`, apart from the first `skipped` ones.
     fn lower(&mut self, skipped: usize, end: i64) {
         for range in self.ranges.iter_mut().skip(skipped).filter(|range| range.end <= end) {
@@ -158,6 +185,7 @@ impl DeliveryCounts {
     /// Removes the counts of all offsets up to and including `committed`.
     pub fn advance(&mut self, committed: i64) {
         self.ranges.retain(|range| range.end > committed);
+        self.returned.take_if(|one| one.offset <= committed);
         let is_settled = |known: &Expiries| known.twice_upto.max(known.never_from.saturating_sub(1)) <= committed;
         self.expiries.take_if(|known| is_settled(known) || self.ranges.is_empty());
     }
@@ -168,8 +196,11 @@ impl DeliveryCounts {
     }
 
     /// Returns the counts as bytes for the database: for each range, the end as i64 and the count as i32,
-    /// little-endian. Then the two offsets of the expiries, if there are any.
+    /// little-endian. Then the two offsets of the expiries, if there are any. A [`Returned`] is an i64 and one byte.
     pub fn to_bytes(&self) -> Vec<u8> {
+        if let Some(Returned { offset, is_retried }) = self.returned {
+            return [&offset.to_le_bytes()[..], &[is_retried.into()]].concat();
+        }
         let mut bytes = Vec::with_capacity(self.ranges.len() * RANGE_BYTES);
         for range in &self.ranges {
             bytes.extend_from_slice(&range.end.to_le_bytes());
@@ -184,6 +215,10 @@ impl DeliveryCounts {
     /// Reads the counts that [`Self::to_bytes`] has written. If the bytes are invalid, returns empty counts, because
     /// damaged counts must not prevent deliveries.
     pub fn from_bytes(bytes: &[u8]) -> Self {
+        if let Some((&offset, &[flag @ (0 | 1)])) = bytes.split_first_chunk() {
+            let returned = Some(Returned { offset: i64::from_le_bytes(offset), is_retried: flag == 1 });
+            return Self { returned, ..Self::default() };
+        }
         let (bytes, expiries) = match bytes.split_last_chunk::<EXPIRIES_BYTES>() {
             Some((ranges, offsets)) if !ranges.is_empty() && ranges.len().is_multiple_of(RANGE_BYTES) => {
                 let [never_from, twice_upto] = [0, 1].map(|n| i64::from_le_bytes(offsets.as_chunks().0[n]));
@@ -203,7 +238,7 @@ impl DeliveryCounts {
             && ranges.len() <= MAX_RANGES
             && ranges.is_sorted_by(|a, b| a.end < b.end && a.count > b.count)
             && ranges.last().is_none_or(|range| range.count >= 1);
-        if is_valid { Self { ranges, expiries } } else { Self::default() }
+        if is_valid { Self { ranges, expiries, returned: None } } else { Self::default() }
     }
 }
 

@@ -164,3 +164,21 @@ fn failures_at_many_offsets_leave_counts_that_can_be_stored() {
     assert_eq!((counts.attempts(), counts.ends().count()), (40, MAX_RANGES));
     assert_eq!([1, 15, 16, 40, 41].map(|offset| counts.attempts_of(offset)), [40, 26, 1, 1, 0]);
 }
+
+#[test]
+fn a_returned_message_is_known_until_it_is_delivered_or_settled() {
+    for is_retried in [true, false] {
+        let mut counts = DeliveryCounts::default();
+        counts.note_return(Returned { offset: 5, is_retried });
+        counts.advance(4);
+        assert_eq!((counts.last_received(), counts.retried()), (Some(5), is_retried.then_some(5)));
+        assert_eq!(DeliveryCounts::from_bytes(&counts.to_bytes()), counts);
+        let mut delivered = counts.clone();
+        delivered.record(5, 7);
+        assert_eq!((&delivered, delivered.last_received()), (&DeliveryCounts::of_range(7, 1), Some(7)));
+        delivered.note_return(Returned { offset: 5, is_retried });
+        assert_eq!(delivered, DeliveryCounts::of_range(7, 1));
+        counts.advance(5);
+        assert_eq!(counts, DeliveryCounts::default());
+    }
+}

@@ -92,7 +92,7 @@ impl Plan {
         let mut place = cursor.committed;
         let blocking = cursor.blocked_by.map(|id| Content::of_dead_letter(&consumer, place, id));
         let mut current = blocking.or(cursor.replay_at.map(Content::Message));
-        if consumer.group.conflation && cursor.deliveries.ends().last().is_some() {
+        if consumer.group.conflation && cursor.deliveries.last_received().is_some() {
             // The group has skipped the messages before the one that it has got.
             place = cursor.failing_offset(true) - 1;
             plan.tally.leave(Reason::Ignored, plan.unreached.range(..=place).count());

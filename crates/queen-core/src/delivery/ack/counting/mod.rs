@@ -1,6 +1,6 @@
 //! Decides which messages of an ordered lease pay for a failure, with their retries and their deliveries.
 
-use super::{Cursor, FailurePolicy, Status};
+use super::{Cursor, FailurePolicy, Returned, Status};
 use crate::defaults::{Defaults, Rule};
 
 /// The reason with which a library returns a message whose completion was rolled back.
@@ -73,6 +73,13 @@ impl FailurePolicy {
     /// Returns how often the next message has failed, once all messages up to the offset `completed` are settled.
     pub(super) fn failures_behind(&self, cursor: &Cursor, completed: i64) -> i32 {
         if self.tells_messages_apart() && completed > cursor.committed { 0 } else { cursor.retries }
+    }
+
+    /// Returns the message that `status` gives back for free, if the cursor's offset alone would not tell of it.
+    pub(super) fn returned(&self, status: Status, completed: i64, batch_end: i64) -> Option<Returned> {
+        let is_retried = status == Status::FreeRetry;
+        let offset = if self.conflating { batch_end } else { completed + 1 };
+        (is_retried || (self.conflating && status == Status::Release)).then_some(Returned { offset, is_retried })
     }
 
     /// Returns whether the messages behind a failed one get their delivery back. `reports` are the offsets and statuses of the call.

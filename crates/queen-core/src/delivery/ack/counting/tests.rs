@@ -95,8 +95,33 @@ fn a_release_and_a_retry_apply_to_the_whole_lease() {
 
 #[test]
 fn a_key_gives_up_its_turn_after_a_free_retry() {
-    let yields = |status| report(0, &[(1, status)], POLICY).yields_turn;
+    let yields = |status| report(0, &[(1, status)], POLICY).delay(None) == Some(0);
     assert_eq!([FreeRetry, Release, Retry, Failed, Completed].map(yields), [true, false, false, false, false]);
+    assert_eq!(report(0, &[(1, FreeRetry)], POLICY).delay(Some(9)), Some(9));
+    assert_eq!(report(0, &[(4, Release)], CONFLATING).delay(None), None);
+}
+
+#[test]
+fn a_message_that_is_given_back_for_free_leaves_its_offset() {
+    let returned = |policy| {
+        [FreeRetry, Release, Retry]
+            .map(|status| report(0, &[(1, Completed), (3, status)], policy).returned.map(|one| one.offset))
+    };
+    assert_eq!(returned(POLICY), [Some(2), None, None]);
+    assert_eq!(returned(CONFLATING), [Some(4), Some(4), None]);
+}
+
+#[test]
+fn the_failures_of_a_conflating_group_end_with_their_message() {
+    let failures = |reports: &[_], policy| {
+        let mut settlement = report(2, reports, policy);
+        settlement.end_failures_of(2, &policy);
+        settlement.cursor.retries
+    };
+    assert_eq!(failures(&[(1, Completed)], CONFLATING), 2);
+    assert_eq!(failures(&[(2, Completed)], CONFLATING), 0);
+    assert_eq!(failures(&[(2, Completed)], FailurePolicy { conflating: true, ..SHARED }), 2);
+    assert_eq!(failures(&[(2, Completed), (3, Failed)], POLICY), 1);
 }
 
 #[test]
