@@ -9,6 +9,7 @@ use crate::database::shards::MissingShards;
 use crate::database::{Call, CallKind, Database, Param, Statement, sql_file};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
@@ -168,10 +169,12 @@ impl Samples {
         self.get_since(None, (statement, tenant, params.to_vec())).await
     }
 
-    async fn get_since(&self, changed: Option<Instant>, key: Key) -> Result<Arc<Sample>, CallError> {
-        let sample = self.reuse_or_run(changed.max(self.database.shards.changed_at()), key).await?;
-        sample.missing_shards.report();
-        Ok(sample)
+    fn get_since(&self, changed: Option<Instant>, key: Key) -> BoxFuture<'_, Result<Arc<Sample>, CallError>> {
+        Box::pin(async move {
+            let sample = self.reuse_or_run(changed.max(self.database.shards.changed_at()), key).await?;
+            sample.missing_shards.report();
+            Ok(sample)
+        })
     }
 
     async fn reuse_or_run(&self, changed: Option<Instant>, key: Key) -> Result<Arc<Sample>, CallError> {

@@ -23,6 +23,7 @@ pub use services::{Service, check_service_route};
 
 use crate::error::Problem;
 use axum::http::{HeaderMap, Method};
+use futures_util::future::BoxFuture;
 use refusal::Refusal;
 use std::time::{SystemTime, UNIX_EPOCH};
 use token::Tokens;
@@ -94,35 +95,48 @@ impl Auth {
     /// Checks whether a request is allowed. Ignores the request's token if the route is public. Returns 401 if the
     /// token is missing or invalid, 403 if the token's roles do not allow the request, and 503 if the issuer's keys
     /// could not be fetched yet. The request of a service also needs [`check_service_route`].
-    pub async fn authorize(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Identity, Problem> {
-        let Some(tokens) = &self.tokens else {
-            return Ok(Identity { subject: None, name: None, may_change: true, may_govern: true, service: None });
-        };
-        let level = if self.config.jwt_protect_metrics && matches!(path, "/metrics" | "/metrics/prometheus") {
-            Level::ReadOnly
-        } else if self.config.jwt_skip_paths.iter().any(|skipped| skipped.trim() == path) {
-            Level::Public
-        } else {
-            required_level(method, path)
-        };
-        if level == Level::Public {
-            return Ok(Identity::default());
-        }
-        let refuse = |refusal: Refusal| {
-            tracing::debug!(%method, path, %refusal, "request refused");
-            Problem::from(refusal)
-        };
-        let claims = tokens.check(headers, now()).await.map_err(refuse)?;
-        if let service @ Some(_) = claims.service {
-            return Ok(Identity { subject: claims.subject, name: None, may_change: true, may_govern: false, service });
-        }
-        let roles = &self.role_names;
-        let has = |level| roles.iter().any(|(role, name)| role.satisfies(level) && claims.roles.contains(name));
-        if !has(level) {
-            return Err(refuse(Refusal::Forbidden));
-        }
-        let (may_change, may_govern) = (has(Level::ReadWrite), has(Level::Admin));
-        Ok(Identity { subject: claims.subject, name: claims.name, may_change, may_govern, service: None })
+    pub fn authorize<'a>(
+        &'a self,
+        method: &'a Method,
+        path: &'a str,
+        headers: &'a HeaderMap,
+    ) -> BoxFuture<'a, Result<Identity, Problem>> {
+        Box::pin(async move {
+            let Some(tokens) = &self.tokens else {
+                return Ok(Identity { subject: None, name: None, may_change: true, may_govern: true, service: None });
+            };
+            let level = if self.config.jwt_protect_metrics && matches!(path, "/metrics" | "/metrics/prometheus") {
+                Level::ReadOnly
+            } else if self.config.jwt_skip_paths.iter().any(|skipped| skipped.trim() == path) {
+                Level::Public
+            } else {
+                required_level(method, path)
+            };
+            if level == Level::Public {
+                return Ok(Identity::default());
+            }
+            let refuse = |refusal: Refusal| {
+                tracing::debug!(%method, path, %refusal, "request refused");
+                Problem::from(refusal)
+            };
+            let claims = tokens.check(headers, now()).await.map_err(refuse)?;
+            if let service @ Some(_) = claims.service {
+                return Ok(Identity {
+                    subject: claims.subject,
+                    name: None,
+                    may_change: true,
+                    may_govern: false,
+                    service,
+                });
+            }
+            let roles = &self.role_names;
+            let has = |level| roles.iter().any(|(role, name)| role.satisfies(level) && claims.roles.contains(name));
+            if !has(level) {
+                return Err(refuse(Refusal::Forbidden));
+            }
+            let (may_change, may_govern) = (has(Level::ReadWrite), has(Level::Admin));
+            Ok(Identity { subject: claims.subject, name: claims.name, may_change, may_govern, service: None })
+        })
     }
 }
 

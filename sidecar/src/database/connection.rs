@@ -10,6 +10,7 @@ use super::shards::MissingShards;
 use super::{Param, Target, gaps, typed};
 use crate::error::CallError;
 use deadpool_postgres::ClientWrapper;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use queen_connect::Canceller;
 use std::future::poll_fn;
@@ -231,19 +232,29 @@ impl Connection {
     }
 
     /// Runs a statement that returns at most one row, in a transaction of its own.
-    pub async fn query_row(&self, sql: &str, params: &[Param<'_>]) -> Result<Option<Row>, StatementError> {
-        let values = typed(params);
-        let work = async {
-            let (narrowed, row) =
-                tokio::join!(biased; self.narrow_views(sql, params), self.client.query_typed_opt(sql, &values));
-            narrowed.and(row)
-        };
-        self.wait(Box::pin(self.in_transaction(work))).await?
+    pub fn query_row<'a>(
+        &'a self,
+        sql: &'a str,
+        params: &'a [Param<'a>],
+    ) -> BoxFuture<'a, Result<Option<Row>, StatementError>> {
+        Box::pin(async move {
+            let values = typed(params);
+            let work = async {
+                let (narrowed, row) =
+                    tokio::join!(biased; self.narrow_views(sql, params), self.client.query_typed_opt(sql, &values));
+                narrowed.and(row)
+            };
+            self.wait(self.in_transaction(work)).await?
+        })
     }
 
     /// Calls a procedure that commits, and returns its `INOUT` argument `result`. The arguments are SQL text.
-    pub async fn call_procedure(&self, name: &str, arguments: &str) -> Result<Option<String>, StatementError> {
-        Ok(self.wait(self.run_procedure(name, arguments)).await??)
+    pub fn call_procedure<'a>(
+        &'a self,
+        name: &'a str,
+        arguments: &'a str,
+    ) -> BoxFuture<'a, Result<Option<String>, StatementError>> {
+        Box::pin(async move { Ok(self.wait(self.run_procedure(name, arguments)).await??) })
     }
 
     async fn run_procedure(&self, name: &str, arguments: &str) -> Result<Option<String>, Error> {

@@ -9,6 +9,7 @@
 
 use super::connection::{Connection, StatementError};
 use super::probe::{self, Finding};
+use futures_util::future::BoxFuture;
 use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -44,7 +45,7 @@ impl Connection {
     pub(super) async fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, Missed> {
         let silence = async {
             sleep(MIN_TIME_BEFORE_PROBE).await;
-            Box::pin(self.probe_until_abandoned()).await;
+            self.probe_until_abandoned().await;
         };
         tokio::select! {
             biased;
@@ -66,13 +67,15 @@ impl Connection {
         if let Ok(answer) = timeout(limit, self.wait(&mut work)).await {
             return answer.map(Answer::InTime);
         }
-        let ((), answer) = tokio::join!(Box::pin(self.cancel()), timeout(CANCEL_TIMEOUT, work));
+        let ((), answer) = tokio::join!(self.cancel(), timeout(CANCEL_TIMEOUT, work));
         answer.map(Answer::AfterCancel).map_err(|_| self.give_up())
     }
 
     /// Asks PostgreSQL to cancel the running statement.
-    pub(super) async fn cancel(&self) {
-        _ = timeout(CANCEL_TIMEOUT, self.canceller.cancel(&self.client)).await;
+    pub(super) fn cancel(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            _ = timeout(CANCEL_TIMEOUT, self.canceller.cancel(&self.client)).await;
+        })
     }
 
     /// Returns whether a call was missed since this connection has last answered.
@@ -94,18 +97,20 @@ impl Connection {
         Missed
     }
 
-    async fn probe_until_abandoned(&self) {
-        let mut misses = self.target.misses.subscribe();
-        if self.is_suspect() {
-            misses.mark_changed();
-        }
-        let mut doubts = Doubts::default();
-        while !doubts.are_decisive() {
-            let traffic = self.traffic();
-            let pause = if doubts.failed > 0 { MIN_TIME_BEFORE_PROBE } else { PROBE_INTERVAL };
-            _ = timeout(pause, misses.changed()).await;
-            doubts.add(if self.traffic() == traffic { probe::run(self).await } else { Finding::Working });
-        }
+    fn probe_until_abandoned(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut misses = self.target.misses.subscribe();
+            if self.is_suspect() {
+                misses.mark_changed();
+            }
+            let mut doubts = Doubts::default();
+            while !doubts.are_decisive() {
+                let traffic = self.traffic();
+                let pause = if doubts.failed > 0 { MIN_TIME_BEFORE_PROBE } else { PROBE_INTERVAL };
+                _ = timeout(pause, misses.changed()).await;
+                doubts.add(if self.traffic() == traffic { probe::run(self).await } else { Finding::Working });
+            }
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::active_connection::ActiveConnection;
 use super::{Connection, Database, sql_file, versions};
+use futures_util::future::BoxFuture;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -50,15 +51,17 @@ impl DatabaseHealth {
 
 impl Database {
     /// Checks whether PostgreSQL can serve the sidecar, and logs the reason if it cannot.
-    pub async fn health(&self) -> DatabaseHealth {
-        // The check goes on if its caller gives up, as Kubernetes does after a second, so that it finds a silent connection.
-        let database = self.clone();
-        let check = tokio::spawn(async move { database.check_health().await });
-        let health = check.await.ok().flatten().unwrap_or_default();
-        if let Some(problem) = &health.problem {
-            self.problems.warn(problem, None);
-        }
-        health
+    pub fn health(&self) -> BoxFuture<'_, DatabaseHealth> {
+        Box::pin(async move {
+            // The check goes on if its caller gives up, as Kubernetes does after a second, so that it finds a silent connection.
+            let database = self.clone();
+            let check = tokio::spawn(async move { database.check_health().await });
+            let health = check.await.ok().flatten().unwrap_or_default();
+            if let Some(problem) = &health.problem {
+                self.problems.warn(problem, None);
+            }
+            health
+        })
     }
 
     async fn check_health(&self) -> Option<DatabaseHealth> {

@@ -3,6 +3,9 @@
 //! Each database call runs in its own transaction, and sets parameters such as `queen.tenant` only for that
 //! transaction. In transaction mode, PgBouncer supports prepared statements only from version 1.21, with
 //! `max_prepared_statements` above 0. For a PgBouncer before 1.21, set `QUEEN_PREPARED_STATEMENTS=false`.
+//!
+//! Functions with many callers return a [`BoxFuture`]. The compiler would otherwise check their nested futures again for
+//! each route, which takes most of a build.
 
 mod active_connection;
 mod connection;
@@ -40,6 +43,7 @@ use deadline::{Answer, Missed};
 use deadpool::Runtime;
 use deadpool::managed::{Pool, Timeouts};
 use errors::ProblemLog;
+use futures_util::future::BoxFuture;
 use shards::Shards;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -254,53 +258,55 @@ impl Database {
         })
     }
 
-    async fn run(&self, call: Call<'_>) -> Result<Option<Row>, CallError> {
-        let browsing = if call.kind == CallKind::Expensive { Some(self.browsing_permit().await?) } else { None };
-        let active = ActiveConnection::new(self, self.connection().await?, browsing);
-        let Some(connection) = &active.connection else { return Err(CallError::NoConnection) };
-        let work = Box::pin(async {
-            let result = self.execute(connection, &call).await;
-            connection.take_missing_shards().report();
-            gaps::report(connection.take_gaps());
-            let Some(error) = refusal(&result) else { return (result, None) };
-            // Wait for the rollback: PostgreSQL reports an error before it releases the transaction's locks, so an
-            // immediate retry of a failed pop could find the messages still locked.
-            _ = connection.client.simple_query("").await;
-            let mismatch =
-                if versions::may_explain(error) { versions::mismatch(&connection.client).await } else { None };
-            (result, mismatch)
-        });
-        let ((result, mismatch), was_cancelled) = match connection.wait_at_most(call.timeout, work).await {
-            Ok(Answer::InTime(answer)) => (answer, false),
-            Ok(Answer::AfterCancel(answer)) => (answer, true),
-            Err(Missed) => {
-                active.close();
-                return Err(CallError::Lost);
-            }
-        };
-        let must_close = was_cancelled
-            || match &result {
-                Ok(row) => row.as_ref().is_some_and(|row| row.raw_size_bytes() > MAX_KEPT_BYTES),
-                Err(StatementError::Denied(_)) => false,
-                // If PostgreSQL is a read-only standby, close the connection, because the next connection may reach the
-                // primary. After an unknown outcome, the state of the session is unknown, too.
-                Err(_) => refusal(&result).is_none_or(|error| error.code().code() == "25006"),
+    fn run<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Option<Row>, CallError>> {
+        Box::pin(async move {
+            let browsing = if call.kind == CallKind::Expensive { Some(self.browsing_permit().await?) } else { None };
+            let active = ActiveConnection::new(self, self.connection().await?, browsing);
+            let Some(connection) = &active.connection else { return Err(CallError::NoConnection) };
+            let work = Box::pin(async {
+                let result = self.execute(connection, &call).await;
+                connection.take_missing_shards().report();
+                gaps::report(connection.take_gaps());
+                let Some(error) = refusal(&result) else { return (result, None) };
+                // Wait for the rollback: PostgreSQL reports an error before it releases the transaction's locks, so an
+                // immediate retry of a failed pop could find the messages still locked.
+                _ = connection.client.simple_query("").await;
+                let mismatch =
+                    if versions::may_explain(error) { versions::mismatch(&connection.client).await } else { None };
+                (result, mismatch)
+            });
+            let ((result, mismatch), was_cancelled) = match connection.wait_at_most(call.timeout, work).await {
+                Ok(Answer::InTime(answer)) => (answer, false),
+                Ok(Answer::AfterCancel(answer)) => (answer, true),
+                Err(Missed) => {
+                    active.close();
+                    return Err(CallError::Lost);
+                }
             };
-        if must_close {
-            active.close();
-        } else {
-            active.return_to_pool();
-        }
-        if let Some(mismatch) = mismatch {
-            return Err(CallError::WrongVersion(mismatch));
-        }
-        match result {
-            // PostgreSQL reports success for a commit that was cancelled while waiting for a synchronous standby. A
-            // failover can undo a commit that the synchronous standby has not confirmed.
-            Ok(_) if was_cancelled => Err(CallError::Lost),
-            Err(error) if was_cancelled => Err(errors::timed_out(error.into(), call.timeout)),
-            result => Ok(result?),
-        }
+            let must_close = was_cancelled
+                || match &result {
+                    Ok(row) => row.as_ref().is_some_and(|row| row.raw_size_bytes() > MAX_KEPT_BYTES),
+                    Err(StatementError::Denied(_)) => false,
+                    // If PostgreSQL is a read-only standby, close the connection, because the next connection may reach the
+                    // primary. After an unknown outcome, the state of the session is unknown, too.
+                    Err(_) => refusal(&result).is_none_or(|error| error.code().code() == "25006"),
+                };
+            if must_close {
+                active.close();
+            } else {
+                active.return_to_pool();
+            }
+            if let Some(mismatch) = mismatch {
+                return Err(CallError::WrongVersion(mismatch));
+            }
+            match result {
+                // PostgreSQL reports success for a commit that was cancelled while waiting for a synchronous standby. A
+                // failover can undo a commit that the synchronous standby has not confirmed.
+                Ok(_) if was_cancelled => Err(CallError::Lost),
+                Err(error) if was_cancelled => Err(errors::timed_out(error.into(), call.timeout)),
+                result => Ok(result?),
+            }
+        })
     }
 
     /// Runs a call. Repeats it once if PostgreSQL has refused it because an update of the extension has made its prepared
@@ -317,39 +323,45 @@ impl Database {
         self.execute_once(connection, call).await
     }
 
-    async fn execute_once(&self, connection: &Object, call: &Call<'_>) -> Result<Option<Row>, StatementError> {
-        let query = match call.kind {
-            CallKind::Frequent | CallKind::Ordinary => self.prepare(connection, call.sql, call.params).await?,
-            CallKind::Expensive => Query::Text(call.sql),
-        };
-        // Leave `queen.tenant` unset for the default tenant, because the sidecar's login may lack the right to set it.
-        let tenant = (call.scope.tenant != Tenant::default()).then(|| call.scope.tenant.0.to_string());
-        let settings: [Param<'_>; 2] = [&tenant, &call.actor];
-        if let Some(service) = &call.scope.service {
-            return Box::pin(self.execute_as(service, connection, &settings, &query, call)).await;
-        }
-        if tenant.is_none() && call.kind == CallKind::Frequent {
-            let row = query.run(connection, call.params);
-            return if connection.has_ordinary_defaults() {
-                Ok(row.await?)
-            } else {
-                connection.in_transaction(row).await
+    fn execute_once<'a>(
+        &'a self,
+        connection: &'a Object,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<Option<Row>, StatementError>> {
+        Box::pin(async move {
+            let query = match call.kind {
+                CallKind::Frequent | CallKind::Ordinary => self.prepare(connection, call.sql, call.params).await?,
+                CallKind::Expensive => Query::Text(call.sql),
             };
-        }
-        let set = self.prepare(connection, SETTINGS, &settings).await?;
-        let work = async {
-            let narrow = async {
-                if self.may_be_router() {
-                    Box::pin(connection.narrow_views(call.sql, call.params)).await
+            // Leave `queen.tenant` unset for the default tenant, because the sidecar's login may lack the right to set it.
+            let tenant = (call.scope.tenant != Tenant::default()).then(|| call.scope.tenant.0.to_string());
+            let settings: [Param<'_>; 2] = [&tenant, &call.actor];
+            if let Some(service) = &call.scope.service {
+                return Box::pin(self.execute_as(service, connection, &settings, &query, call)).await;
+            }
+            if tenant.is_none() && call.kind == CallKind::Frequent {
+                let row = query.run(connection, call.params);
+                return if connection.has_ordinary_defaults() {
+                    Ok(row.await?)
                 } else {
-                    Ok(())
-                }
+                    connection.in_transaction(row).await
+                };
+            }
+            let set = self.prepare(connection, SETTINGS, &settings).await?;
+            let work = async {
+                let narrow = async {
+                    if self.may_be_router() {
+                        Box::pin(connection.narrow_views(call.sql, call.params)).await
+                    } else {
+                        Ok(())
+                    }
+                };
+                let (set, narrowed, row) =
+                    tokio::join!(biased; set.run(connection, &settings), narrow, query.run(connection, call.params));
+                set.and(narrowed).and(row)
             };
-            let (set, narrowed, row) =
-                tokio::join!(biased; set.run(connection, &settings), narrow, query.run(connection, call.params));
-            set.and(narrowed).and(row)
-        };
-        connection.in_transaction(work).await
+            connection.in_transaction(work).await
+        })
     }
 
     async fn prepare<'a>(&self, connection: &Object, sql: &'a str, params: &[Param<'_>]) -> Result<Query<'a>, Error> {

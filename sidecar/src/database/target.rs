@@ -3,6 +3,7 @@
 use super::connection::Connection;
 use super::server_session::ServerSession;
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
+use futures_util::future::BoxFuture;
 use queen_connect::{ConnectError, Connector, Environment, Settings};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,19 +49,24 @@ impl Target {
     }
 
     /// Opens a connection that ends when it is dropped.
-    pub async fn open(&self) -> Result<Connection, OpenError> {
-        let mut connection = self.log_in().await?;
-        let first_queries = async {
-            connection.read_defaults().await?;
-            ServerSession::read(&connection.client).await
-        };
-        connection.session = timeout(FIRST_QUERY_TIMEOUT, first_queries).await.map_err(|_| OpenError::Silence)??;
-        Ok(connection)
+    pub fn open(&self) -> BoxFuture<'_, Result<Connection, OpenError>> {
+        Box::pin(async move {
+            let mut connection = self.log_in().await?;
+            let first_queries = async {
+                connection.read_defaults().await?;
+                ServerSession::read(&connection.client).await
+            };
+            connection.session =
+                timeout(FIRST_QUERY_TIMEOUT, first_queries).await.map_err(|_| OpenError::Silence)??;
+            Ok(connection)
+        })
     }
 
-    pub(super) async fn log_in(&self) -> Result<Connection, ConnectError> {
-        let (client, io, canceller) = self.connector.connect_with_canceller().await?;
-        Ok(Connection::new(self.clone(), client, io, canceller))
+    pub(super) fn log_in(&self) -> BoxFuture<'_, Result<Connection, ConnectError>> {
+        Box::pin(async move {
+            let (client, io, canceller) = self.connector.connect_with_canceller().await?;
+            Ok(Connection::new(self.clone(), client, io, canceller))
+        })
     }
 
     pub fn warnings(&self) -> Vec<String> {

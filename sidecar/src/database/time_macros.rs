@@ -12,19 +12,27 @@ const END_OF_US: &[u8] = br#" AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"
 /// or a function call.
 pub const fn expand(sql: &str, out: &mut [u8]) -> usize {
     let (mut rest, mut length) = (sql.as_bytes(), 0);
-    while let [first, others @ ..] = rest {
-        if let [b'i', b's', b'o', b'_', unit @ (b'm' | b'u'), b's', b'(', inside @ ..] = rest {
-            let (argument, after) = split_argument(inside);
-            length = append(out, length, b"to_char(");
-            length = append(out, length, argument);
-            length = append(out, length, if *unit == b'm' { END_OF_MS } else { END_OF_US });
-            rest = after;
-        } else {
-            length = append(out, length, &[*first]);
-            rest = others;
+    loop {
+        let (plain, from_macro) = rest.split_at(next_macro(rest));
+        length = append(out, length, plain);
+        let [_, _, _, _, unit, _, _, inside @ ..] = from_macro else { return length };
+        let (argument, after) = split_argument(inside);
+        length = append(out, length, b"to_char(");
+        length = append(out, length, argument);
+        length = append(out, length, if *unit == b'm' { END_OF_MS } else { END_OF_US });
+        rest = after;
+    }
+}
+
+/// Returns where the first macro begins, or else the length. The loop calls nothing, because the compiler interprets it for each byte.
+const fn next_macro(sql: &[u8]) -> usize {
+    let mut rest = sql;
+    loop {
+        match rest {
+            [] | [b'i', b's', b'o', b'_', b'm' | b'u', b's', b'(', ..] => return sql.len() - rest.len(),
+            [_, others @ ..] => rest = others,
         }
     }
-    length
 }
 
 /// Returns what stands before and after the parenthesis that closes an argument.

@@ -12,6 +12,7 @@ use axum::extract::{FromRequestParts, MatchedPath, Query};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
 use queen_core::rights::Right;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -83,14 +84,20 @@ impl Context {
     }
 
     /// Runs a query that returns a JSON list, or uses a cached result if the request's `Cache-Control` allows it.
-    pub async fn list(&self, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
-        let query = async { self.app.database.query(self.caller.scope(), statement, params).await.map(Some) };
-        Ok(self
-            .app
-            .recent_results
-            .get((self.caller.scope(), statement, params), self.max_age, query)
-            .await?
-            .unwrap_or_default())
+    pub fn list<'a>(
+        &'a self,
+        statement: Statement,
+        params: &'a [Param<'a>],
+    ) -> BoxFuture<'a, Result<String, CallError>> {
+        Box::pin(async move {
+            let query = async { self.app.database.query(self.caller.scope(), statement, params).await.map(Some) };
+            Ok(self
+                .app
+                .recent_results
+                .get((self.caller.scope(), statement, params), self.max_age, query)
+                .await?
+                .unwrap_or_default())
+        })
     }
 
     /// Responds with the JSON object that a query returns, or with 404 if the query finds nothing.
@@ -100,9 +107,15 @@ impl Context {
     }
 
     /// Like [`Context::list`], for a query that returns one JSON object or no row.
-    pub async fn object(&self, statement: Statement, params: &[Param<'_>]) -> Result<Option<String>, CallError> {
-        let query = self.app.database.find(self.caller.scope(), statement, params);
-        self.app.recent_results.get((self.caller.scope(), statement, params), self.max_age, query).await
+    pub fn object<'a>(
+        &'a self,
+        statement: Statement,
+        params: &'a [Param<'a>],
+    ) -> BoxFuture<'a, Result<Option<String>, CallError>> {
+        Box::pin(async move {
+            let query = self.app.database.find(self.caller.scope(), statement, params);
+            self.app.recent_results.get((self.caller.scope(), statement, params), self.max_age, query).await
+        })
     }
 
     /// Calls an SQL function that changes data, with the HTTP caller as the audit log's actor, and returns its JSON.
