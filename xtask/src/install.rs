@@ -41,12 +41,14 @@ pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
         let current = Release { version: VERSION.to_owned(), script };
         let mut releases = released::of(root, name)?;
         releases.retain(|release| release.version != VERSION);
+        let from_any = match name {
+            NAME => Some(update::of_queen(&root.join("sql/update"), &releases, &current)?.replace("@HEIRS@", &heirs)),
+            _ => None,
+        };
         for release in &releases {
-            let update = match name {
-                NAME => update::of_queen(&root.join("sql/update"), &releases, &current)?
-                    .replace("@FROM@", &release.version)
-                    .replace("@HEIRS@", &heirs),
-                _ => update::of_shards(release, &current)?,
+            let update = match &from_any {
+                Some(script) => script.replace("@FROM@", &release.version),
+                None => update::of_shards(release, &current)?,
             };
             files.push((format!("{name}--{}--{VERSION}.sql", release.version), update));
         }
