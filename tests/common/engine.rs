@@ -1,5 +1,7 @@
 //! The engine that a test has chosen with an attribute such as [`on_both_engines`](crate::on_both_engines).
 
+use futures_util::future::LocalBoxFuture;
+
 /// How the partitions of a test's queues are consumed, unless the test sets the queue option `parallel`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
@@ -13,7 +15,8 @@ tokio::task_local! {
 
 impl Engine {
     /// Runs a test. The databases that it creates, outside of spawned tasks, use this engine.
-    pub async fn run(self, test: impl Future<Output = ()>) {
+    /// Not generic, so that it is compiled only once.
+    pub async fn run(self, test: LocalBoxFuture<'_, ()>) {
         ENGINE.scope(self, test).await;
     }
 

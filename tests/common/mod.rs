@@ -48,6 +48,7 @@ pub mod temporary;
 pub mod tokens;
 
 use folders::Folder;
+use futures_util::future::BoxFuture;
 use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs;
@@ -58,6 +59,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex, Once, OnceLock};
 use std::time::{Duration, Instant};
+use tokio::runtime::{Builder, Runtime};
 
 pub use engine::{Engine, by_engine};
 pub use pool::shared_cluster;
@@ -138,6 +140,8 @@ pub struct Cluster {
     /// Those of the running test.
     databases: Mutex<Vec<String>>,
     is_shared: bool,
+    /// The idle connection with which a shared cluster creates and drops databases.
+    administrator: Mutex<Option<Client>>,
     expects_lost_hints: bool,
     guard: Folder,
 }
@@ -225,6 +229,7 @@ impl Cluster {
             done: Mutex::default(),
             databases: Mutex::default(),
             is_shared: false,
+            administrator: Mutex::default(),
             expects_lost_hints: false,
         }
     }
@@ -322,9 +327,20 @@ impl Cluster {
 
     /// Works with a superuser's connection, and blocks meanwhile. Starting psql would take as long as the statements.
     fn administer<T: Send>(&self, work: impl AsyncFnOnce(&Client) -> T + Send) -> T {
+        static RUNTIME: LazyLock<Runtime> =
+            LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime"));
+        let kept = || self.administrator.lock().unwrap_or_else(|e| e.into_inner());
+        let earlier = kept().take();
         let run = || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-            runtime.block_on(async { work(&self.client(SUPERUSER).await).await })
+            RUNTIME.block_on(async {
+                let client = match earlier {
+                    Some(client) if client.simple_query("").await.is_ok() => client,
+                    _ => self.client(SUPERUSER).await,
+                };
+                let result = work(&client).await;
+                *kept() = self.is_shared.then_some(client);
+                result
+            })
         };
         // The caller's thread may be in a runtime already.
         std::thread::scope(|scope| scope.spawn(run).join()).expect("the statements have run")
@@ -332,9 +348,9 @@ impl Cluster {
 
     fn create_template(&self) {
         self.psql(SUPERUSER, &format!("CREATE DATABASE {TEMPLATE} STRATEGY FILE_COPY"));
-        // The reserve for a full disk would only make each copy larger.
+        // The reserve for a full disk and the catalogs' dead rows would only make each copy larger.
         self.psql(TEMPLATE, "CREATE EXTENSION queen; DELETE FROM queen.reserve");
-        self.psql(TEMPLATE, "VACUUM FULL queen.reserve");
+        self.psql(TEMPLATE, "VACUUM FULL queen.reserve, pg_proc, pg_class, pg_attribute, pg_description, pg_depend, pg_type, pg_rewrite");
         self.psql(TEMPLATE, &defaults::statement(defaults::of_run()));
         // PostgreSQL cannot copy a template while a background worker is connected to it.
         self.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} WITH ALLOW_CONNECTIONS false IS_TEMPLATE true"));
@@ -353,16 +369,22 @@ impl Cluster {
     }
 
     /// As [`Self::client_as`], for tests in which connecting may fail.
-    pub async fn try_client_as(&self, database: &str, role: &str) -> Result<Client, tokio_postgres::Error> {
-        let (client, connection) = tokio_postgres::Config::new()
-            .host_path(&self.dir)
-            .port(PORT.parse().expect("port"))
-            .user(role)
-            .dbname(database)
-            .connect(tokio_postgres::NoTls)
-            .await?;
-        tokio::spawn(connection);
-        Ok(client)
+    pub fn try_client_as<'a>(
+        &'a self,
+        database: &'a str,
+        role: &'a str,
+    ) -> BoxFuture<'a, Result<Client, tokio_postgres::Error>> {
+        Box::pin(async move {
+            let (client, connection) = tokio_postgres::Config::new()
+                .host_path(&self.dir)
+                .port(PORT.parse().expect("port"))
+                .user(role)
+                .dbname(database)
+                .connect(tokio_postgres::NoTls)
+                .await?;
+            tokio::spawn(connection);
+            Ok(client)
+        })
     }
 
     /// Prepares the cluster, unless an earlier test has done so under this name.

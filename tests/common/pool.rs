@@ -3,7 +3,7 @@
 //! open transaction shows in all snapshots.
 
 use crate::session::Pauses;
-use crate::{Cluster, NO_BACKGROUND_WORKER};
+use crate::{Cluster, NO_BACKGROUND_WORKER, SUPERUSER, TEMPLATE};
 use std::cell::RefCell;
 use std::sync::{Mutex, PoisonError};
 
@@ -60,6 +60,10 @@ fn borrow() -> Loan {
 fn start() -> &'static Cluster {
     let mut cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     cluster.is_shared = true;
+    // A session leaves a file with the layout of the catalogs, which that of each copy would otherwise write anew.
+    cluster.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} ALLOW_CONNECTIONS true"));
+    cluster.psql(TEMPLATE, "SELECT");
+    cluster.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} ALLOW_CONNECTIONS false"));
     let cluster = Box::leak(Box::new(cluster));
     STARTED.lock().unwrap_or_else(PoisonError::into_inner).push(cluster);
     cluster
@@ -83,7 +87,6 @@ fn drop_databases(cluster: &Cluster) -> Result<(), tokio_postgres::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SUPERUSER;
 
     /// Runs a test that leaves what `sql` does in its database.
     fn other_test(sql: &'static str) -> &'static Cluster {

@@ -2,6 +2,7 @@
 //! simple protocol, so that a transaction can stay open between calls.
 
 use crate::Cluster;
+use futures_util::future::BoxFuture;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -67,30 +68,34 @@ impl Session {
     }
 
     /// As [`Self::open`], for tests in which connecting may fail.
-    pub async fn try_open(cluster: &Cluster, database: &str) -> Result<Self, Error> {
-        let client = cluster.try_client_as(database, crate::SUPERUSER).await?;
-        let row = client.query_one("SELECT pg_backend_pid()", &[]).await?;
-        Ok(Self { pid: row.get(0), client: Arc::new(client) })
+    pub fn try_open<'a>(cluster: &'a Cluster, database: &'a str) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move {
+            let client = cluster.try_client_as(database, crate::SUPERUSER).await?;
+            let row = client.query_one("SELECT pg_backend_pid()", &[]).await?;
+            Ok(Self { pid: row.get(0), client: Arc::new(client) })
+        })
     }
 
     /// Runs SQL and returns the rows of the last statement that returns rows.
-    pub async fn try_rows(&self, sql: &str) -> Result<Vec<Row>, Error> {
-        let mut rows: Vec<Row> = Vec::new();
-        let answer = self.client.simple_query(sql).await;
-        if answer.is_err() {
-            // PostgreSQL sends an error before it rolls back, so another session could still see the transaction run.
-            let _ = self.client.simple_query("").await;
-        }
-        for message in answer? {
-            match message {
-                SimpleQueryMessage::RowDescription(_) => rows.clear(),
-                SimpleQueryMessage::Row(row) => {
-                    rows.push((0..row.len()).map(|i| row.get(i).map(str::to_owned)).collect())
-                }
-                _ => {}
+    pub fn try_rows<'a>(&'a self, sql: &'a str) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
+        Box::pin(async move {
+            let mut rows: Vec<Row> = Vec::new();
+            let answer = self.client.simple_query(sql).await;
+            if answer.is_err() {
+                // PostgreSQL sends an error before it rolls back, so another session could still see the transaction run.
+                let _ = self.client.simple_query("").await;
             }
-        }
-        Ok(rows)
+            for message in answer? {
+                match message {
+                    SimpleQueryMessage::RowDescription(_) => rows.clear(),
+                    SimpleQueryMessage::Row(row) => {
+                        rows.push((0..row.len()).map(|i| row.get(i).map(str::to_owned)).collect())
+                    }
+                    _ => {}
+                }
+            }
+            Ok(rows)
+        })
     }
 
     pub async fn rows(&self, sql: &str) -> Vec<Row> {

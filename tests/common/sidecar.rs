@@ -4,6 +4,7 @@
 //! The tests do not build the program: they run `QUEEN_PROGRAM`, or `target/debug/queen`.
 
 use crate::{Cluster, contract};
+use futures_util::future::BoxFuture;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -134,24 +135,26 @@ impl Sidecar {
     }
 
     /// As [`Self::send`], for tests in which the sidecar may be down.
-    pub async fn try_send(&self, request: reqwest::RequestBuilder) -> Result<Response, reqwest::Error> {
-        let (client, request) = request.build_split();
-        let request = request?;
-        log_request(&request);
-        let method = request.method().clone();
-        let response = client.execute(request).await?;
-        // After a redirect, this is the address that answered.
-        let url = response.url().clone();
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        let response = Response { status, headers, text: response.text().await? };
-        // A proxy in front of the sidecar has its own paths and errors.
-        if url.origin().ascii_serialization() == self.url
-            && let Err(difference) = contract::check(&method, url.path(), &response)
-        {
-            let (path, text) = (url.path(), &response.text);
-            panic!("{method} {path:.200} answered {status}, against sidecar/openapi/: {difference}\n{text:.2000}");
-        }
-        Ok(response)
+    pub fn try_send(&self, request: reqwest::RequestBuilder) -> BoxFuture<'_, Result<Response, reqwest::Error>> {
+        Box::pin(async move {
+            let (client, request) = request.build_split();
+            let request = request?;
+            log_request(&request);
+            let method = request.method().clone();
+            let response = client.execute(request).await?;
+            // After a redirect, this is the address that answered.
+            let url = response.url().clone();
+            let (status, headers) = (response.status().as_u16(), response.headers().clone());
+            let response = Response { status, headers, text: response.text().await? };
+            // A proxy in front of the sidecar has its own paths and errors.
+            if url.origin().ascii_serialization() == self.url
+                && let Err(difference) = contract::check(&method, url.path(), &response)
+            {
+                let (path, text) = (url.path(), &response.text);
+                panic!("{method} {path:.200} answered {status}, against sidecar/openapi/: {difference}\n{text:.2000}");
+            }
+            Ok(response)
+        })
     }
 
     /// Sends a GET request.

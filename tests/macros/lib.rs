@@ -34,7 +34,7 @@ fn tests_on(engines: &[&str], arguments: &TokenStream, mut function: TokenStream
     let test = |engine: &&str| {
         format!(
             "#[tokio::test({arguments})]
-             async fn {}() {{ queen_tests::Engine::{engine}.run(super::{name}()).await }}",
+             async fn {}() {{ queen_tests::Engine::{engine}.run(Box::pin(super::{name}())).await }}",
             engine.to_lowercase()
         )
     };

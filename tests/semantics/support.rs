@@ -2,6 +2,7 @@
 //!
 //! Tests compare the result of a query as text: one line per row, columns separated by `|`, NULL as `~`.
 
+use futures_util::future::BoxFuture;
 use queen_tests::session::WAIT_TIMEOUT;
 pub use queen_tests::session::quote;
 use queen_tests::{Client, Engine, SUPERUSER, shared_cluster};
@@ -80,9 +81,11 @@ impl Db {
     }
 
     /// PostgreSQL's timeouts do not end while the clock stands, so a call that waits by mistake would do so for ever.
-    async fn query(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, tokio_postgres::Error> {
-        let answer = tokio::time::timeout(3 * WAIT_TIMEOUT, self.client.simple_query(sql)).await;
-        answer.unwrap_or_else(|_| panic!("this does not end: {sql:.200}"))
+    fn query<'a>(&'a self, sql: &'a str) -> BoxFuture<'a, Result<Vec<SimpleQueryMessage>, tokio_postgres::Error>> {
+        Box::pin(async move {
+            let answer = tokio::time::timeout(3 * WAIT_TIMEOUT, self.client.simple_query(sql)).await;
+            answer.unwrap_or_else(|_| panic!("this does not end: {sql:.200}"))
+        })
     }
 
     /// Returns the result as text, see above. Panics if the query fails.

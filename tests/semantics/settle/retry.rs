@@ -7,7 +7,8 @@ use queen_tests::defaults;
 const BACKOFF: &str = r#"{"retryBackoff": "exponential", "retryDelay": 600000, "retryMaxDelay": 2000000, "retryJitter": 0, "retryLimit": 3}"#;
 
 /// A subquery for the end of each pause. It is NULL for messages that need not wait.
-const PAUSES: &str = "(SELECT gid, pid, seq, CASE WHEN not_before > now() THEN not_before END AS not_before FROM queen.cursor
+const PAUSES: &str =
+    "(SELECT gid, pid, seq, CASE WHEN not_before > now() THEN not_before END AS not_before FROM queen.cursor
                        UNION ALL SELECT gid, pid, 0, CASE WHEN lease_id IS NULL AND due_at > now() THEN due_at END
                                    FROM queen.delivery)";
 
