@@ -4,10 +4,11 @@
 set -euo pipefail
 source "$(dirname "$0")/../scripts/cluster.sh"
 source "$(dirname "$0")/../scripts/sidecar.sh"
+source "$(dirname "$0")/../scripts/build.sh"
 source "$(dirname "$0")/screen.sh"
 
-"${CARGO:-cargo}" xtask install "$PG_CONFIG" "$profile"
-build_sidecar
+install_extension
+finish_sidecar
 
 folder=$(server mktemp -d /tmp/queen-demo-XXXXXX)
 clean_up() {

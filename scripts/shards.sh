@@ -6,14 +6,15 @@
 set -euo pipefail
 source "$(dirname "$0")/cluster.sh"
 source "$(dirname "$0")/sidecar.sh"
+source "$(dirname "$0")/build.sh"
 source "$(dirname "$0")/up-folder.sh"
 
 port=${QUEEN_SHARDS_PGPORT:-6550}
 servers=("$folder-router" "$folder-shard0" "$folder-shard1")
 router=${servers[0]}
 
-"${CARGO:-cargo}" xtask install "$PG_CONFIG" "$profile"
-build_sidecar
+install_extension
+finish_sidecar
 
 # sql SERVER: runs the SQL from stdin in the server's database `queen`.
 sql() { "$bin/psql" -XqAt -h "${servers[$1]}" -p $((port + $1)) -U postgres -d queen -v ON_ERROR_STOP=1 >/dev/null; }

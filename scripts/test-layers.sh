@@ -48,6 +48,11 @@ is_among() {
 # build_layers TEST_PROGRAM...: also builds the sidecar.
 build_layers() { "$cargo" build "${packages[@]}" --bin queen "${@/#/--test=}"; }
 
+# build_with_unit_tests LAYER...: in one command, so that one large crate does not leave the other cores idle.
+build_with_unit_tests() {
+    "$cargo" test --no-run "${main_packages[@]}" --lib --bins "${@/#/--test=}" && build_layers "$@"
+}
+
 # The one unit test that needs a further program.
 debian_package=a_debian_package_has_its_licences
 
@@ -101,9 +106,9 @@ run_layer() {
     case $2 in
     performance) options+=(--test-threads=1) environment+=(QUEEN_CLUSTER_GB=16) ;;
     # One more thread fills the time in which a test waits for its server.
-    semantics) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) + 1))}") ;;
+    semantics | security | dead_letters) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) + 1))}") ;;
     # Most of these tests wait for a process or a timeout.
-    durability | failover | http | libraries) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
+    durability | failover | http | libraries | twin) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
     esac
     if [ "${QUEEN_LONG:-}" != 1 ]; then
         while read -r name; do options+=(--skip "$name"); done < <(listed_tests tests/long.txt "$2")

@@ -5,10 +5,11 @@
 #   test.sh all      both
 # QUEEN_ASSERTIONS=instead   runs the layers of test-assert.sh only on PostgreSQL with assertions
 # QUEEN_ASSERTIONS=also      runs them on both servers
-# test-layers.sh lists more variables.
+# test-layers.sh and progress.sh list more variables.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/test-layers.sh
+source scripts/progress.sh
 
 part=${1:-} assertions=${QUEEN_ASSERTIONS:-no}
 if ! is_among "$part" short rest all; then
@@ -55,7 +56,7 @@ repeat_with_original_defaults() {
 }
 
 run_short() {
-    required_step "build the sidecar and the main tests" build_layers "${short_layers[@]}" http
+    required_step "build the sidecar and the main tests" build_with_unit_tests "${short_layers[@]}" http
     step "unit tests" run_unit_tests
     run_layers "${short_layers[@]}"
     # Rust's harness would unite two filters.
@@ -121,7 +122,7 @@ set +e
 (
     set -e
     run
-) 2>&1 | tee "$log"
+) 2>&1 | show_progress "$log"
 status=$?
 if [ $status != 0 ]; then scripts/failed-tests.sh "$log"; fi
 awk '

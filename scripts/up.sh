@@ -8,12 +8,13 @@
 set -euo pipefail
 source "$(dirname "$0")/cluster.sh"
 source "$(dirname "$0")/sidecar.sh"
+source "$(dirname "$0")/build.sh"
 source "$(dirname "$0")/up-folder.sh"
 
 port=${QUEEN_PGPORT:-6542}
 http_port=${QUEEN_HTTP_PORT:-6632}
 
-"${CARGO:-cargo}" xtask install "$PG_CONFIG" "$profile"
+install_extension
 build=$(sha256sum <"$("$PG_CONFIG" --pkglibdir)/queen.so")
 
 private_folder "$folder"
@@ -55,7 +56,7 @@ PSQL=$bin/psql "$root/scripts/update-databases.sh" -h "$folder" -p "$port" -U po
 url="postgresql://postgres:$(server cat "$folder/password")@127.0.0.1:$port/queen"
 printf '\nPostgreSQL runs with queen. Connect in another terminal:\n\n    psql "%s"\n\n' "$url"
 echo "Now building the sidecar, which serves HTTP and the web console. SQL does not need it; Ctrl+C skips it."
-build_sidecar
+finish_sidecar
 
 wanted="$http_port $port $(sha256sum <"$(sidecar_program)")"
 if [ -n "$(sidecar_pid "$folder")" ] && [ "$(server cat "$folder/started-http" 2>/dev/null)" != "$wanted" ]; then
@@ -67,8 +68,9 @@ if [ -z "$(sidecar_pid "$folder")" ]; then
     server sh -c 'printf %s "$2" > "$1/started-http"' sh "$folder" "$wanted"
 fi
 
+echo
 echo "PostgreSQL and the sidecar are running; 'make down' stops them. Their data and logs are in $folder"
 echo "The web console is at http://127.0.0.1:$http_port/"
 echo "QUEEN_URL=http://127.0.0.1:$http_port"
 echo "DATABASE_URL=$url"
-echo "psql \"$url\""
+printf '\nNext, connect, and follow docs/tutorial.md:\n\npsql "%s"\n' "$url"
