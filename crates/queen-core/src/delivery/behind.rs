@@ -56,6 +56,9 @@ mod tests {
         assert_eq!(Signs { due: 0, has_consumer: Some(false), ..late }.reason(), None);
         assert_eq!(Signs { resting: 1, behind_pause: 3, ..late }.reason(), Some("retry_pause"));
         assert_eq!(Signs { resting: 1, behind_pause: 2, ..late }.reason(), Some("slow"));
+        assert_eq!(Signs { is_paused: true, ..late }.reason(), Some("paused"));
+        assert_eq!(Signs { is_at_concurrency_limit: true, ..late }.reason(), Some("concurrency_limit"));
+        assert_eq!(Signs { has_consumer: Some(false), ..late }.reason(), Some("no_worker"));
         // Consumers that wait for the limit do not pop.
         assert_eq!(Signs { is_at_rate_limit: true, has_consumer: Some(false), ..late }.reason(), Some("rate_limit"));
     }

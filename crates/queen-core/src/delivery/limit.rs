@@ -66,6 +66,12 @@ mod tests {
     }
 
     #[test]
+    fn only_a_limit_of_one_gets_a_warning() {
+        assert!(warning(r#"{"maxDeliveries": 1}"#).is_some_and(|text| text.contains("allow 2 deliveries")));
+        assert_eq!([r#"{"maxDeliveries": 2}"#, r#"{"maxDeliveries": 0}"#, "{}"].map(warning), [None; 3]);
+    }
+
+    #[test]
     fn without_expiries_only_the_last_redelivery_comes_alone() {
         let life = [18, 19, 20].map(|deliveries| History { deliveries, expiries: 0 }.allowed(20));
         assert_eq!(life, [InBatch, Alone, NotAgain]);

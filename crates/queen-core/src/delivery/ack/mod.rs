@@ -6,6 +6,7 @@
 
 pub use crate::delivery::delivery_counts::{DeliveryCounts, Returned};
 pub use counting::{Counting, RetryRequest, Subscribers};
+use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 pub use verdict::{Verdict, judge};
 
@@ -315,7 +316,7 @@ pub fn first_failure(cursor: &Cursor, acks: &[Acknowledgment]) -> Option<(i64, S
     Window::of(cursor)
         .reports(acks)
         .filter(|(_, status)| *status != Status::Completed)
-        .min_by_key(|(offset, status)| (*offset, u8::MAX - status.precedence()))
+        .min_by_key(|(offset, status)| (*offset, Reverse(status.precedence())))
 }
 
 impl Settlement {

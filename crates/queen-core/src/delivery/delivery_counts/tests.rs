@@ -182,3 +182,43 @@ fn a_returned_message_is_known_until_it_is_delivered_or_settled() {
         assert_eq!(counts, DeliveryCounts::default());
     }
 }
+
+#[test]
+fn only_the_messages_of_an_expired_lease_have_its_expiry() {
+    let mut counts = DeliveryCounts::of_range(2, 5);
+    let expiries = |counts: &DeliveryCounts| [0, 1, 2].map(|offset| counts.history_of(offset).expiries);
+    counts.record_expiry(1);
+    assert_eq!(expiries(&counts), [1, 1, 0]);
+    counts.record_expiry(0);
+    assert_eq!(expiries(&counts), [2, 1, 0]);
+    counts.advance(1);
+    assert_eq!(counts, DeliveryCounts::of_range(2, 5));
+}
+
+#[test]
+fn counts_have_the_history_that_they_were_made_of() {
+    for expiries in 0..=2 {
+        let history = DeliveryCounts::of_history(3, History { deliveries: 4, expiries }).history_of(3);
+        assert_eq!((history.deliveries, history.expiries), (4, expiries));
+    }
+    assert_eq!(DeliveryCounts::of_range(3, 0), DeliveryCounts::default());
+}
+
+#[test]
+fn a_batch_ends_early_only_if_the_ranges_run_out() {
+    let mut counts = DeliveryCounts::default();
+    for end in 1..MAX_RANGES as i64 {
+        assert_eq!(counts.countable_end(0, 100), 100);
+        counts.record(0, end);
+    }
+    assert_eq!(counts.countable_end(0, 100), MAX_RANGES as i64 - 1);
+}
+
+#[test]
+fn stored_ranges_need_rising_ends_and_falling_counts() {
+    let with_second = |end, count| {
+        let ranges = [DeliveryCounts::of_range(5, 2), DeliveryCounts::of_range(end, count)];
+        DeliveryCounts::from_bytes(&ranges.map(|range| range.to_bytes()).concat()).ends().count()
+    };
+    assert_eq!([with_second(6, 1), with_second(5, 1), with_second(6, 2)], [2, 0, 0]);
+}

@@ -13,6 +13,7 @@ proptest! {
         let expected: Vec<i64> = (first..=last).filter(|offset| !removed.contains(offset)).collect();
         prop_assert_eq!(offsets, expected);
         prop_assert!(remaining.is_sorted_by(|a, b| a.1 + 1 < b.0), "adjacent ranges are one range");
+        prop_assert!(remaining.iter().all(|(from, to)| from <= to), "no range is empty");
     }
 
     #[test]
@@ -109,4 +110,32 @@ proptest! {
         let expected: Vec<i64> = (0..table.delivered.len() as i64).collect();
         prop_assert_eq!(table.delivered, expected);
     }
+}
+
+#[test]
+fn a_pop_lists_its_neighbouring_messages_as_one_range() {
+    let mut received = Received::starting_after(2);
+    received.take_upto(2);
+    assert!(!received.has_taken());
+    received.take_upto(4);
+    received.take_upto(6);
+    assert_eq!(received.taken, [Taken { row: 0, first: 3, last: 6 }]);
+    assert_eq!((received.has_taken(), received.may_get_back()), (true, false));
+    let (next, _) = received.next(|_| Writer::Running);
+    assert_eq!((next.has_taken(), next.may_get_back()), (false, true));
+}
+
+#[test]
+fn rolled_back_offsets_behind_the_last_message_are_given_up_unless_a_pop_there_is_open() {
+    let (early, late) = (Taken { row: 1, first: 0, last: 3 }, Taken { row: 2, first: 4, last: 5 });
+    let give_up = |tail, writer_of_late| {
+        let before = Received { row: 2, upto: 5, taken: vec![early, late] };
+        let (mut next, mut free) = before.next(|row| if row == 1 { Writer::RolledBack } else { writer_of_late });
+        next.give_up_after(tail, &mut free);
+        (next.upto, next.taken, free)
+    };
+    let left = vec![Taken { last: 1, ..early }, Taken { row: 3, first: 2, last: 1 }];
+    assert_eq!(give_up(1, Writer::RolledBack), (1, left, vec![(0, 1)]));
+    assert_eq!(give_up(1, Writer::Running), (5, vec![early, late], vec![(0, 1)]));
+    assert_eq!(give_up(5, Writer::RolledBack), (5, vec![early, late], vec![(0, 3), (4, 5)]));
 }

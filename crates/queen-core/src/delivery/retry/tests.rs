@@ -88,3 +88,11 @@ proptest! {
         prop_assert!(delays.is_sorted());
     }
 }
+
+#[test]
+fn retries_last_as_long_as_their_pauses_and_limits_allow() {
+    assert_eq!([3, 20].map(|retries| EXPONENTIAL.longest_duration(retries)), [700, 20_000]);
+    assert_eq!(RetryTiming { max_elapsed: 5, ..EXPONENTIAL }.longest_duration(20), 5000);
+    assert_eq!(RetryTiming { backoff: Backoff::Fixed, ..EXPONENTIAL }.longest_duration(3), 300);
+    assert_eq!(RetryTiming { backoff: Backoff::None, ..EXPONENTIAL }.longest_duration(3), 0);
+}

@@ -143,3 +143,11 @@ fn the_first_failure_is_the_lowest_one_in_the_lease() {
     let acks = acknowledgments(&[(0, Failed), (3, DeadLetter), (1, Completed), (2, Retry), (2, Failed)]);
     assert_eq!(first_failure(&cursor(0), &acks), Some((2, Failed)));
 }
+
+#[test]
+fn each_status_is_better_than_the_later_ones() {
+    let statuses = [Completed, Release, FreeRetry, Retry, Failed, NonRetryable, DeadLetter];
+    for (n, status) in statuses.into_iter().enumerate() {
+        assert_eq!(statuses.map(|other| status.is_better_than(other)), std::array::from_fn(|other| n < other));
+    }
+}
