@@ -1382,6 +1382,7 @@ export interface Ack {
     reason?: unknown
     jobResult?: unknown
     jobResultError?: unknown
+    delay?: number | null
     job?: unknown
     traceback?: unknown
     consumerGroup?: string | "" | null
@@ -1402,6 +1403,7 @@ export interface AckItem {
     reason?: unknown
     jobResult?: unknown
     jobResultError?: unknown
+    delay?: number | null
     job?: unknown
     traceback?: unknown
 }

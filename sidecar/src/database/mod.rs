@@ -5,7 +5,7 @@
 //! `max_prepared_statements` above 0. For a PgBouncer before 1.21, set `QUEEN_PREPARED_STATEMENTS=false`.
 //!
 //! Functions with many callers return a [`BoxFuture`]. The compiler would otherwise check their nested futures again for
-//! each route, which takes most of a build.
+//! each route.
 
 mod active_connection;
 mod connection;
