@@ -5,19 +5,20 @@
 # shellcheck source=scripts/progress.sh
 source "$root/scripts/progress.sh"
 
-sidecar_job='' sidecar_log=''
+sidecar_job=''
 
 begin_sidecar() {
-    sidecar_log=$(mktemp)
-    # The job gets a process group, so that all of it can be ended.
+    # The job gets a process group, so that all of it can be ended. With `nice`, it would still delay the extension.
     set -m
-    (
-        renice -n 15 -p $BASHPID >/dev/null 2>&1 || true
-        build_sidecar
-    ) </dev/null >"$sidecar_log" 2>&1 &
+    (chrt --idle --pid 0 $BASHPID && build_sidecar) </dev/null >/dev/null 2>&1 &
     sidecar_job=$!
     set +m
-    trap 'kill -- -$sidecar_job 2>/dev/null || true; rm -f "$sidecar_log"' EXIT
+    trap end_sidecar_job EXIT
+}
+
+end_sidecar_job() {
+    if [ -n "$sidecar_job" ]; then { kill -- "-$sidecar_job" && wait "$sidecar_job"; } 2>/dev/null || true; fi
+    trap - EXIT
 }
 
 install_extension() {
@@ -28,14 +29,8 @@ install_extension() {
         "${CARGO_TARGET_DIR:-$root/target}/debug/xtask" install "$PG_CONFIG" "$profile"
 }
 
-# Only its parent can get the job's status. The repeated build takes no time, unless it has an error to show.
-follow_sidecar() {
-    if [ -n "$sidecar_job" ]; then tail -n +1 --pid="$sidecar_job" --sleep-interval=0.2 --follow "$sidecar_log"; fi
-    build_sidecar
-}
-
+# Continues with the normal priority, which a process cannot get back.
 finish_sidecar() {
-    show_step "build the sidecar" follow_sidecar
-    rm -f "$sidecar_log"
-    trap - EXIT
+    end_sidecar_job
+    show_step "build the sidecar" build_sidecar
 }

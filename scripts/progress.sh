@@ -38,7 +38,9 @@ condense_steps() {
             name=''
         elif [ -z "$name" ] && [[ $line == '=== '* ]]; then
             name=${line#=== } SECONDS=0 drawn=-1 progress='' output=()
-        elif [ -z "$name" ] || [[ $line == *'NOT RUN: '* || $line == SKIPPED* ]]; then
+        elif [ -z "$name" ]; then
+            printf '%s\n' "$line"
+        elif [[ $line == *'NOT RUN: '* || $line == SKIPPED* ]]; then
             printf '\r\e[K%s\n' "$line"
         else
             output+=("$line")
