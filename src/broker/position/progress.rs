@@ -105,7 +105,7 @@ impl Consumer<'_> {
         let Progress { unsettled, ordered: Some(cursor), .. } = self.progress(now) else {
             return self.state_of(offset);
         };
-        let delivered = cursor.failing_offset(true);
+        let delivered = cursor.first_held_offset(true);
         match unsettled.first() {
             _ if offset <= cursor.committed => State::Settled,
             Some(&first) if offset == delivered || (offset > delivered && cursor.lease.is_none()) => {

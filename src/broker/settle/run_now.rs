@@ -156,8 +156,8 @@ fn end_parallel_pause(consumer: &Consumer<'_>, delivery: &Delivery, offset: i64)
 fn end_ordered_pause(consumer: &Consumer<'_>, offset: i64) -> bool {
     let Position::Ordered(before) = consumer.lock_for_ack() else { return false };
     let now = clock::now();
-    let (conflates, failing) = (consumer.group.conflation, before.failing_offset(consumer.group.conflation));
-    let is_held_back = offset == failing || (conflates && offset > failing);
+    let (conflates, first) = (consumer.group.conflation, before.first_held_offset(consumer.group.conflation));
+    let is_held_back = offset == first || (conflates && offset > first);
     let is_pausing = is_held_back && before.not_before.is_some_and(|end| end > now);
     if is_pausing {
         let mut after = before.clone();

@@ -169,6 +169,11 @@ impl Cursor {
         conflates.then(delivered).flatten().unwrap_or(self.leased_after() + 1)
     }
 
+    /// Like [`Self::failing_offset`], but a release gives the skipped messages back too, so `run_now` can name any of them.
+    pub fn first_held_offset(&self, conflates: bool) -> i64 {
+        self.failing_offset(conflates && !self.deliveries.is_released())
+    }
+
     /// Ends the pause and resets the count of failures, because their message will not be delivered again.
     pub fn forget_failures(&mut self) {
         (self.retries, self.failing_since, self.not_before) = (0, None, None);

@@ -57,3 +57,15 @@ async fn a_conflating_group_retries_the_message_that_it_has_got() {
         }
     }
 }
+
+#[queen_tests::on_ordered_engine]
+async fn run_now_of_a_skipped_message_also_ends_the_pause_of_a_conflating_release() {
+    for id in ["a", "b", "c"] {
+        let db = give_back(true, "release", Some(3600)).await;
+        let hurry = format!(
+            "SELECT queen.run_now('q', message_id, 'g') FROM queen.messages('q') WHERE transaction_id = '{id}'"
+        );
+        assert_eq!(db.rows(&hurry).await, "due", "{id}");
+        assert_eq!(db.pop("'q', 'g', conflation => true").await.ids, "c");
+    }
+}

@@ -147,6 +147,11 @@ impl DeliveryCounts {
         self.returned.filter(|one| one.is_retried).map(|one| one.offset)
     }
 
+    /// Returns whether only a released message is known.
+    pub fn is_released(&self) -> bool {
+        self.returned.is_some_and(|one| !one.is_retried)
+    }
+
     /// Returns the last unsettled offset that the group is known to have got.
     pub fn last_received(&self) -> Option<i64> {
         self.ends().last().or(self.returned.map(|one| one.offset))

@@ -173,6 +173,7 @@ fn a_returned_message_is_known_until_it_is_delivered_or_settled() {
         counts.advance(4);
         assert_eq!((counts.last_received(), counts.retried()), (Some(5), is_retried.then_some(5)));
         assert_eq!(DeliveryCounts::from_bytes(&counts.to_bytes()), counts);
+        assert_eq!(counts.is_released(), !is_retried);
         let mut delivered = counts.clone();
         delivered.record(5, 7);
         assert_eq!((&delivered, delivered.last_received()), (&DeliveryCounts::of_range(7, 1), Some(7)));
