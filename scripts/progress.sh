@@ -15,7 +15,8 @@ has_input() { read -r -t 0 || { sleep 0.2 && false; }; }
 
 # Reads the output of steps, and copies it to the descriptor 3 without cargo's bar.
 condense_steps() {
-    local line name='' drawn=-1 progress='' ended=0 tests=0 output=()
+    # With UTF-8, a byte of another encoding could swallow the end of its line.
+    local LC_ALL=C line name='' drawn=-1 progress='' ended=0 tests=0 output=()
     local bar='^ +Building \[.*\] +([0-9]+)/([0-9]+)(: .*[^ ])?' step_end='(.*)=== ( *[0-9]+:[0-9]{2}  (ok|FAILED) .*)'
     while :; do
         if [ -n "$name" ] && [ $drawn != $SECONDS ]; then

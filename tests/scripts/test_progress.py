@@ -17,7 +17,7 @@ def run(commands, *, on_terminal=True, **variables):
     result = subprocess.run(
         [*program, "-c", script], cwd=ROOT, env=environment, input=b"", capture_output=True, timeout=200, check=False
     )
-    return result.returncode, (result.stdout + result.stderr).decode()
+    return result.returncode, (result.stdout + result.stderr).decode(errors="replace")
 
 
 def test_only_a_failed_step_shows_its_output_and_the_log_has_all(tmp_path):
@@ -45,6 +45,11 @@ def test_a_failed_step_ends_its_script_and_shows_an_unfinished_line(end):
     assert status != 0
     assert "cause" in shown
     assert "later" not in shown
+
+
+def test_a_failure_in_another_encoding_is_shown():
+    _, shown = run(r"fail() { printf 'cause \351\n'; false; }; show_step only fail", LC_ALL="C.UTF-8")
+    assert "cause" in shown
 
 
 def test_cargo_shows_how_far_its_build_and_its_tests_are(tmp_path):
