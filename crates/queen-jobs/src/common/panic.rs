@@ -1,4 +1,4 @@
-//! QueueOrder panics of the user's code into errors, and describes where an error has come from.
+//! Turns panics of the user's code into errors, and describes where an error has come from.
 
 use std::any::Any;
 use std::backtrace::{Backtrace, BacktraceStatus};

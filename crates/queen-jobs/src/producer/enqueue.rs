@@ -101,7 +101,7 @@ impl Options {
         Self { priority: Some(priority), ..self }
     }
 
-    /// QueueOrder the job into a dead letter with the reason `expired` if no worker has started it before this time. This also
+    /// Turns the job into a dead letter with the reason `expired` if no worker has started it before this time. This also
     /// applies to later attempts.
     pub fn deadline(self, time: SystemTime) -> Self {
         self.header(DEADLINE_HEADER, jiff::Timestamp::try_from(time).unwrap_or(jiff::Timestamp::MAX).to_string())

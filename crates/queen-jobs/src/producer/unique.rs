@@ -1,4 +1,4 @@
-//! QueueOrder the key of a unique job into the keys that the broker knows.
+//! Turns the key of a unique job into the keys that the broker knows.
 
 use crate::backend::statement::{DEFAULT_PARTITION, Push};
 use crate::common::log::Warned;

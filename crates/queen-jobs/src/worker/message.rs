@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// QueueOrder the result `m` of `pop` into three parts, separated by line breaks: a [`Message`], the headers and the body. The
+/// Turns the result `m` of `pop` into three parts, separated by line breaks: a [`Message`], the headers and the body. The
 /// last two come from the producer, so a parser that fails on them, in PostgreSQL or here, must not fail the batch.
 const MESSAGE: &str = "\
 SELECT concat(json_build_object(

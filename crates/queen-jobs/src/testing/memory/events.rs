@@ -142,7 +142,7 @@ impl Queues {
         followers
     }
 
-    /// QueueOrder a taken message into the lease of an event or a batch.
+    /// Turns a taken message into the lease of an event or a batch.
     fn lease_events(&mut self, message: &mut Delivered, settings: &Settings) -> serde_json::Result<()> {
         let Some((lease, first)) = self.taken.get(&message.key.message_id).cloned() else { return Ok(()) };
         let followers = self.take_followers(&first, settings);
