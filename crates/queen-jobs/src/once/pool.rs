@@ -25,7 +25,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// So many stale connections are replaced without a pause.
 const MAX_STALE: u32 = 32;
 /// A state that is shorter than this is no stall.
-pub(crate) const MIN_STALL: Duration = Duration::from_secs(10);
+pub(crate) const STALL_TIME: Duration = Duration::from_secs(10);
 /// How long a failure describes the pool. One that lasts occurs again within this time.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 
@@ -121,7 +121,7 @@ fn is_within(time: Option<Instant>, age: Duration) -> bool {
 /// Notes since when a condition holds, and returns whether that is long.
 fn has_lasted(since: &mut Option<Instant>, holds: bool) -> bool {
     *since = holds.then(|| since.unwrap_or_else(Instant::now));
-    holds && !is_within(*since, MIN_STALL)
+    holds && !is_within(*since, STALL_TIME)
 }
 
 pub(super) fn no_answer() -> Error {
@@ -342,7 +342,7 @@ impl<'p> Borrower<'p> {
         let mut usage = lock(&self.pool.usage);
         usage.waiting_jobs -= 1;
         usage.holders.push(Holder { delivery: self.delivery.clone(), time_limit, since, ended_since: None });
-        if !is_within(usage.timed_out_at, MIN_STALL) {
+        if !is_within(usage.timed_out_at, STALL_TIME) {
             usage.moved_at = Some(since);
         }
     }
@@ -352,7 +352,7 @@ impl<'p> Borrower<'p> {
         self.has_met_pool_timeout = crate::common::panic::catch(|| is_pool_timeout(error)).unwrap_or(false);
         if self.has_met_pool_timeout {
             let facts = self.pool.facts(self.spare);
-            if facts.is_full() && facts.idle >= MIN_STALL {
+            if facts.is_full() && facts.idle >= STALL_TIME {
                 lock(&self.pool.usage).exhausted_at = Some(Instant::now());
             }
         }
@@ -439,7 +439,7 @@ mod tests {
                 holder.hold(None);
             }
             pool.facts(spare);
-            sleep(MIN_STALL).await;
+            sleep(STALL_TIME).await;
             assert_eq!(pool.facts(spare).do_others_wait, Some(handlers == 1));
         }
     }

@@ -1,4 +1,7 @@
 //! Keeps jobs that get no connection from crowding out a worker's other jobs.
+//!
+//! The worker cannot tell two cases apart, so it serves both. If its own pool is broken, other workers can run the jobs,
+//! so it offers them with a short pause. If one tenant's database is broken, nobody can, so the pauses grow.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -38,16 +41,28 @@ impl Shortage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
+    use tokio::time::advance;
 
     #[tokio::test(start_paused = true)]
     async fn jobs_are_offered_once_a_minute_and_otherwise_make_room() {
-        let mut shortage = Shortage::default();
-        for (later, waited, pause) in [(0, 1, 1), (1, 1, 1), (9, 1, 20), (0, 30, 62), (50, 1, 1), (9, 200, 300)] {
-            tokio::time::advance(Duration::from_secs(later)).await;
-            assert_eq!(shortage.pause_after(Duration::from_secs(waited), 1).as_secs(), pause);
-            assert!(shortage.lasts());
+        let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/vectors/shortages.json")).unwrap();
+        let vectors: Value = serde_json::from_str(&text).unwrap();
+        let seconds = |value: &Value| Duration::from_secs(value.as_u64().unwrap());
+        for row in vectors["cases"].as_array().unwrap() {
+            let mut shortage = Shortage::default();
+            let begun = Instant::now();
+            let concurrency = row["concurrency"].as_u64().unwrap().try_into().unwrap();
+            for (job, pause) in row["jobs"].as_array().unwrap().iter().zip(row["pauses"].as_array().unwrap()) {
+                advance(seconds(&job[0]) - begun.elapsed()).await;
+                let pause = if pause == "offer" { &vectors["offer"]["pause"] } else { pause };
+                assert_eq!(shortage.pause_after(seconds(&job[1]), concurrency), seconds(pause), "{row}");
+                assert!(shortage.lasts());
+            }
+            advance(seconds(&row["ends_at"]) - begun.elapsed() - Duration::from_secs(1)).await;
+            assert!(shortage.lasts(), "{row}");
+            advance(Duration::from_secs(1)).await;
+            assert!(!shortage.lasts(), "{row}");
         }
-        tokio::time::advance(MAX_PAUSE + MEMORY).await;
-        assert!(!shortage.lasts());
     }
 }

@@ -5,7 +5,7 @@ use crate::backend::defaults::Defaults;
 use crate::backend::{Backend, Link};
 use crate::common::lock;
 use crate::common::log::Throttle;
-use crate::once::pool::{MIN_STALL, PoolFacts};
+use crate::once::pool::{PoolFacts, STALL_TIME};
 use crate::once::supervisor::Supervisor;
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tracing::warn;
 
-const MINUTE: Duration = Duration::from_secs(60);
+const SUSPICION_TIME: Duration = Duration::from_secs(60);
+const REFUSED_LOGIN_TIME: Duration = Duration::from_secs(60);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Debug, PartialEq)]
@@ -36,12 +37,12 @@ fn stall_of(pool: &PoolFacts) -> Option<Stall> {
     let has_spare = pool.limit < pool.size;
     if are_all_ended && pool.limit.map_or(pool.failure.is_some(), |limit| pool.holders >= limit) {
         Some(Stall::EndedAttempts)
-    } else if pool.was_exhausted || (pool.is_full() && pool.idle >= MIN_STALL && pool.do_others_wait == Some(true)) {
+    } else if pool.was_exhausted || (pool.is_full() && pool.idle >= STALL_TIME && pool.do_others_wait == Some(true)) {
         Some(Stall::Exhausted { would_spare_help: !has_spare && pool.size > Some(1) })
     } else if let Some(error) = &pool.failure {
         Some(Stall::NoConnection(error.clone()))
     } else {
-        let is_suspect = pool.is_full() && pool.idle >= MINUTE && pool.do_others_wait.is_none() && !has_spare;
+        let is_suspect = pool.is_full() && pool.idle >= SUSPICION_TIME && pool.do_others_wait.is_none() && !has_spare;
         is_suspect.then_some(Stall::MaybeExhausted)
     }
 }
@@ -75,7 +76,7 @@ impl Stall {
     fn needs_restart(&self, link: &Link, running_jobs: u64) -> bool {
         match self {
             Self::EndedAttempts => !link.is_down,
-            Self::RefusedLogin { time, .. } => *time >= MINUTE && running_jobs == 0,
+            Self::RefusedLogin { time, .. } => *time >= REFUSED_LOGIN_TIME && running_jobs == 0,
             _ => false,
         }
     }
@@ -122,46 +123,59 @@ impl Stalls {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
 
-    fn full(size: usize, limit: usize) -> PoolFacts {
-        PoolFacts { size: Some(size), limit: Some(limit), holders: limit, ..unknown() }
+    fn pool_facts(pool: &Value) -> PoolFacts {
+        let number = |name: &str| pool[name].as_u64().map(|number| usize::try_from(number).unwrap());
+        PoolFacts {
+            size: number("size"),
+            limit: number("limit"),
+            holders: number("holders").unwrap(),
+            ended_holders: number("ended_holders").unwrap_or(0),
+            waiting_jobs: number("waiting_jobs").unwrap_or(0),
+            idle: Duration::from_secs(pool["idle"].as_u64().unwrap_or(180)),
+            do_others_wait: pool["do_others_wait"].as_bool(),
+            was_exhausted: pool["was_exhausted"] == true,
+            failure: pool["failure"].as_str().map(str::to_owned),
+        }
     }
 
-    fn unknown() -> PoolFacts {
-        PoolFacts { holders: 4, waiting_jobs: 5, idle: 3 * MINUTE, ..PoolFacts::default() }
+    fn describe(row: &Value) -> Option<String> {
+        let has = |fact: &str| row["facts"].as_array().is_some_and(|facts| facts.contains(&fact.into()));
+        let refused = |seconds| Stall::RefusedLogin { error: String::new(), time: Duration::from_secs(seconds) };
+        let stall = stall_of(&pool_facts(&row["pool"])).or(row["login_refused_for"].as_u64().map(refused))?;
+        let kind = match &stall {
+            Stall::Exhausted { would_spare_help: true } => "exhausted spare",
+            Stall::Exhausted { would_spare_help: false } => "exhausted",
+            Stall::MaybeExhausted => "maybe_exhausted",
+            Stall::EndedAttempts => "ended_attempts",
+            Stall::NoConnection(error) => {
+                assert_eq!(row["pool"]["failure"], *error);
+                "no_connection"
+            }
+            Stall::RefusedLogin { .. } => "refused_login",
+        };
+        let link = Link { is_down: has("outage"), ..Link::default() };
+        let fails_probe = !has("older_defaults") && stall.needs_restart(&link, has("runs_jobs").into());
+        Some(format!("{kind}{}", if fails_probe { " probe" } else { "" }))
+    }
+
+    fn check_vectors(is_chosen: fn(&Value) -> bool) {
+        let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/vectors/stalls.json")).unwrap();
+        let rows: Vec<Value> = serde_json::from_str(&text).unwrap();
+        for row in rows.iter().filter(|row| is_chosen(&row["stall"])) {
+            assert_eq!(describe(row).as_deref(), row.get("rust").unwrap_or(&row["stall"]).as_str(), "{row}");
+        }
     }
 
     #[test]
     fn a_busy_pool_is_no_stall() {
-        let healthy = [
-            PoolFacts::default(),
-            full(4, 3),
-            PoolFacts { do_others_wait: Some(false), ..full(1, 1) },
-            PoolFacts { do_others_wait: Some(true), idle: MIN_STALL / 2, ..full(4, 4) },
-            PoolFacts { holders: 16, waiting_jobs: 0, ..full(17, 17) },
-            PoolFacts { ended_holders: 2, ..full(4, 3) },
-            PoolFacts { waiting_jobs: 0, ended_holders: 4, ..unknown() },
-            PoolFacts { idle: MINUTE / 2, ..unknown() },
-        ];
-        for (number, facts) in healthy.iter().enumerate() {
-            assert_eq!(stall_of(facts), None, "{number}");
-        }
+        check_vectors(Value::is_null);
     }
 
     #[test]
     fn each_stall_has_its_cause() {
-        let failure = || Some("refused".to_owned());
-        for (facts, stall) in [
-            (PoolFacts { do_others_wait: Some(true), ..full(4, 4) }, Stall::Exhausted { would_spare_help: true }),
-            (PoolFacts { do_others_wait: Some(true), ..full(4, 3) }, Stall::Exhausted { would_spare_help: false }),
-            (PoolFacts { was_exhausted: true, ..full(1, 1) }, Stall::Exhausted { would_spare_help: false }),
-            (unknown(), Stall::MaybeExhausted),
-            (PoolFacts { ended_holders: 3, ..full(4, 3) }, Stall::EndedAttempts),
-            (PoolFacts { ended_holders: 4, failure: failure(), ..unknown() }, Stall::EndedAttempts),
-            (PoolFacts { holders: 0, failure: failure(), ..full(4, 3) }, Stall::NoConnection("refused".to_owned())),
-        ] {
-            assert_eq!(stall_of(&facts), Some(stall));
-        }
+        check_vectors(Value::is_string);
     }
 
     #[test]
@@ -170,6 +184,9 @@ mod tests {
         assert!(Stall::EndedAttempts.needs_restart(&Link::default(), 3));
         assert!(!Stall::EndedAttempts.needs_restart(&down, 3));
         let refused = |time, jobs| Stall::RefusedLogin { error: String::new(), time }.needs_restart(&down, jobs);
-        assert_eq!([refused(MINUTE, 0), refused(MINUTE, 1), refused(MIN_STALL, 0)], [true, false, false]);
+        assert_eq!(
+            [refused(REFUSED_LOGIN_TIME, 0), refused(REFUSED_LOGIN_TIME, 1), refused(STALL_TIME, 0)],
+            [true, false, false]
+        );
     }
 }
