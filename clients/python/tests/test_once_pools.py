@@ -26,7 +26,7 @@ from conftest import DEFAULTS, URL, drain, pin_defaults, running, value, wait_fo
 from once_sources import KINDS, Source, execute, main_or_long, open_source
 from queen_jobs import Fatal, Subscriber, Worker, cancel, current_job, job, once, publish
 from queen_jobs._drivers.base import resolved
-from queen_jobs._once.pool import Turn, _records
+from queen_jobs._once.pool import Borrower, _records
 from queen_jobs._once.sources import transaction_on
 from test_once import BLOCKED_SESSIONS, NO_RETRY, TWICE, book, booked, dead_letters, ledger, mark  # noqa: F401
 
@@ -264,7 +264,7 @@ async def test_a_refused_tenant_makes_room_and_stays_reported(database, queue, a
 @pytest.mark.parametrize("shares_pool", [True, False])
 async def test_a_job_waits_behind_a_function_only_if_that_may_hide_its_pool(shares_pool):
     async with open_source("psycopg pool") as source, open_source("psycopg pool") as other:
-        holder, waiter = Turn(leaves_connection=False), Turn(leaves_connection=False)
+        holder, waiter = Borrower(leaves_connection=False), Borrower(leaves_connection=False)
         with (source if shares_pool else other).given.connection() as connection:
             transaction = transaction_on(connection, is_async=False)
             holder.note_connection(transaction)

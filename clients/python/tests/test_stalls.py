@@ -2,50 +2,70 @@
 
 import asyncio
 import ctypes
+import json
 import threading
+import time
 from dataclasses import replace
+from pathlib import Path
+from unittest.mock import Mock
 
 import psycopg
 import pytest
 
 from conftest import running, wait_for
 from queen_jobs import Retry, Worker, cancel, job
-from queen_jobs._once.pool import PoolFacts
+from queen_jobs._once.pool import NO_ANSWER, Pool, PoolFacts
 from queen_jobs._once.shortage import Shortage
 from queen_jobs._worker import stalls
 from queen_jobs._worker.defaults import Defaults
 from queen_jobs._worker.stalls import Facts, stalls_of
 
 OLD, NEW = Defaults(), Defaults(once_leaves_connection=True, stalls_fail_probe=True)
-FULL = PoolFacts(size=4, holders=4, is_full=True, other_waiters=0, since_change=180)
-HIDDEN = replace(FULL, size=None, other_waiters=None)
-ENDED = PoolFacts(ended_holders=4, since_starvation=1)
+ENDED = PoolFacts(holders=4, ended_holders=4, failure=NO_ANSWER)
 
-POOLS = {
-    "unused": (PoolFacts(since_change=180), None),
-    "long handlers": (FULL, None),
-    "a pool of one": (replace(FULL, size=1, holders=1), None),
-    "a short wait": (replace(FULL, other_waiters=4, since_change=9), None),
-    "a long wait": (replace(FULL, other_waiters=4), stalls.EXHAUSTED),
-    "one caller beside busy handlers": (replace(FULL, other_waiters=1), None),
-    "turns with the spare": (replace(FULL, holders=3, other_waiters=2), None),
-    "the spare is gone": (replace(FULL, holders=3, other_waiters=3), stalls.EXHAUSTED),
-    "a spare, and hidden waiters": (replace(FULL, holders=3, other_waiters=None), None),
-    "a handler has given up": (PoolFacts(since_exhaustion=1), stalls.EXHAUSTED),
-    "hidden and full": (HIDDEN, stalls.MAYBE_EXHAUSTED),
-    "hidden and busy": (replace(HIDDEN, since_change=59), None),
-    "hidden with room": (replace(HIDDEN, is_full=False), None),
-    "ended attempts hold all": (ENDED, stalls.HELD_BY_ENDED),
-    "ended attempts hold some": (PoolFacts(ended_holders=1), None),
-    "refused": (replace(ENDED, error="refused"), stalls.NO_CONNECTION),
-    "refused long ago": (PoolFacts(since_starvation=61, error="refused"), None),
-}
+VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
+STALLS = json.loads((VECTORS / "stalls.json").read_text().replace("no answer", NO_ANSWER))
+SHORTAGES = json.loads((VECTORS / "shortages.json").read_text())
 
 
-@pytest.mark.parametrize(("pool", "reason"), POOLS.values(), ids=POOLS)
-def test_the_reason_for_each_state_of_a_pool(pool: PoolFacts, reason: str | None) -> None:
-    found = [(stall.template, stall.is_reported) for stall in stalls_of(Facts([pool]), NEW)]
-    assert found == ([(reason, reason != stalls.MAYBE_EXHAUSTED)] if reason else [])
+def describe(stall: stalls.Stall) -> str:
+    [kind] = [name.lower() for name, text in vars(stalls).items() if text is stall.template]
+    assert stall.is_reported == (kind != "maybe_exhausted")
+    return kind + " spare" * ("use_defaults" in stall.text) + " probe" * stall.fails_probe
+
+
+@pytest.mark.parametrize("row", STALLS, ids=lambda row: row["title"])
+def test_the_reason_for_each_state_of_a_pool(row: dict) -> None:
+    given = row.get("facts", [])
+    facts = Facts(
+        [PoolFacts(**{"idle": 180} | row["pool"])],
+        reaches_database="outage" not in given,
+        runs_jobs="runs_jobs" in given,
+        login_error="no such user" if "login_refused_for" in row else None,
+        login_refused_for=row.get("login_refused_for", 0),
+    )
+    found = ", ".join(map(describe, stalls_of(facts, OLD if "older_defaults" in given else NEW)))
+    assert (found or None) == row.get("python", row["stall"])
+
+
+def test_each_difference_has_its_reason() -> None:
+    for row in [*STALLS, SHORTAGES["offer"], *SHORTAGES["cases"]]:
+        assert bool(row.keys() & {"python", "typescript", "rust"}) == ("why" in row), row
+
+
+@pytest.mark.parametrize(("holders", "others"), [(4, 0), (4, 1), (4, 4), (3, 2), (3, 3)])
+def test_handlers_may_take_turns_with_the_spare_connection(holders: int, others: int) -> None:
+    pool = Pool(Mock(count_waiters=lambda _: others + 1), None)
+    pool.asking, pool.holding = {Mock()}, {Mock() for _ in range(holders)}
+    assert pool.facts().do_others_wait == (others == holders)
+
+
+@pytest.mark.parametrize(("age", "expected"), [(0, (True, "refused")), (61, (False, None))])
+def test_a_pool_forgets_its_failures(age: int, expected: tuple) -> None:
+    pool = Pool(Mock(count_waiters=lambda _: None), None)
+    pool.error = "refused"
+    pool.starved_at = pool.exhausted_at = time.monotonic() - age
+    assert (pool.facts().was_exhausted, pool.facts().failure) == expected
 
 
 def test_only_what_a_restart_fixes_fails_the_probe() -> None:
@@ -92,7 +112,9 @@ async def test_the_gil_is_named_for_a_lease_that_has_run_out_but_not_for_a_cance
 
 
 def test_jobs_without_a_connection_are_offered_once_a_minute_and_otherwise_make_room() -> None:
-    shortage = Shortage(1)
-    for now, waited, pause in [(0, 1, 1), (1, 1, 1), (10, 1, 20), (20, 30, 60), (60, 1, 1), (79, 200, 300)]:
-        assert shortage.pauses_after(waited, now) == (pause, 5 if pause == 1 else 0)
-    assert (shortage.lasts(400), shortage.lasts(500)) == (True, False)
+    offer = (SHORTAGES["offer"]["pause"], 5)
+    for row in SHORTAGES["cases"]:
+        shortage = Shortage(row["concurrency"])
+        for (now, waited), pause in zip(row["jobs"], row.get("python", row["pauses"]), strict=True):
+            assert shortage.pause_after(waited, now) == (offer if pause == "offer" else (pause, 0)), row
+        assert (shortage.lasts(row["ends_at"] - 1), shortage.lasts(row["ends_at"])) == (True, False), row

@@ -15,47 +15,48 @@ const IMPATIENT_TIMEOUT = 0.7;
 /** The seconds for which a failure counts as the pool's state. A job that is given back fails again within them. */
 const FAILURE_MEMORY = 60;
 
+/** A state that lasts for fewer seconds is no stall. */
+export const STALL_TIME = 10;
+
+export const NO_ANSWER = "it has handed out none in time";
+
 /** `queued` has not asked the pool yet. `ended` still holds its connection, although its attempt is over. */
-type LoanState = "queued" | "asking" | "live" | "ended" | "returned";
+type BorrowerState = "queued" | "asking" | "live" | "ended" | "returned";
 
 /** One transaction's claim to a connection. */
-export interface Loan {
-  state: LoanState;
+export interface Borrower {
+  state: BorrowerState;
   /** When its job began to wait. */
   readonly since: number;
-  /** If present, the loan must not ask the pool before this resolves. */
+  /** If present, the borrower must not ask the pool before this resolves. */
   turn?: Promise<void>;
 }
 
-/** Times are seconds. */
+/** What `stalls` needs to know about a pool. The README of the shared vectors explains the fields. */
 export interface PoolFacts {
   readonly size: number | undefined;
-  readonly live: number;
-  readonly ended: number;
-  /** The time since a handler has got or returned a connection, or its attempt has ended. */
-  readonly unchangedFor: number;
-  /** The longest wait of a job that has asked the pool. */
-  readonly jobsWaitFor: number;
-  /** How long other code than `once` has been waiting for the pool, if the pool shows that. */
-  readonly othersWaitFor: number | undefined;
-  /** Whether a handler has lately failed with the pool's timeout, while handlers held all connections. */
-  readonly hasHandlerTimedOut: boolean;
-  /** Is present if a job was lately given back for want of a connection. */
-  readonly failure: { readonly error: string | undefined } | undefined;
+  readonly limit: number | undefined;
+  readonly holders: number;
+  readonly endedHolders: number;
+  readonly waitingJobs: number;
+  readonly idle: number;
+  readonly doOthersWait: boolean | undefined;
+  readonly wasExhausted: boolean;
+  readonly failure: string | undefined;
 }
 
 /** Returns how many connections the handlers may hold. */
-export function limitOf(size: number | undefined, leavesConnection: boolean | undefined): number {
+function limitOf(size: number | undefined, leavesConnection: boolean | undefined): number {
   return size && size > 1 && leavesConnection ? size - 1 : (size ?? Infinity);
 }
 
 export class Pool {
   /** All but the queued ones. */
-  readonly #loans = new Set<Loan>();
-  readonly #queue = new Map<Loan, () => void>();
+  readonly #borrowers = new Set<Borrower>();
+  readonly #queue = new Map<Borrower, () => void>();
   #changedAt = -Infinity;
   #servedAt = -Infinity;
-  #handlerTimedOutAt = -Infinity;
+  #exhaustedAt = -Infinity;
   #othersWaitSince: number | undefined;
   #failure: { at: number; error: string | undefined } | undefined;
 
@@ -66,37 +67,37 @@ export class Pool {
   }
 
   get isInUse(): boolean {
-    return this.#loans.size > 0 || now() < Math.max(this.#changedAt, this.#failure?.at ?? -Infinity) + FAILURE_MEMORY;
+    return this.#borrowers.size > 0 || now() < Math.max(this.#changedAt, this.#failure?.at ?? -Infinity) + FAILURE_MEMORY;
   }
 
-  count(state: LoanState): number {
-    return [...this.#loans].filter((loan) => loan.state === state).length;
+  count(state: BorrowerState): number {
+    return [...this.#borrowers].filter((borrower) => borrower.state === state).length;
   }
 
-  borrow(since: number, { leavesConnection = false }): Loan {
+  borrow(since: number, { leavesConnection = false }): Borrower {
     const mustQueue = leavesConnection && (this.#queue.size > 0 || !this.#hasRoom());
-    const loan: Loan = { state: mustQueue ? "queued" : "asking", since };
-    if (mustQueue) loan.turn = new Promise((resolve) => this.#queue.set(loan, resolve));
-    else this.#loans.add(loan);
-    return loan;
+    const borrower: Borrower = { state: mustQueue ? "queued" : "asking", since };
+    if (mustQueue) borrower.turn = new Promise((resolve) => this.#queue.set(borrower, resolve));
+    else this.#borrowers.add(borrower);
+    return borrower;
   }
 
-  move(loan: Loan, state: "live" | "ended" | "returned"): void {
-    if (loan.state === "returned" || loan.state === state) return;
-    if (state === "live" || loan.state === "live" || loan.state === "ended") {
+  move(borrower: Borrower, state: "live" | "ended" | "returned"): void {
+    if (borrower.state === "returned" || borrower.state === state) return;
+    if (state === "live" || borrower.state === "live" || borrower.state === "ended") {
       this.#changedAt = now();
       // Behind functions, this connection may have another source than the refused one.
       if (this.view || !this.#failure?.error) this.#failure = undefined;
     }
-    pools.live += Number(state === "live") - Number(loan.state === "live");
-    loan.state = state;
+    pools.live += Number(state === "live") - Number(borrower.state === "live");
+    borrower.state = state;
     if (state !== "returned") return;
-    this.#queue.delete(loan);
-    this.#loans.delete(loan);
+    this.#queue.delete(borrower);
+    this.#borrowers.delete(borrower);
     for (const [next, admit] of this.#queue) {
       if (!this.#hasRoom()) break;
       this.#queue.delete(next);
-      this.#loans.add(next);
+      this.#borrowers.add(next);
       next.state = "asking";
       admit();
     }
@@ -118,13 +119,13 @@ export class Pool {
   noteTimeoutInHandler(leavesConnection: boolean | undefined): void {
     const held = this.count("live") + this.count("ended");
     const isFull = this.size ? held >= limitOf(this.size, leavesConnection) : this.count("asking") > 0;
-    if (isFull) this.#handlerTimedOutAt = now();
+    if (isFull) this.#exhaustedAt = now();
   }
 
   /** Must be called regularly, because the pool shows only who waits now. */
-  sample(): PoolFacts {
+  facts(leavesConnection?: boolean): PoolFacts {
     const time = now();
-    const asking = [...this.#loans].filter(({ state }) => state === "asking");
+    const asking = [...this.#borrowers].filter(({ state }) => state === "asking");
     const waiting = this.view?.waiting?.();
     const [live, ended] = [this.count("live"), this.count("ended")];
     // With fewer waiters than holders, some handler is at work, and will free a connection.
@@ -132,22 +133,23 @@ export class Pool {
     this.#othersWaitSince = (waiting ?? 0) >= asking.length + neededWaiters ? (this.#othersWaitSince ?? time) : undefined;
     return {
       size: this.size,
-      live,
-      ended,
-      unchangedFor: time - this.#changedAt,
-      jobsWaitFor: asking.reduce((longest, { since }) => Math.max(longest, time - since), 0),
-      othersWaitFor: waiting === undefined ? undefined : time - (this.#othersWaitSince ?? time),
-      hasHandlerTimedOut: time < this.#handlerTimedOutAt + FAILURE_MEMORY,
-      failure: this.#failure && time < this.#failure.at + FAILURE_MEMORY ? this.#failure : undefined,
+      limit: this.size && limitOf(this.size, leavesConnection),
+      holders: live + ended,
+      endedHolders: ended,
+      waitingJobs: asking.filter(({ since }) => time - since >= STALL_TIME).length,
+      idle: time - this.#changedAt,
+      doOthersWait: waiting === undefined ? undefined : time - (this.#othersWaitSince ?? time) >= STALL_TIME,
+      wasExhausted: time < this.#exhaustedAt + FAILURE_MEMORY,
+      failure: this.#failure && time < this.#failure.at + FAILURE_MEMORY ? this.#failure.error || NO_ANSWER : undefined,
     };
   }
 
   #hasRoom(): boolean {
-    return this.#loans.size < Math.max(1, (this.size ?? Infinity) - 1);
+    return this.#borrowers.size < Math.max(1, (this.size ?? Infinity) - 1);
   }
 }
 
-const pools = shared("once-pools", () => ({
+const pools = shared("once-pools-2", () => ({
   bySource: new WeakMap<object, Promise<Pool>>(),
   byIdentity: new WeakMap<object, Pool>(),
   /** Stands for all pools that the library cannot see. */

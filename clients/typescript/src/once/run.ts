@@ -147,14 +147,14 @@ export class OnceRun {
     this.#wait ??= new Wait(pool);
     const wait = this.#wait;
     const watchdog = new Watchdog(connection, wait);
-    const loan = pool.borrow(wait.since, this.parts);
+    const borrower = pool.borrow(wait.since, this.parts);
     pools.add(pool);
     let lent: Session | undefined;
     let isOver = false;
-    const onReturned = () => pool.move(loan, "returned");
+    const onReturned = () => pool.move(borrower, "returned");
     const abort = () => {
-      if (!lent || loan.state !== "live" || control.isCompleted) return;
-      pool.move(loan, "ended");
+      if (!lent || borrower.state !== "live" || control.isCompleted) return;
+      pool.move(borrower, "ended");
       abandoned.add(watchdog, lent.abort() ? "end" : "cancel");
     };
     const action = async (session: Session) => {
@@ -169,11 +169,11 @@ export class OnceRun {
         watchdog.enter("working");
         if (call.transactions.needsCheck) await this.#checkOwnership(session, call.transactions, ended);
         this.#endWait();
-        pool.move(loan, "live");
+        pool.move(borrower, "live");
         returned = await this.#handle(session, call, pool);
         await control.beforeComplete?.();
       } finally {
-        watchdog.enter(loan.state === "returned" ? "done" : "ending");
+        watchdog.enter(borrower.state === "returned" ? "done" : "ending");
       }
       await this.#finish(session, returned);
     };
@@ -181,13 +181,13 @@ export class OnceRun {
       watchdog.enter("connecting");
       return call.transactions.run(action, { pg, onReturned });
     };
-    const ended: Promise<void> = loan.turn ? loan.turn.then(ask) : ask();
+    const ended: Promise<void> = borrower.turn ? borrower.turn.then(ask) : ask();
     ended.catch(onReturned);
     signal.addEventListener("abort", abort);
     const givenUp = watchdog.silence.then((step) => {
       if (step === "queued") this.#giveBack(wait);
       // A function of the user may go on after it has returned the connection to its pool.
-      if (loan.state !== "returned" && !(step === "ending" && call.transactions.needsCheck)) lent?.cut();
+      if (borrower.state !== "returned" && !(step === "ending" && call.transactions.needsCheck)) lent?.cut();
       this.#giveUp(step, lent);
     });
     let pause: number;
@@ -205,8 +205,8 @@ export class OnceRun {
       isOver = true;
       signal.removeEventListener("abort", abort);
       watchdog.enter("done");
-      if (loan.state === "queued") onReturned();
-      else if (loan.state === "live") pool.move(loan, "ended");
+      if (borrower.state === "queued") onReturned();
+      else if (borrower.state === "live") pool.move(borrower, "ended");
     }
     await sleep(pause, stopping);
   }
@@ -235,7 +235,7 @@ export class OnceRun {
   #giveBack({ pool, error, since }: Wait): never {
     pool.noteFailure(error);
     this.parts.pools.add(pool);
-    const pauses = this.parts.shortage.pausesAfter(Math.min(now() - since, CONNECTION_TIMEOUT), now());
+    const pauses = this.parts.shortage.pauseAfter(Math.min(now() - since, CONNECTION_TIMEOUT), now());
     if (pauses.queue) this.parts.pausedQueues.set(this.context.queue, now() + pauses.queue);
     this.#deliverAgain(noConnection(error), pauses.job);
   }

@@ -2,14 +2,13 @@
 
 import { Warnings } from "../common/log.js";
 import { now } from "../common/waiting.js";
-import { limitOf, type Pool, type PoolFacts } from "../once/pool.js";
+import { NO_ANSWER, type Pool, type PoolFacts, STALL_TIME } from "../once/pool.js";
 import type { Servers } from "./connection/servers.js";
 import type { Defaults } from "./defaults.js";
 import type { Settings } from "./settings.js";
 import { summary } from "./settlement.js";
 
-/** All times are seconds. How long a state must last with evidence of a stall, and without. */
-const STALL_TIME = 10;
+/** All times are seconds. How long a state must last without evidence of a stall. */
 const SUSPICION_TIME = 60;
 
 const REFUSED_LOGIN_TIME = 60;
@@ -27,49 +26,48 @@ export interface Facts {
   readonly runningJobs: number;
   /** The time since the database has answered the worker's report. */
   readonly answerAge: number;
-  readonly defaults: Pick<Defaults, "onceLeavesConnection" | "stallsFailProbe">;
+  readonly defaults: Pick<Defaults, "stallsFailProbe">;
 }
 
 export interface Stall {
-  /** `suspected` is only logged, because the worker may be healthy. */
-  readonly kind: "login" | "ended" | "no connection" | "exhausted" | "suspected";
+  /** `maybe_exhausted` is only logged, because the worker may be healthy. */
+  readonly kind: "refused_login" | "ended_attempts" | "no_connection" | "exhausted" | "maybe_exhausted";
   readonly reason: string;
   readonly failsProbe?: boolean | undefined;
 }
 
 export function stallsOf(facts: Facts): Stall[] {
   const { pools, refusedLogin, runningJobs, defaults } = facts;
-  const stalls = pools.flatMap((pool) => stallOfPool(pool, facts) ?? []);
+  const stalls = pools.flatMap((pool) => stallOf(pool, facts) ?? []);
   if (!refusedLogin) return stalls;
   const reason = `the database refuses the worker's login: ${refusedLogin.error}. Restart the worker with valid credentials`;
   const failsProbe = defaults.stallsFailProbe && refusedLogin.seconds >= REFUSED_LOGIN_TIME && runningJobs === 0;
-  return [{ kind: "login", reason, failsProbe }, ...stalls];
+  return [{ kind: "refused_login", reason, failsProbe }, ...stalls];
 }
 
-function stallOfPool(pool: PoolFacts, { defaults, answerAge }: Facts): Stall | undefined {
-  const { size, live, ended, unchangedFor, othersWaitFor, failure } = pool;
-  const limit = limitOf(size, defaults.onceLeavesConnection);
-  const holdEndedAll = size ? ended >= limit : ended > 0 && failure && !failure.error;
-  if (live === 0 && holdEndedAll && unchangedFor >= STALL_TIME) {
+function stallOf(pool: PoolFacts, { defaults, answerAge }: Facts): Stall | undefined {
+  const { size, limit, holders, endedHolders, idle, doOthersWait, failure } = pool;
+  const areAllEnded = endedHolders > 0 && endedHolders === holders;
+  if (areAllEnded && (limit ? holders >= limit : failure === NO_ANSWER) && idle >= STALL_TIME) {
     const reason =
       "handlers whose attempts have ended hold all connections of the pool of `once`. Restart the worker, and give " +
       "their calls timeouts of their own";
-    return { kind: "ended", reason, failsProbe: defaults.stallsFailProbe && answerAge < Math.min(MAX_ANSWER_AGE, unchangedFor) };
+    return { kind: "ended_attempts", reason, failsProbe: defaults.stallsFailProbe && answerAge < Math.min(MAX_ANSWER_AGE, idle) };
   }
-  if (failure) return { kind: "no connection", reason: noConnection(failure.error) };
-  if (live === 0) return undefined;
-  const isFull = size ? live + ended >= limit : pool.jobsWaitFor >= STALL_TIME;
-  if (pool.hasHandlerTimedOut || (isFull && Math.min(unchangedFor, othersWaitFor ?? 0) >= STALL_TIME)) {
-    const orDefaults = limit === size && size > 1 ? ", or restart after queen.use_defaults('0.7')" : "";
+  if (failure) return { kind: "no_connection", reason: noConnection(failure) };
+  if (holders === endedHolders) return undefined;
+  const isFull = limit ? holders >= limit : pool.waitingJobs > 0;
+  if (pool.wasExhausted || (isFull && idle >= STALL_TIME && doOthersWait)) {
+    const orDefaults = limit === size && (size ?? 0) > 1 ? ", or restart after queen.use_defaults('0.7')" : "";
     return { kind: "exhausted", reason: `${HOLD_ALL}, and wait for another. Read ${REMEDY}${orDefaults}` };
   }
-  const hasSpare = size !== undefined && live + ended < size;
-  if (!isFull || hasSpare || othersWaitFor !== undefined || unchangedFor < SUSPICION_TIME) return undefined;
+  const hasSpare = size !== undefined && holders < size;
+  if (!isFull || hasSpare || doOthersWait !== undefined || idle < SUSPICION_TIME) return undefined;
   const guess = "If they also use that pool, they wait for each other";
-  return { kind: "suspected", reason: `${HOLD_ALL}, and none has finished for a minute. ${guess}: read ${REMEDY}` };
+  return { kind: "maybe_exhausted", reason: `${HOLD_ALL}, and none has finished for a minute. ${guess}: read ${REMEDY}` };
 }
 
-export function noConnection(error = "it has handed out none in time"): string {
+export function noConnection(error = NO_ANSWER): string {
   const remedy = "Check the pool's address and login, and whether other code holds its connections";
   return `\`once\` gets no working connection from its pool: ${error}. ${remedy}`;
 }
@@ -87,7 +85,7 @@ export class Stalls {
   }
 
   get reason(): string | undefined {
-    return this.#current.find(({ kind }) => kind !== "suspected")?.reason;
+    return this.#current.find(({ kind }) => kind !== "maybe_exhausted")?.reason;
   }
 
   get failsProbe(): boolean {
@@ -99,7 +97,7 @@ export class Stalls {
     const refusal = this.servers.refusedLogin;
     const isRefused = refusal && now() < refusal.at + MAX_ANSWER_AGE;
     this.#current = stallsOf({
-      pools: [...this.pools].map((pool) => pool.sample()),
+      pools: [...this.pools].map((pool) => pool.facts(this.settings.defaults.onceLeavesConnection)),
       refusedLogin: isRefused ? { error: summary(refusal.error), seconds: now() - refusal.since } : undefined,
       runningJobs,
       answerAge: now() - reportedAt,

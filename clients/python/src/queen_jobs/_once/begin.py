@@ -24,8 +24,8 @@ USUAL_POOL_SIZE = 16
 
 async def begin(stack: AsyncExitStack, run: OnceRun, source: object, *, is_async: bool) -> Transaction:
     """Try until a connection works, or the watchdog gives the job back. The stack ends the transaction."""
-    watched, turn = run.watched, run.watched.turn
-    admit = partial(turn.wait, is_async=is_async, check=run.check_may_go_on)
+    watched, borrower = run.watched, run.watched.borrower
+    admit = partial(borrower.wait, is_async=is_async, check=run.check_may_go_on)
     stale, pause = 0, 0.0
     while True:
         is_stale = False
@@ -47,16 +47,16 @@ async def begin(stack: AsyncExitStack, run: OnceRun, source: object, *, is_async
             raise JobError("the transaction of `once` did not begin, and its source has hidden the cause")
         except Exception as error:
             if is_pool_exhausted(error):
-                turn.note_failure(None)
+                borrower.note_failure(None)
                 pause = POOL_RETRY_PAUSE
-                if turn.pool.size is None:
+                if borrower.pool.size is None:
                     text = "`%s` waits for a connection: its pool is too small, or cannot reach the database"
                     warn_once(text, run.context.job_type or "")
             elif is_stale or is_connection_failure(error):
                 # Later lines can quote a statement.
-                turn.note_failure(str(error).partition("\n")[0] or type(error).__name__)
+                borrower.note_failure(str(error).partition("\n")[0] or type(error).__name__)
                 stale += is_stale
-                may_hurry = is_stale and stale <= (turn.pool.size or USUAL_POOL_SIZE)
+                may_hurry = is_stale and stale <= (borrower.pool.size or USUAL_POOL_SIZE)
                 pause = 0 if may_hurry else min(max(POOL_RETRY_PAUSE, 2 * pause), MAX_RETRY_PAUSE)
             else:
                 raise

@@ -205,7 +205,7 @@ class _Handler:
                 warn_once("`%s` commits `tx` after a rollback, so each attempt stores those changes again", self._name)
             # asyncpg's error is that of any other timeout.
             if is_pool_exhausted(error) and not isinstance(error, TimeoutError):
-                run.watched.turn.note_exhaustion()
+                run.watched.borrower.note_exhaustion()
             raise
 
     async def _call(self, transaction: Transaction, arguments: dict[str, Any], loan: _Loan | None = None) -> Any:

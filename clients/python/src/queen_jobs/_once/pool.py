@@ -23,30 +23,35 @@ THREAD_WAKE_INTERVAL = 0.25
 IMPATIENT_TIME = 0.7
 """While its worker has a shortage, a job is given back after so many seconds of refusals."""
 
+EXHAUSTION_MEMORY = 30.0
+FAILURE_MEMORY = 60.0
+"""For so many seconds, a handler's or a job's lack of a connection describes the pool."""
+
+NO_ANSWER = "the pool has handed out none in time"
+
 _lock = threading.RLock()
 _records: WeakValueDictionary[int, "Pool"] = WeakValueDictionary()
 
 
 @dataclass(frozen=True)
 class PoolFacts:
-    """What `stalls` needs to know about a pool. Each `since_` is the seconds since that has last happened."""
+    """What `stalls` needs to know about a pool. The README of the shared vectors explains the fields."""
 
     size: int | None = None
+    limit: float | None = None
     holders: int = 0
-    """The live handlers with a connection."""
     ended_holders: int = 0
-    is_full: bool = False
-    """Whether live handlers have all the connections that they may, or can get."""
-    other_waiters: int | None = None
-    """How many callers besides `once` wait for the pool, if it shows that."""
-    since_change: float = 0.0
-    """A handler has begun or finished."""
-    since_exhaustion: float = math.inf
-    """A handler has failed for lack of a second connection."""
-    since_starvation: float = math.inf
-    """A job was given back for lack of a connection, and the pool is not known to work again."""
-    error: str | None = None
-    """Why that job's last connection was lost or refused."""
+    waiting_jobs: int = 0
+    idle: float = 0.0
+    do_others_wait: bool | None = None
+    was_exhausted: bool = False
+    failure: str | None = None
+
+    @property
+    def is_full(self) -> bool:
+        """Whether live handlers have all the connections that they may, or can get."""
+        live = self.holders - self.ended_holders
+        return live >= self.limit if self.limit else bool(live and self.waiting_jobs)
 
 
 class Pool:
@@ -56,19 +61,14 @@ class Pool:
         self._adapter, self._pool = adapter, pool
         self.size: int | None = None
         self.limit = math.inf
-        self.queued: dict[Turn, Callable[[], object]] = {}
+        self.queued: dict[Borrower, Callable[[], object]] = {}
         """Those that may not ask yet, in order, and how to wake each."""
-        self.asking: set[Turn] = set()
-        self.holding: set[Turn] = set()
-        self.ended: set[Turn] = set()
+        self.asking: set[Borrower] = set()
+        self.holding: set[Borrower] = set()
+        self.ended: set[Borrower] = set()
         """Those whose attempt has ended, but whose connection could not be taken back."""
         self.changed_at = self.exhausted_at = self.starved_at = -math.inf
         self.error: str | None = None
-
-    @property
-    def is_full(self) -> bool:
-        """See `PoolFacts`."""
-        return len(self.holding) >= self.limit if self.size else bool(self.holding and self.asking)
 
     @property
     def has_room(self) -> bool:
@@ -80,16 +80,18 @@ class Pool:
         if self._pool is None:
             return any(record.holding for record in _records.values())
         hidden = _record_of(Adapter(), None).holding
-        return bool(self.holding) or any(self._adapter.may_have_lent(self._pool, turn.connection) for turn in hidden)
+        return bool(self.holding) or any(
+            self._adapter.may_have_lent(self._pool, borrower.connection) for borrower in hidden
+        )
 
     def admit(self) -> None:
         """Wake those whose turn has come. The caller has the lock."""
         while self.queued and self.has_room:
-            turn = next(iter(self.queued))
-            self.asking.add(turn)
+            borrower = next(iter(self.queued))
+            self.asking.add(borrower)
             # Its event loop may be closed.
             with suppress(RuntimeError):
-                self.queued.pop(turn)()
+                self.queued.pop(borrower)()
 
     def facts(self) -> PoolFacts:
         """Return the present state."""
@@ -97,16 +99,18 @@ class Pool:
         # Some pools show this only under private names.
         with suppress(Exception):
             waiters = self._adapter.count_waiters(self._pool)
+        ended = len(self.ended)
         return PoolFacts(
             size=self.size,
-            holders=len(self.holding),
-            ended_holders=len(self.ended),
-            is_full=self.is_full,
-            other_waiters=None if waiters is None else max(0, waiters - len(self.asking)),
-            since_change=now - self.changed_at,
-            since_exhaustion=now - self.exhausted_at,
-            since_starvation=now - self.starved_at,
-            error=self.error,
+            limit=self.limit if self.size else None,
+            holders=len(self.holding) + ended,
+            ended_holders=ended,
+            waiting_jobs=len(self.asking),
+            idle=now - self.changed_at,
+            # With fewer waiters than holders, some handler is at work, and will free a connection.
+            do_others_wait=None if waiters is None else waiters >= len(self.asking) + max(1, len(self.holding)),
+            was_exhausted=now < self.exhausted_at + EXHAUSTION_MEMORY,
+            failure=(self.error or NO_ANSWER) if now < self.starved_at + FAILURE_MEMORY else None,
         )
 
 
@@ -114,7 +118,7 @@ def _record_of(adapter: Adapter, pool: object) -> Pool:
     return _records.get(id(pool)) or _records.setdefault(id(pool), Pool(adapter, pool))
 
 
-class Turn:
+class Borrower:
     """The claim of one transaction to a connection. Its pool counts as hidden until `wait` names it."""
 
     def __init__(self, *, leaves_connection: bool) -> None:
@@ -174,7 +178,7 @@ class Turn:
 
     def note_exhaustion(self) -> None:
         """Note that the handler has failed because a pool had no free connection."""
-        if self.pool.is_full:
+        if self.pool.facts().is_full:
             self.pool.exhausted_at = time.monotonic()
 
     def note_starvation(self) -> None:

@@ -1,8 +1,12 @@
-"""Keeps jobs that get no connection from crowding out a worker's other jobs. All times are seconds."""
+"""Keeps jobs that get no connection from crowding out a worker's other jobs. All times are seconds.
+
+The worker cannot tell two cases apart, so it serves both. If its own pool is broken, other workers can run the jobs,
+so it offers them with a short pause. If one tenant's database is broken, nobody can, so the pauses grow.
+"""
 
 import math
 
-OFFER_PAUSES = (1.0, 5.0)
+OFFER_PAUSE = (1.0, 5.0)
 """A job that is offered to other workers comes again soon. This worker stays away from its queue for longer."""
 
 OFFER_TIME = 5.0
@@ -25,7 +29,7 @@ class Shortage:
         """Return whether such jobs are expected back. No success ends that: one source may serve many tenants."""
         return now < self._due_at + MEMORY
 
-    def pauses_after(self, waited: float, now: float) -> tuple[float, float]:
+    def pause_after(self, waited: float, now: float) -> tuple[float, float]:
         """Return the pauses of a job and of its queue. Such jobs get about half of the worker slots' time at most."""
         pause = min(max(0, self._due_at - now) + 2 * waited / self._concurrency, MAX_PAUSE)
         self._due_at = now + pause
@@ -33,4 +37,4 @@ class Shortage:
             self._offered_at = now
         # Jobs that have waited for long end further apart, because each may first have needed a new process.
         is_offered = now < self._offered_at + OFFER_TIME * (3 if waited > MIN_PAUSE else 1)
-        return OFFER_PAUSES if is_offered else (max(pause, MIN_PAUSE), 0)
+        return OFFER_PAUSE if is_offered else (max(pause, MIN_PAUSE), 0)

@@ -25,7 +25,7 @@ from .._worker.connection import FULL_POOLER, MAX_PROCESS_ID, is_lasting
 from .._worker.defaults import Defaults
 from .._worker.leases import Held
 from .forks import ForkGuard
-from .pool import Pool, PoolFacts, Turn
+from .pool import Borrower, Pool, PoolFacts
 from .statements import END_SESSION, END_SILENT_SESSION, SESSION_STATE
 
 CHECK_INTERVAL = 2.0
@@ -85,7 +85,7 @@ class _Abandoned:
 class Watched:
     """A context manager around each transaction of an attempt, which may run in a thread."""
 
-    turn: Turn
+    borrower: Borrower
 
     def __init__(self, held: Held, watchdog: "Watchdog") -> None:
         self.held, self._watchdog = held, watchdog
@@ -110,7 +110,7 @@ class Watched:
 
     def start_work(self, transaction: Transaction) -> None:
         """Note that the transaction has begun."""
-        self.turn.note_connection(transaction)
+        self.borrower.note_connection(transaction)
         self._watchdog.forks.note(transaction)
         self.enter(Step.WORKING)
 
@@ -125,15 +125,15 @@ class Watched:
 
     def __enter__(self) -> None:
         """Begin to watch."""
-        self.turn = Turn(leaves_connection=self._watchdog.defaults.once_leaves_connection)
+        self.borrower = Borrower(leaves_connection=self._watchdog.defaults.once_leaves_connection)
         self.wait_for_connection()
         self._watchdog.running.add(self)
 
     def __exit__(self, *_: object) -> None:
         """Stop watching. A driver may have closed the connection of a cancelled statement."""
         self.enter(Step.DONE)
-        self.turn.leave()
-        self._watchdog.used_pools[self.turn.pool] = self.heard_at
+        self.borrower.leave()
+        self._watchdog.used_pools[self.borrower.pool] = self.heard_at
         self._watchdog.running.discard(self)
         if self.held.is_task_cancelled or time.monotonic() > self.held.overdue_at:
             self._watchdog.abandon(self)
@@ -176,7 +176,7 @@ class Watchdog:
         for pool, used_at in self.used_pools.copy().items():
             if time.monotonic() > used_at + POOL_MEMORY:
                 del self.used_pools[pool]
-        pools = {watched.turn.pool for watched in self.running.copy()}.union(self.used_pools.copy())
+        pools = {watched.borrower.pool for watched in self.running.copy()}.union(self.used_pools.copy())
         return [pool.facts() for pool in pools]
 
     def abandon(self, watched: Watched) -> None:
@@ -229,15 +229,15 @@ class Watchdog:
                 self._cut(watched)
 
     def _check_wait(self, watched: Watched, now: float) -> None:
-        turn = watched.turn
-        if turn in turn.pool.queued:
+        borrower = watched.borrower
+        if borrower in borrower.pool.queued:
             watched.heard_at = now
         if watched.held.is_task_cancelled:
             # Its thread may hang in the pool.
-            if turn in turn.pool.asking:
-                turn.leave()
-        elif now > turn.starves_since() + LONG_WAIT_TIME or (turn.is_refused and watched.held.is_impatient):
-            turn.note_starvation()
+            if borrower in borrower.pool.asking:
+                borrower.leave()
+        elif now > borrower.starves_since() + LONG_WAIT_TIME or (borrower.is_refused and watched.held.is_impatient):
+            borrower.note_starvation()
             self._give_back(watched.held)
         elif watched.heard_at + POOL_TIMEOUT < now < self._connection.silent_at + POOL_SUSPECT_TIME:
             self._give_up(watched)
@@ -282,15 +282,15 @@ class Watchdog:
             self.abandon(watched)
 
     def _take_back(self, watched: Watched) -> None:
-        turn, is_free = watched.turn, False
-        if turn not in turn.pool.holding:
+        borrower, is_free = watched.borrower, False
+        if borrower not in borrower.pool.holding:
             return
         # In a later step, the handler's thread may be returning the connection itself.
         if watched.step is Step.WORKING and watched.transaction:
             # This needs private names of some pools. If it fails, `stalls` names the consequence.
             with suppress(Exception):
                 is_free = watched.transaction.take_back()
-        turn.leave(keeps_connection=not is_free)
+        borrower.leave(keeps_connection=not is_free)
 
     async def _end_session(self, abandoned: _Abandoned) -> None:
         """End a session that a statement or a proxy keeps after the cut, because the next attempt needs its locks."""

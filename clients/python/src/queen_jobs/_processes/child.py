@@ -111,7 +111,7 @@ class _Child:
         self._channel.send("ended", end, held.is_spent or self._main_thread.needs_replacement, self._megabytes())
 
     def leave_to_others(self, held: Held) -> None:
-        self._channel.send("starved", [one for one in self._attempts.pool_facts() if one.since_starvation < math.inf])
+        self._channel.send("starved", [one for one in self._attempts.pool_facts() if one.failure])
 
     def _receive(self, *message: Any) -> None:
         match message:

@@ -4,13 +4,12 @@ import asyncio
 import math
 import time
 from collections.abc import Mapping
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from .._common.log import logger, warn_once
 from .._once.outcome import has_committed, note_late_error
-from .._once.pool import PoolFacts
+from .._once.pool import FAILURE_MEMORY, NO_ANSWER, PoolFacts
 from .._once.run import ROLE_CHANGED
 from .._worker.attempt import Attempts, Host
 from .._worker.attempt_end import End
@@ -130,7 +129,7 @@ class ParentAttempts(Attempts):
 
     def pool_facts(self) -> list[PoolFacts]:
         # The child of a starved job is replaced, but the stall lasts until another gets a connection.
-        starved = [replace(one, since_starvation=time.monotonic() - self._starved_at) for one in self._starved_pools]
+        starved = self._starved_pools if time.monotonic() < self._starved_at + FAILURE_MEMORY else []
         return starved + [one for pools in self._pools.values() for one in pools]
 
     def kill_functions(self) -> bool:
@@ -220,7 +219,7 @@ class ParentAttempts(Attempts):
                 remote.note_status(status)
                 if remote.names:
                     # This connection may have another source than a refused one.
-                    self._starved_pools = [one for one in self._starved_pools if one.error]
+                    self._starved_pools = [one for one in self._starved_pools if one.failure != NO_ANSWER]
             case ("interrupted",):
                 remote.held.interrupt()
             case "starved", pools:

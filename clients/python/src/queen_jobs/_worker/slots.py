@@ -127,7 +127,7 @@ class Slots:
         """Interrupt a job that this worker cannot run at present."""
         now = time.monotonic()
         waited = min(now - held.started_at, LONG_WAIT_TIME)
-        held.pause_without_connection, queue_pause = self._shortage.pauses_after(waited, now)
+        held.pause_without_connection, queue_pause = self._shortage.pause_after(waited, now)
         if queue_pause:
             self.pause_queue(held.message.queue, queue_pause)
         held.interrupt()

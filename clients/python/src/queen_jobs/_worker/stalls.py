@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from .._common.log import Throttle, logger, printable
-from .._once.pool import PoolFacts
+from .._once.pool import NO_ANSWER, PoolFacts
 from .connection import WorkerConnection
 from .defaults import Defaults
 from .leases import Held
@@ -19,8 +19,6 @@ REPEAT_INTERVAL = 600.0
 STALL_TIME = 10.0
 SUSPICION_TIME = 60.0
 REFUSED_LOGIN_TIME = 60.0
-EXHAUSTION_MEMORY = 30.0
-STARVATION_MEMORY = 60.0
 
 EXHAUSTED = (
     "the handlers of `once` hold all connections of their pool, and wait for another. Read through `tx`, or make the "
@@ -30,7 +28,7 @@ MAYBE_EXHAUSTED = (
     "the handlers of `once` hold all connections of their pool, and none has finished for a minute. If they also use "
     "that pool, they wait for each other: read through `tx`, or make the pool larger than the worker's concurrency"
 )
-HELD_BY_ENDED = (
+ENDED_ATTEMPTS = (
     "handlers whose attempts have ended hold all connections of the pool of `once`. Restart the worker, and give their "
     "calls timeouts of their own"
 )
@@ -38,7 +36,7 @@ NO_CONNECTION = (
     "`once` gets no working connection from its pool: %s. Check the pool's address and login, and whether other code "
     "holds its connections"
 )
-LOGIN_REFUSED = "the database refuses the worker's login: %s. Restart the worker with valid credentials"
+REFUSED_LOGIN = "the database refuses the worker's login: %s. Restart the worker with valid credentials"
 NO_PROCESS = "the worker cannot start a process for its jobs: %s. Look for the cause in its standard error"
 
 
@@ -74,33 +72,25 @@ def stalls_of(facts: Facts, defaults: Defaults) -> Iterator[Stall]:
     """Yield the reasons for which a worker cannot work. This has no side effects."""
     if facts.login_error:
         is_final = facts.login_refused_for >= REFUSED_LOGIN_TIME and not facts.runs_jobs
-        yield Stall(LOGIN_REFUSED, facts.login_error, fails_probe=is_final and defaults.stalls_fail_probe)
+        yield Stall(REFUSED_LOGIN, facts.login_error, fails_probe=is_final and defaults.stalls_fail_probe)
     if facts.start_error:
         yield Stall(NO_PROCESS, facts.start_error, fails_probe=not facts.has_usable_slots)
     for pool in facts.pools:
-        if pool.since_starvation < STARVATION_MEMORY:
-            if pool.ended_holders and not pool.error and facts.reaches_database:
-                yield Stall(HELD_BY_ENDED, fails_probe=defaults.stalls_fail_probe)
-            else:
-                yield Stall(NO_CONNECTION, pool.error or "the pool has handed out none in time")
-        elif pool.since_exhaustion < EXHAUSTION_MEMORY or _is_deadlocked(pool):
-            would_help = not defaults.once_leaves_connection and (pool.size or 0) > 1
-            yield Stall(EXHAUSTED, ", or restart after queen.use_defaults('0.7')" if would_help else "")
-        elif _may_be_deadlocked(pool):
-            yield Stall(MAYBE_EXHAUSTED, is_reported=False)
+        if stall := _stall_of(pool, facts, defaults):
+            yield stall
 
 
-def _may_be_deadlocked(pool: PoolFacts) -> bool:
-    return pool.is_full and pool.since_change >= SUSPICION_TIME and pool.other_waiters is None and not _has_spare(pool)
-
-
-def _has_spare(pool: PoolFacts) -> bool:
-    return pool.holders < (pool.size or 0)
-
-
-def _is_deadlocked(pool: PoolFacts) -> bool:
-    # With fewer waiters than holders, some handler is at work, and will free a connection.
-    return pool.is_full and pool.since_change >= STALL_TIME and (pool.other_waiters or 0) >= pool.holders
+def _stall_of(pool: PoolFacts, facts: Facts, defaults: Defaults) -> Stall | None:
+    if pool.ended_holders and pool.failure == NO_ANSWER and facts.reaches_database:
+        return Stall(ENDED_ATTEMPTS, fails_probe=defaults.stalls_fail_probe)
+    if pool.failure:
+        return Stall(NO_CONNECTION, pool.failure)
+    has_spare = pool.limit != pool.size
+    if pool.was_exhausted or (pool.is_full and pool.idle >= STALL_TIME and pool.do_others_wait):
+        would_spare_help = not has_spare and (pool.size or 0) > 1
+        return Stall(EXHAUSTED, ", or restart after queen.use_defaults('0.7')" if would_spare_help else "")
+    is_suspect = pool.is_full and pool.idle >= SUSPICION_TIME and pool.do_others_wait is None and not has_spare
+    return Stall(MAYBE_EXHAUSTED, is_reported=False) if is_suspect else None
 
 
 class Stalls:
