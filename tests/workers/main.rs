@@ -346,6 +346,7 @@ fn suite(route: Route) -> Vec<Trial> {
         },
         queues::{
             queues_without_a_rank_take_turns,
+            nine_quiet_queues_get_the_next_free_slots_beside_a_backlog,
             a_ranked_queue_comes_first,
             an_idle_worker_does_not_pop_between_its_waits,
             a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention,

@@ -12,7 +12,7 @@ pub const SERVICE: &str = "worker_service";
 /// Copies of dead letters need no grant, so no queue `.dead` has one.
 const GRANTS: &str = "
     SELECT queen.grant('push, consume, declare', queue, 'worker_service')
-      FROM unnest('{analytics, passwords, shop, steps, reports, members.*, answers.*}'::text[]) queue;
+      FROM unnest('{analytics, passwords, shop, steps, reports, members.*, answers.*, quiet.*}'::text[]) queue;
     SELECT queen.grant('push', 'booked', 'worker_service')";
 
 /// The cases that run with `queen_admin` also without `QUEEN_LONG=1`.

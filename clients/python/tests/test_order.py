@@ -177,3 +177,27 @@ def test_busy_queues_get_equal_shares_although_places_come_free_unevenly() -> No
             empty_pops += 1
     assert abs(started["a"] - started["b"]) <= 16
     assert 100 < empty_pops < 1000
+
+
+@pytest.mark.parametrize(("quiet", "pop_time"), [(1, 0.001), (9, 0.001), (9, 0.009), (99, 0.009)])
+def test_empty_queues_cost_one_pop_a_turn_and_save_up_none(quiet: int, pop_time: float, monkeypatch) -> None:
+    pops: list[str] = []
+    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: len(pops) * pop_time)
+    queues = [str(n) for n in range(1 + quiet)]
+    turns = QueueOrder(queues, [], turn=16)
+
+    def take_from(busy: list[str]) -> str:
+        for queue in turns.order():
+            pops.append(queue)
+            turns.record(queue, asked=16, got=16 * (queue in busy))
+            if queue in busy:
+                break
+        return queue
+
+    for _ in range(1000):
+        take_from(["0"])
+    assert 1900 <= len(pops) <= 2000 + quiet
+    # This is as long as a slow job.
+    pops += [""] * 1000
+    assert {take_from(queues) for _ in range(quiet)} == set(queues[1:])
+    assert take_from(queues) == "0"

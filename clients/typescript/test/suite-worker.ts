@@ -18,6 +18,7 @@ const settings: {
   concurrency: number;
   group?: string;
   queues?: string[];
+  quiet_queues?: boolean;
   ordered?: boolean;
   keep_finished?: number;
   rate?: [limit: number, seconds: number];
@@ -147,13 +148,15 @@ const rate = settings.rate && ({ limit: settings.rate[0], per: `${settings.rate[
 const task = job({ ...common, queue: "analytics", name: "task", rate }, perform);
 const thread = job({ ...common, queue: "analytics", name: "thread" }, perform);
 const reset = job({ ...common, queue: "passwords", name: "reset" }, perform);
+const quietQueues = Array.from({ length: settings.quiet_queues ? 9 : 0 }, (_, n) => `quiet.${n + 1}`);
+const quiet = quietQueues.map((queue) => job({ ...common, queue, name: queue }, perform));
 
 for (const id of settings.enqueue ?? []) await withClient((client) => task.enqueue(client, { id, runs: ["gate"] }));
 const later = settings.enqueue_for_later;
 if (later) await withClient((client) => task.enqueue(client, { id: later, runs: ["done"] }, { delay: PAUSE }));
 
 await new Worker({
-  jobs: [task, thread, reset],
+  jobs: [task, thread, reset, ...quiet],
   lease: `${settings.lease}s`,
   grace: `${settings.grace}s`,
   concurrency: settings.concurrency,

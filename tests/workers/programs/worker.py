@@ -131,4 +131,5 @@ if __name__ == "__main__":
     if id := SETTINGS.get("enqueue_for_later"):
         with psycopg.connect(SETTINGS["database"]) as connection:
             task.with_options(after=PAUSE).enqueue(connection, id=id, runs=["done"])
-    Worker(task, thread, reset, **options).run(SETTINGS["database"])
+    quiet = [job(f"quiet.{n}", name=f"quiet.{n}")(perform) for n in range(1, 10) if SETTINGS.get("quiet_queues")]
+    Worker(task, thread, reset, *quiet, **options).run(SETTINGS["database"])

@@ -29,6 +29,8 @@ struct Settings {
     #[serde(default)]
     queues: Vec<String>,
     #[serde(default)]
+    quiet_queues: bool,
+    #[serde(default)]
     ordered: bool,
     keep_finished: Option<u64>,
     unknown_jobs_wait: Option<f64>,
@@ -180,6 +182,17 @@ async fn serve() -> Result<(), queen_jobs::Error> {
     worker = SETTINGS.queues.iter().fold(worker, Worker::queue);
     if let Some(group) = &SETTINGS.group {
         worker = worker.group(group);
+    }
+    if SETTINGS.quiet_queues {
+        macro_rules! serve_queues {
+            ($($queue:literal),*) => {$({
+                job!(Quiet, $queue, $queue);
+                worker = worker.handle(|Quiet(script), State(pool): State<Pool>, context: Context| perform(script, pool, context));
+            })*};
+        }
+        serve_queues!(
+            "quiet.1", "quiet.2", "quiet.3", "quiet.4", "quiet.5", "quiet.6", "quiet.7", "quiet.8", "quiet.9"
+        );
     }
     if SETTINGS.ordered {
         worker = worker.ordered();

@@ -1,8 +1,21 @@
+import { now } from "../common/waiting.js";
+
+/** A queue that was found empty comes last for at most so many seconds, however long the jobs of the others take. */
+const MIN_EMPTY_TIME = 0.1;
+const EMPTY_TIME_PER_QUEUE = 0.01;
+
 /** The order in which a worker asks its queues: ranked ones first, then the one that has started the fewest jobs. */
 export class QueueOrder {
   readonly #started: Map<string, number>;
+  /** The count from which the last queue has delivered. The next begins no lower, so none saves up turns. */
+  #level = 0;
+  /** Whichever comes first. */
+  readonly #emptyUntil = new Map<string, { level: number; clock: number }>();
+  /** It stands during empty pops. Otherwise slow ones would make each other due in every round. */
+  #clock = 0;
+  #notedAt = now();
 
-  /** `turn` is the number of jobs that another queue may start before an empty one is asked again. */
+  /** With quick jobs, a worker makes one empty pop for each `turn` jobs of a busy queue. */
   constructor(
     queues: readonly string[],
     private readonly ranked: readonly string[],
@@ -12,13 +25,35 @@ export class QueueOrder {
   }
 
   order(): string[] {
-    return [...this.ranked, ...[...this.#started].sort((a, b) => a[1] - b[1]).map(([queue]) => queue)];
+    this.#clock += this.#takeElapsed();
+    const others = [...this.#started].sort((a, b) => Number(this.#isEmpty(a[0])) - Number(this.#isEmpty(b[0])) || a[1] - b[1]);
+    return [...this.ranked, ...others.map(([queue]) => queue)];
   }
 
   record(queue: string, asked: number, got: number): void {
     const started = this.#started.get(queue);
     if (started === undefined) return;
-    // An empty queue saves up no turns, and a busy worker makes about one empty pop for each full one.
-    this.#started.set(queue, got < asked ? Math.max(...this.#started.values()) + this.turn : started + got);
+    const elapsed = this.#takeElapsed();
+    if (got > 0) {
+      this.#clock += elapsed;
+      this.#level = Math.max(this.#level, started);
+      this.#started.set(queue, this.#level + got);
+    }
+    this.#emptyUntil.delete(queue);
+    if (got >= asked) return;
+    const emptyQueues = this.#emptyUntil.size + 1;
+    const seconds = Math.max(MIN_EMPTY_TIME, emptyQueues * EMPTY_TIME_PER_QUEUE);
+    this.#emptyUntil.set(queue, { level: this.#level + emptyQueues * this.turn, clock: this.#clock + seconds });
+  }
+
+  #isEmpty(queue: string): boolean {
+    const until = this.#emptyUntil.get(queue);
+    return until !== undefined && this.#level < until.level && this.#clock < until.clock;
+  }
+
+  #takeElapsed(): number {
+    const before = this.#notedAt;
+    this.#notedAt = now();
+    return this.#notedAt - before;
   }
 }

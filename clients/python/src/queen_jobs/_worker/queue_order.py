@@ -1,27 +1,51 @@
 """The order in which a worker asks its queues."""
 
 from collections.abc import Sequence
+from time import monotonic
+
+MIN_EMPTY_TIME = 0.1
+EMPTY_TIME_PER_QUEUE = 0.01
+"""A queue that was found empty comes last for at most so many seconds, however long the jobs of the others take."""
 
 
 class QueueOrder:
     """Ranked queues come first. Of the others, the one that has started the fewest jobs is next."""
 
     def __init__(self, queues: Sequence[str], ranked: Sequence[str], turn: int) -> None:
-        """`turn` is the number of jobs that another queue may start before an empty one is asked again."""
+        """With quick jobs, a worker makes one empty pop for each `turn` jobs of a busy queue."""
         self._ranked = [queue for queue in queues if queue in ranked]
         self._started = {queue: 0 for queue in queues if queue not in ranked}
         self._turn = turn
+        self._level = 0
+        """The count from which the last queue has delivered. The next begins no lower, so none saves up turns."""
+        self._empty_until: dict[str, tuple[int, float]] = {}
+        """A level and a time of `_clock`, whichever comes first."""
+        self._clock = 0.0
+        """It stands during empty pops. Otherwise slow ones would make each other due in every round."""
+        self._noted_at = monotonic()
 
     def order(self) -> list[str]:
         """Return all queues, the next one first."""
-        return self._ranked + sorted(self._started, key=self._started.__getitem__)
+        self._clock += self._take_elapsed()
+        empty = {queue for queue, (level, at) in self._empty_until.items() if self._level < level and self._clock < at}
+        return self._ranked + sorted(self._started, key=lambda queue: (queue in empty, self._started[queue]))
 
     def record(self, queue: str, *, asked: int, got: int) -> None:
         """Note what a queue has delivered."""
         if queue not in self._started:
             return
+        elapsed = self._take_elapsed()
+        if got:
+            self._clock += elapsed
+            self._level = max(self._level, self._started[queue])
+            self._started[queue] = self._level + got
+        self._empty_until.pop(queue, None)
         if got < asked:
-            # So it saves up no turns while it is empty, and a busy worker makes about one empty pop for each full one.
-            self._started[queue] = max(self._started.values()) + self._turn
-        else:
-            self._started[queue] += got
+            empty_queues = len(self._empty_until) + 1
+            seconds = max(MIN_EMPTY_TIME, empty_queues * EMPTY_TIME_PER_QUEUE)
+            self._empty_until[queue] = (self._level + empty_queues * self._turn, self._clock + seconds)
+
+    def _take_elapsed(self) -> float:
+        before = self._noted_at
+        self._noted_at = monotonic()
+        return self._noted_at - before

@@ -1,0 +1,25 @@
+// The order in which a worker asks its queues. This needs no database.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { QueueOrder } from "../dist/worker/queue-order.js";
+
+for (const [quiet, popMs] of [[1, 1], [9, 1], [9, 9], [99, 9]] as const) {
+  test(`${quiet} empty queues cost one pop of ${popMs} ms a turn, and save up no turns`, (t) => {
+    let pops = 0;
+    t.mock.method(performance, "now", () => pops * popMs);
+    const queues = Array.from({ length: 1 + quiet }, (_, n) => String(n));
+    const turns = new QueueOrder(queues, [], 16);
+    const takeFrom = (busy: string[]) =>
+      turns.order().find((queue) => {
+        pops++;
+        turns.record(queue, 16, busy.includes(queue) ? 16 : 0);
+        return busy.includes(queue);
+      });
+    for (let n = 0; n < 1000; n++) takeFrom(["0"]);
+    assert.ok(pops >= 1900 && pops <= 2000 + quiet, `${pops} pops`);
+    // This is as long as a slow job.
+    pops += 1000;
+    assert.deepEqual(queues.map(() => takeFrom(queues)), [...queues.slice(1), "0"]);
+  });
+}
