@@ -2,10 +2,12 @@
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 from uuid import UUID
 
@@ -15,6 +17,7 @@ import pytest
 from conftest import value, wait_for
 from queen_jobs import cancel, job, job_result, publish
 from queen_jobs._worker.command import main
+from test_documents import examples
 
 
 class App:
@@ -160,6 +163,60 @@ async def kill_worker_of_frozen_child(app: App, **variables: str) -> None:
 
 async def test_no_child_or_program_outlives_a_killed_worker(app: App) -> None:
     await kill_worker_of_frozen_child(app)
+
+
+SERVICE = """
+import os
+from child_jobs import QUEUE, _report
+from queen_jobs import Subscriber
+from queen_jobs._worker import heartbeat
+
+def subscribe(queue, kind):
+    subscriber = globals()[queue + kind] = Subscriber(QUEUE + queue, "search")
+    subscriber.on(kind)(lambda event: _report("handled", queue))
+
+exec(os.environ["AFTER" if "QUEEN_JOBS_CHILD" in os.environ else "BEFORE"])
+"""
+PRODUCTS, CUSTOMERS = "subscribe('products', 'Deleted');", "subscribe('customers', 'Deleted');"
+TWIN = "subscribe('products', '*');"
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "handled"),
+    [
+        (PRODUCTS, CUSTOMERS + PRODUCTS, ["products"]),
+        (PRODUCTS, PRODUCTS + "productsDeleted.on('Added')(lambda event: None)", ["products"]),
+        (PRODUCTS + TWIN, TWIN + PRODUCTS, ["products"]),
+        (PRODUCTS, CUSTOMERS, []),
+        (PRODUCTS, TWIN + PRODUCTS, []),
+        (PRODUCTS, PRODUCTS + "heartbeat.LIBRARY = 'python 99.0.0'", []),
+    ],
+    ids=["added above", "new type", "twins", "replaced", "new twin", "other library"],
+)
+async def test_a_child_with_newer_files_serves_its_own_subscriber_or_none(
+    app: App, before: str, after: str, handled: list[str]
+) -> None:
+    (app.folder / "service.py").write_text(SERVICE)
+    publish(app.database, f"{app.queue}products", {"type": "Deleted", "name": "lamp"}, key="7")
+    app.start("--processes 1", command="queen_jobs service", BEFORE=before, AFTER=after)
+    await wait_for(lambda: app.names("handled") or "restart the worker" in app.log())
+    assert app.names("handled") == handled
+
+
+async def test_the_metrics_of_the_manual_count_the_jobs_of_all_children(app: App) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        port = unused.getsockname()[1]
+    example = examples("docs/reference/processes.md")[0]
+    assert "(9464," in example
+    example = example.replace("(9464,", f"({port}, '127.0.0.1',")
+    (app.folder / "metrics.py").write_text(example.replace("app.documents import convert", "child_jobs import plain"))
+    app.enqueue("plain", "first", "second")
+    command = "queen_jobs metrics"
+    app.start("--processes 1 --max-memory 1", command=command, PROMETHEUS_MULTIPROC_DIR=str(app.folder))
+    await wait_for(lambda: len(set(app.pids("done")) & set(app.pids("exit"))) == 2)
+    with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as scraper:
+        scraper.request("GET", "/metrics")
+        assert b'job_attempts_total{outcome="done"} 2.0' in scraper.getresponse().read()
 
 
 @pytest.mark.parametrize(

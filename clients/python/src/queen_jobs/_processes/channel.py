@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from .._worker import settlement
 from .._worker.defaults import Defaults
+from .._worker.settings import WorkerSettings
 from .._worker.settlement import Settlement
 
 READ_SIZE = 65_536
@@ -24,11 +25,26 @@ _CONSTANTS = {id(one): name for name, one in vars(settlement).items() if isinsta
 copyreg.pickle(Settlement, lambda one: _CONSTANTS.get(id(one)) or (Settlement, tuple(vars(one).values())))
 
 
+Identity = tuple[object, ...]
+
+
+def identify(workers: Sequence[WorkerSettings]) -> dict[Identity, WorkerSettings]:
+    """Name a command's workers so that a child finds its own, although it may have imported newer files.
+
+    Their types of events, and then their order, count only among subscribers of the same queue and group.
+    """
+    names = [(worker.queues[0] if worker.reads_events else None, worker.group) for worker in workers]
+    typed = [
+        (name, frozenset(worker.job_types if names.count(name) > 1 else ()))
+        for name, worker in zip(names, workers, strict=True)
+    ]
+    return {(name, typed.count(name), typed[:n].count(name)): workers[n] for n, name in enumerate(typed)}
+
+
 class Greeting(NamedTuple):
     """Tells a new child which of the command's workers it serves, and what that has learnt from the database."""
 
-    position: int
-    group: str
+    identity: Identity
     name: str
     defaults: Defaults
     ordered: Collection[str]

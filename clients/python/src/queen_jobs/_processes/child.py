@@ -19,6 +19,7 @@ from .._common.log import CHILD_VARIABLE, logger, warning_relays
 from .._worker.attempt_end import End
 from .._worker.connection import WorkerConnection
 from .._worker.defaults import delayed_jobs_are_linked
+from .._worker.heartbeat import LIBRARY
 from .._worker.leases import Held, Leases
 from .._worker.message import events_of, job_of, set_original
 from .._worker.progress import SEND_INTERVAL
@@ -28,7 +29,7 @@ from .._worker.signals import end_other_tasks, ignore_stop_signals
 from .._worker.threads import DaemonExecutor
 from .._worker.unknown_jobs import UnknownJobs
 from ..context import completion_listeners, progress_listeners
-from .channel import Greeting, ToParent
+from .channel import Greeting, ToParent, identify
 from .child_attempts import ChildAttempts, ChildHeld
 from .main_thread import MainThread
 from .process import STACK_SIGNAL, STOP_SIGNAL
@@ -36,7 +37,12 @@ from .process import STACK_SIGNAL, STOP_SIGNAL
 
 def serve_parent(workers: Sequence[WorkerSettings], *, measures_memory: bool) -> NoReturn:
     """Run attempts until the parent says to exit."""
-    messages, stacks = map(int, os.environ.pop(CHILD_VARIABLE).split())
+    words = os.environ.pop(CHILD_VARIABLE).split()
+    # The messages are private classes, so this comes before the first one is read.
+    if words[2:] != LIBRARY.split():
+        logger.error("another version of queen-jobs is installed than at the worker's start; restart the worker")
+        sys.exit(1)
+    messages, stacks = map(int, words[:2])
     for file in (messages, stacks):
         os.set_inheritable(file, False)
     # A socket that nobody reads yet must not block a crash.
@@ -135,11 +141,11 @@ class _Child:
                 self._main_thread.close()
 
     def _greet(self, greeting: Greeting) -> None:
-        if greeting.position >= len(self._workers) or self._workers[greeting.position].group != greeting.group:
+        if (worker := identify(self._workers).get(greeting.identity)) is None:
             logger.error("the modules have other subscribers than at the worker's start; restart the worker")
             self._fail()
             return
-        worker = self._worker = self._workers[greeting.position]
+        self._worker = worker
         worker.defaults, self.ordered = greeting.defaults, greeting.ordered
         if worker.defaults.links_delayed_jobs:
             delayed_jobs_are_linked.set()

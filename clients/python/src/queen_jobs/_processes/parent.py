@@ -21,7 +21,7 @@ from .._worker.unknown_jobs import UnknownJobs
 from ..context import progress_listeners
 from ..job import Job
 from ..policy import CommittedEarlyError
-from .channel import Greeting, Status
+from .channel import Greeting, Identity, Status
 from .children import EXIT_TIME, Children, Options
 from .process import STACK_SIGNAL, STOP_SIGNAL, Process
 
@@ -104,10 +104,10 @@ class _Remote:
 
 
 class ParentAttempts(Attempts):
-    """`position` is that of the worker among those of its command."""
+    """`identity` is that of the worker among those of its command."""
 
     def __init__(
-        self, options: Options, position: int, worker: WorkerSettings, unknown: UnknownJobs, host: Host
+        self, options: Options, identity: Identity, worker: WorkerSettings, unknown: UnknownJobs, host: Host
     ) -> None:
         super().__init__(worker, unknown, host)
         self._remotes: dict[Process, _Remote] = {}
@@ -118,7 +118,7 @@ class ParentAttempts(Attempts):
         self._starved_pools: list[PoolFacts] = []
         self._starved_at = 0.0
         self._answers: set[asyncio.Task[None]] = set()
-        greeting = Greeting(position, worker.group, unknown.worker_name, worker.defaults, host.ordered)
+        greeting = Greeting(identity, unknown.worker_name, worker.defaults, host.ordered)
         self._children = Children(options, greeting, host.leases.changed, self._receive)
 
     def usable_slots(self) -> int:

@@ -14,6 +14,7 @@ from itertools import takewhile
 
 from .._common.log import CHILD_VARIABLE
 from .._worker import call
+from .._worker.heartbeat import LIBRARY
 from .channel import ToChild
 
 STOP_SIGNAL = signal.SIGUSR1
@@ -62,7 +63,7 @@ class Process:
             self._process = subprocess.Popen(
                 [sys.executable, *sys.orig_argv[1:]],
                 cwd=folder,
-                env={**os.environ, **environment, CHILD_VARIABLE: " ".join(map(str, files))},
+                env={**os.environ, **environment, CHILD_VARIABLE: " ".join([*map(str, files), LIBRARY])},
                 stdin=subprocess.DEVNULL,
                 pass_fds=files,
                 start_new_session=True,

@@ -89,13 +89,14 @@ def _use_processes(workers: Sequence[Worker], processes: int, max_memory: int | 
         from .._processes.child import serve_parent
 
         serve_parent(workers, measures_memory=max_memory is not None)
+    from .._processes.channel import identify
     from .._processes.children import Options
     from .._processes.parent import ParentAttempts
 
     options = Options(processes, max_memory, _first_folder, _first_environment)
-    for position, worker in enumerate(workers):
+    for identity, worker in identify(workers).items():
         worker.concurrency = processes
-        worker._make_attempts = partial(ParentAttempts, options, position)
+        worker._make_attempts = partial(ParentAttempts, options, identity)
 
 
 def check_process_options(options: Mapping[str, Any]) -> None:
