@@ -15,6 +15,8 @@ const PYTHON = fileURLToPath(new URL("../../target/python/bin/python", import.me
 const GUIDE = readFileSync(new URL("../../docs/guides/webhooks.md", import.meta.url), "utf8")
 const blocks = language => [...GUIDE.matchAll(/^```(\w+)\n(.*?)^```$/gms)].filter(block => block[1] === language).map(block => block[2])
 
+export const GONE_FOR_GOOD = GUIDE.match(/^BEGIN;.*?^COMMIT;/ms)[0]
+
 /** The sender reaches only loopback, and neither a retry nor a timeout comes by itself on a busy machine. */
 const CHANGES = [["address.is_global", "address.is_loopback"], ["first_pause=30,", "first_pause=3600,"], ["TIMEOUT_SECONDS = 10", "TIMEOUT_SECONDS = 180"]]
 
@@ -39,7 +41,7 @@ async function startEndpoints(folder, { answers, accepted, requests }) {
         const event = JSON.parse(body)
         const { "x-webhook-id": id, "x-webhook-timestamp": time, "x-webhook-signature": signature } = request.headers
         const isSigned = signature === createHmac("sha256", `secret of ${customer}`).update(`${id}.${time}.${body}`).digest("hex")
-        const [status, headers] = isSigned ? answers[customer]?.(event) ?? [200] : [401]
+        const [status, headers] = isSigned ? await answers[customer]?.(event) ?? [200] : [401]
         requests.push({ customer, id })
         if (status === 200) accepted[customer] = [...accepted[customer] ?? [], event.order]
         // No answer ever ends its body.

@@ -1,6 +1,6 @@
 // One customer's webhooks are found and fixed alone. run.mjs runs these scenarios with its helpers.
 import { deepEqual, equal, match } from "node:assert/strict"
-import { sql, withShop } from "./webhook-shop.mjs"
+import { GONE_FOR_GOOD, sql, withShop } from "./webhook-shop.mjs"
 
 const { PLANNER_TOKEN, READER_TOKEN } = process.env
 
@@ -76,6 +76,21 @@ export function webhookScenarios({ address, assert, person, until }) {
             await ada.see(/Jobs given up 20 jobs.*shop-9/)
             await ada.leave()
             return `${ada.clicks} clicks`
+        }),
+
+        "webhooks: a customer who is gone for good gets no further request, also if one is running": () => withShop({
+            "shop-8": () => [503], "shop-9": () => [410],
+        }, async shop => {
+            let answer
+            shop.answers["shop-7"] = () => answer ? [200] : new Promise(resolve => { answer = resolve })
+            await shop.app(notify("[7, 8, 9]", "range(3)"))
+            await until(() => answer && stuck() === "1 retrying, 1 blocked", "the first requests are missing")
+            for (const n of [7, 8, 9]) sql("SET SESSION AUTHORIZATION webhook_app", GONE_FOR_GOOD.replaceAll("shop-7", `shop-${n}`))
+            answer([200])
+            await shop.app(notify("[7, 8, 9, 10]", "[3]"))
+            await until(() => sql("SELECT pending + processing FROM queen.queues WHERE queue = 'webhooks'") === "0", "events wait")
+            deepEqual(shop.requests.map(request => request.customer).sort(), ["shop-10", "shop-7", "shop-8", "shop-9"])
+            equal(stuck(), "0 retrying, 0 blocked")
         }),
 
         "webhooks: the sender obeys Retry-After and distrusts endpoints, and the retry button serves one customer": () => withShop({
