@@ -101,6 +101,8 @@ export class JsonReader {
 
   /** Returns the text to give to `JSON.parse`, and warns of the integers that are too large for it. */
   prepare(json: string, name?: string): string {
+    // This saves most jobs a generator.
+    if (!LONG_NUMBER.test(json)) return json;
     const { bigIntegersAsStrings } = this.defaults;
     let quoted = "";
     let end = 0;

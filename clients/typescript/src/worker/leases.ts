@@ -1,6 +1,7 @@
 // The jobs that a worker holds: renews their leases, and interrupts those whose lease is over.
 
 import type { Logger } from "../common/log.js";
+import { Turnover } from "../common/turnover.js";
 import { Bell, now, RETRY_PAUSE, sleep } from "../common/waiting.js";
 import { LeaseLostError } from "../errors.js";
 import type { Retry } from "../retry.js";
@@ -38,8 +39,9 @@ export interface Held {
 }
 
 export class Leases {
-  /** By the id of the message. */
-  readonly held = new Map<string, Held>();
+  /** By the id of the message. `add` may replace the map, so do not keep it across an `await`. */
+  held = new Map<string, Held>();
+  readonly #turnover = new Turnover();
   /** Rings when a job may have made room for another. */
   readonly changed = new Bell();
 
@@ -53,6 +55,7 @@ export class Leases {
   add(held: Held): void {
     const earlier = this.held.get(held.message.id);
     if (earlier) this.drop(earlier, "it was delivered again");
+    if (this.#turnover.noteAddition(this.held.size)) this.held = new Map(this.held);
     this.held.set(held.message.id, held);
   }
 

@@ -115,7 +115,7 @@ export class MainLoop {
 
   /** Waits for the running jobs, gives back those that do not end in time, and settles all. */
   async #end(taker: Promise<void>): Promise<void> {
-    const { changed, held, connection } = this.leases;
+    const { changed, connection } = this.leases;
     const graceEndsAt = now() + graceOf(this.settings);
     const reason = new DOMException("the worker stops", "AbortError");
     let isTaking = true;
@@ -138,8 +138,9 @@ export class MainLoop {
     // This leaves time for a second connection.
     connection.shortenDeadline(limit / 2);
     const ending = within(ABANDON_TIME, this.slots.parts.abandoned.allEnded());
-    await changed.until(() => !isTaking && held.size === 0, limit);
+    await changed.until(() => !isTaking && this.leases.held.size === 0, limit);
     await ending;
+    const { held } = this.leases;
     if (held.size > 0) {
       this.settings.logger.warn(`${held.size} jobs are not settled; other workers get them when their leases end`);
       for (const one of held.values()) one.onRemoved?.();
@@ -226,7 +227,8 @@ export class MainLoop {
     }
     const { rows, sentAt } = answer ?? { rows: [], sentAt: 0 };
     this.#queueOrder.record(queue, free, rows.length);
-    const messages = rows.map((row) => messageOf(queue, row, this.#reader));
+    const messages: Message[] = [];
+    for (const row of rows) messages.push(messageOf(queue, row, this.#reader, messages.at(-1)));
     if (events) this.#pace.noteTaken(messages);
     const sizes = countByLease(messages);
     const areIdentified = events || (await this.#identifyReplays(queue, messages));

@@ -49,7 +49,7 @@ export function partitionOf(row: string[]): string {
   return (row[3] as string).split(" ", 2)[1] as string;
 }
 
-export function messageOf(queue: string, row: string[], reader: JsonReader): Message {
+export function messageOf(queue: string, row: string[], reader: JsonReader, previous?: Message): Message {
   const words = (row[3] as string).split(" ");
   return {
     queue,
@@ -58,7 +58,8 @@ export function messageOf(queue: string, row: string[], reader: JsonReader): Mes
     headers: row[2] ?? null,
     id: words[0] as string,
     partitionId: words[1] as string,
-    leaseId: words[2] as string,
+    // Maps find the same string much faster than an equal one.
+    leaseId: previous && previous.leaseId === words[2] ? previous.leaseId : (words[2] as string),
     offset: Number(words[3]),
     failures: Number(words[4]),
     deferrals: Number(words[5]),

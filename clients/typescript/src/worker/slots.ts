@@ -1,6 +1,7 @@
 // The worker slots: starts attempts, hands their results to the settler, and counts the free and the stuck slots.
 
 import { Warnings } from "../common/log.js";
+import { Turnover } from "../common/turnover.js";
 import { after, now } from "../common/waiting.js";
 import { Outages } from "../events/outages.js";
 import { FirstTimes } from "../once/first-time.js";
@@ -30,8 +31,9 @@ const SUSPECT_TIME = 5;
 const STUCK_LOG_TIME = 10;
 
 export class Slots {
-  /** The jobs that take a slot. A function does until it returns or times out, even without a lease. */
-  readonly running = new Set<Run>();
+  /** The jobs that take a slot. A function does until it returns or times out, even without a lease. `start` may replace the set. */
+  running = new Set<Run>();
+  readonly #turnover = new Turnover();
   /** When the database last answered a report of the worker. */
   reportedAt = -Infinity;
   /**
@@ -118,6 +120,7 @@ export class Slots {
       }).unref();
     }
     const run = new Run(held, this.settings, this.parts);
+    if (this.#turnover.noteAddition(this.running.size)) this.running = new Set(this.running);
     this.running.add(run);
     void this.#runJob(run);
   }
