@@ -33,7 +33,4 @@ pub extern "C-unwind" fn _PG_init() {
     commit::register();
     pg::shared_memory::register();
     background_worker::register();
-    if pg::calls::worker::is_server_starting() {
-        queen_core::secrets::mask::prepare();
-    }
 }

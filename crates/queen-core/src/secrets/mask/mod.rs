@@ -41,44 +41,57 @@ const SHORT_NAMES: &str = "pass|pw|pin|otp|sig|sid|jwt";
 static PATTERNS: LazyLock<[Pattern; 15]> = LazyLock::new(|| {
     let name = format!(r"\b(?:[\w.-]*(?:{NAMES})[\w.-]*|(?:[\w.-]*[_.-])?(?:{SHORT_NAMES}))");
     // The value of a credential is quoted text, a text in brackets, a YAML block or a word. A text in brackets ends
-    // with its line or, if the line ends with an opening bracket, at the closing bracket.
+    // with its line or, if the line ends with an opening bracket, at the closing bracket. `(?-i:` saves the slow
+    // case folding of `\S`.
     let value = r#"(?: \[REDACTED\]
         | [bruf]{0,2} (?: (\\+["']) [^\r\n]*? (?: \\+["'] | $ ) | (""") [^"]* (?: """ | $ ) | ("") [^",;\]\r\n}]+ ""
             | (") (?: [^"\\\r\n] | \\. )* (?: " | $ ) | (') (?: [^'\\\r\n] | \\. )* (?: ' | $ ) )
-        | \w{0,40} \s? (?: [\[{(] [^\S\r\n]* [\r\n] [^\])}]* [\])}]? | [\[{(] [^\r\n]* )
+        | \w{0,40} \s? (?: [\[{(] (?-i:[^\S\r\n])* [\r\n] [^\])}]* [\])}]? | [\[{(] [^\r\n]* )
         | [|>] [+-]? \s* [\r\n]+ [^\r\n]*
         | [^\s,;&"'] [^\s,;&]* )"#;
-    let patterns = [
+    let secret_word = format!(r#"(?i){NAMES}|(?:{SHORT_NAMES})[\\"'\s:=]"#);
+    [
         // Matches private keys, up to their end marker or the end of the text.
-        r"(?s)-{4,5} ?BEGIN [A-Z0-9 ]*-{4,5}.*?(?:-{4,5} ?END [A-Z0-9 ]*-{4,5}|\z)".to_owned(),
+        Pattern::new(r"(?s)-{4,5} ?BEGIN [A-Z0-9 ]*-{4,5}.*?(?:-{4,5} ?END [A-Z0-9 ]*-{4,5}|\z)"),
         // Matches HTTP headers with credentials, up to the end of the line, also if they are written as pairs or as CGI
         // variables.
-        r"(?i)(\b[\w-]*authorization|\b(?:[\w-]*[_-])?cookie2?|\bx-(?:[a-z-]*-)?(?:auth|api-key|auth-token|access-token|csrf-token|amz-security-token))\\*(?:[\x22']{1,2}\s*[:=,]|\s*[:=])\s*[^\r\n]+".to_owned(),
+        Pattern::new(
+            r"(?i)(\b[\w-]*authorization|\b(?:[\w-]*[_-])?cookie2?|\bx-(?:[a-z-]*-)?(?:auth|api-key|auth-token|access-token|csrf-token|amz-security-token))\\*(?:[\x22']{1,2}\s*[:=,]|\s*[:=])\s*[^\r\n]+",
+        ),
         // Matches tokens after the word `bearer`.
-        r"(?i)(\bbearer)\s+\S+".to_owned(),
-        r"(?i)(\b(?:basic|digest|negotiate|apikey)\s+)[A-Za-z0-9+/._~=-]{8,}".to_owned(),
+        Pattern::new(r"(?i)(\bbearer)\s+\S+"),
+        Pattern::new(r"(?i)(\b(?:basic|digest|negotiate|apikey)\s+)[A-Za-z0-9+/._~=-]{8,}"),
         // Matches JSON web tokens.
-        r"\beyJ[A-Za-z0-9_-]{4,}(?:\.[A-Za-z0-9_-]*){0,4}".to_owned(),
+        Pattern::new(r"\beyJ[A-Za-z0-9_-]{4,}(?:\.[A-Za-z0-9_-]*){0,4}"),
         // Matches user and password in a URL or connection string.
-        r"(?i)(\b[a-z][a-z0-9+.-]*://)[^\s\x22'<>]*@".to_owned(),
-        r"(\b[\w.+%-]{1,64}:)[^\s@:/\x22'<>()\[\]]+@".to_owned(),
-        r"((?:^|\s)(?:-u|--user)[\s=]+[\x22']?[^\s:\x22']+:)[^\s\x22'\[]+".to_owned(),
+        Pattern::new(r"(?i)(\b[a-z][a-z0-9+.-]*://)[^\s\x22'<>]*@"),
+        Pattern::new(r"(\b[\w.+%-]{1,64}:)[^\s@:/\x22'<>()\[\]]+@").requiring(r":[^\s@:/]+@"),
+        Pattern::new(r"((?:^|\s)(?:-u|--user)[\s=]+[\x22']?[^\s:\x22']+:)[^\s\x22'\[]+"),
         // Matches a secret's name and value as name=value, name: value or "name":"value". The quotes can be escaped, or
         // doubled as in CSV.
-        format!(r#"(?ix) ( {name} \\* ["']{{0,2}} \s* (?: => | := | [:=] ) \s* (?: (?:is|was) \s+ )? ) {value}"#),
+        Pattern::new(format!(
+            r#"(?ix) ( {name} \\* ["']{{0,2}} \s* (?: => | := | [:=] ) \s* (?: (?:is|was) \s+ )? ) {value}"#
+        ))
+        .requiring(&secret_word),
         // Matches a secret's name and value as ("name", "value") or {"name": "name", "value": "value"}.
-        format!(r#"(?ix) ( {name} \\* ["'] \s* , \s* (?: \\* ["']? value \\* ["']? \s* [:=] \s* )? ) {value}"#),
+        Pattern::new(format!(
+            r#"(?ix) ( {name} \\* ["'] \s* , \s* (?: \\* ["']? value \\* ["']? \s* [:=] \s* )? ) {value}"#
+        ))
+        .requiring(&secret_word),
         // Matches a secret's value in PostgreSQL's error texts, which have the form `Key (name)=(value)`.
-        format!(r"(?ix) ( \( [^()\r\n]* (?:{NAMES}) [^()\r\n]* \) = ) \( [^\r\n]*"),
+        Pattern::new(format!(r"(?ix) ( \( [^()\r\n]* (?:{NAMES}) [^()\r\n]* \) = ) \( [^\r\n]*")),
         // Matches a secret's value in SQL, such as PASSWORD 'value'.
-        format!(r#"(?ix) ( (?: {name} | \bidentified\s+by ) \s+ ) (?: (") [^"\r\n]+ (?: " | $ ) | (') [^'\r\n]+ (?: ' | $ ) )"#),
+        Pattern::new(format!(
+            r#"(?ix) ( (?: {name} | \bidentified\s+by ) \s+ ) (?: (") [^"\r\n]+ (?: " | $ ) | (') [^'\r\n]+ (?: ' | $ ) )"#
+        )),
         // Matches a secret's value in XML: <name>value</name>.
-        format!(r"(?ix) ( < [\w:.-]* (?:{NAMES}) [\w:.-]* (?: \s [^<>]* )? > ) (?: <!\[CDATA\[ )? [^<]+"),
-        r"(?i)(--?(?:password|passwd|token|secret|api-?key)\s+)[^\s-]\S*".to_owned(),
+        Pattern::new(format!(r"(?ix) ( < [\w:.-]* (?:{NAMES}) [\w:.-]* (?: \s [^<>]* )? > ) (?: <!\[CDATA\[ )? [^<]+")),
+        Pattern::new(r"(?i)(--?(?:password|passwd|token|secret|api-?key)\s+)[^\s-]\S*"),
         // Matches access keys of well-known services by their prefixes.
-        r"\b(?:(?:sk|pk|rk)[-_][A-Za-z0-9_-]{8,}|(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA)[A-Z0-9]{12,}|gh[pousr]_[A-Za-z0-9]{16,}|github_pat_\w{16,}|xox[a-z]-[A-Za-z0-9-]{8,}|xapp-[A-Za-z0-9-]{8,}|AIza[A-Za-z0-9_-]{16,}|glpat-[A-Za-z0-9_-]{12,}|npm_[A-Za-z0-9]{16,}|hf_[A-Za-z0-9]{16,}|SG\.[A-Za-z0-9_.-]{16,}|ya29\.[A-Za-z0-9_-]{12,}|whsec_[A-Za-z0-9]{12,}|sq0[a-z]{3}-[A-Za-z0-9_-]{16,})".to_owned(),
-    ];
-    patterns.map(Pattern::new)
+        Pattern::new(
+            r"\b(?:(?:sk|pk|rk)[-_][A-Za-z0-9_-]{8,}|(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA)[A-Z0-9]{12,}|gh[pousr]_[A-Za-z0-9]{16,}|github_pat_\w{16,}|xox[a-z]-[A-Za-z0-9-]{8,}|xapp-[A-Za-z0-9-]{8,}|AIza[A-Za-z0-9_-]{16,}|glpat-[A-Za-z0-9_-]{12,}|npm_[A-Za-z0-9]{16,}|hf_[A-Za-z0-9]{16,}|SG\.[A-Za-z0-9_.-]{16,}|ya29\.[A-Za-z0-9_-]{12,}|whsec_[A-Za-z0-9]{12,}|sq0[a-z]{3}-[A-Za-z0-9_-]{16,})",
+        ),
+    ]
 });
 
 /// Matches an escaped ASCII character in JSON (`\u0077`) or in a URL (`%3D`).
@@ -101,13 +114,6 @@ static DIGITS: LazyLock<Pattern> = LazyLock::new(|| {
 pub fn mask(text: &str) -> Cow<'_, str> {
     // Mask the whole text if a pattern does not compile, because credentials cannot be found then.
     try_mask(text).unwrap_or(Cow::Borrowed(REDACTED))
-}
-
-/// Compiles all patterns now, so that the processes which are forked later need not.
-pub fn prepare() {
-    for text in ["a", "\u{e4}"] {
-        traceback(&refused_values(text));
-    }
 }
 
 /// Does the work of [`mask`]. Returns `None` if a pattern does not compile.
@@ -208,7 +214,9 @@ pub fn error_text(text: &str) -> String {
 }
 
 fn replace(text: &mut Cow<'_, str>, pattern: &Pattern, with: impl Fn(&Captures<'_>) -> String) -> Option<()> {
-    if let Cow::Owned(changed) = pattern.for_text(text)?.replace_all(text, with) {
+    if pattern.may_match(text)
+        && let Cow::Owned(changed) = pattern.for_text(text)?.replace_all(text, with)
+    {
         *text = Cow::Owned(changed);
     }
     Some(())

@@ -8,13 +8,24 @@ use std::sync::OnceLock;
 
 pub struct Pattern {
     source: String,
+    /// A small pattern that matches wherever this one does.
+    required: Option<Box<Pattern>>,
     unicode: OnceLock<Option<Regex>>,
     ascii: OnceLock<Option<Regex>>,
 }
 
 impl Pattern {
     pub fn new(source: impl Into<String>) -> Self {
-        Self { source: source.into(), unicode: OnceLock::new(), ascii: OnceLock::new() }
+        Self { source: source.into(), required: None, unicode: OnceLock::new(), ascii: OnceLock::new() }
+    }
+
+    /// Names a part of every match, so that only a text with that part compiles a large pattern.
+    pub fn requiring(self, part: &str) -> Self {
+        Self { required: Some(Box::new(Self::new(part))), ..self }
+    }
+
+    pub fn may_match(&self, text: &str) -> bool {
+        self.required.as_ref().and_then(|part| part.for_text(text)).is_none_or(|part| part.is_match(text))
     }
 
     /// Returns the expression with which to search `text`, or `None` if it does not compile.

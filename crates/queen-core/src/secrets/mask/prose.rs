@@ -10,11 +10,12 @@ use std::sync::LazyLock;
 /// Matches a keyword such as `password`, and the word or quoted text that may be the secret. Between the keyword and
 /// the secret, a limited number of words such as `is` can occur, so that matching takes linear time.
 pub(super) static PROSE: LazyLock<Pattern> = LazyLock::new(|| {
-    let pattern = r#"(?ix)
+    let keyword = r"(?ix)
         (?: (?<plain> passw(?:or)?[dt] | passphrase | passcode | pwd | secret (?:[\x20_-]?key)? | token
               | (?:api|access|private|account|shared|encryption)[\x20_-]?key | credential | session[\x20_-]?id ) s?
           | \b (?<short> pass | pw | pin | otp | jwt | cvv2? | cvc | ssn | iban | sid )
-          | \b (?<weak> key | signature | auth | nonce | salt ) )
+          | \b (?<weak> key | signature | auth | nonce | salt ) )";
+    let rest = r#"
         (?<between> ['"`)\]]?
           (?: (?: [\t\x20]+ (?:for|of|from) (?: [\t\x20]+ [^\s"]{1,64} ){1,3}? )?
               (?: [\t\x20]+ (?:value|string|used|given|provided|supplied|entered|sent|received|now|currently|still) ){0,2}
@@ -24,7 +25,7 @@ pub(super) static PROSE: LazyLock<Pattern> = LazyLock::new(|| {
               (?: [\t\x20]+ (?:now|currently|still|just|really) )? [\t\x20]+
             | [\t\x20]+ ) )
         (?<value> "[^"\r\n]{1,200}" | '[^'\r\n]{1,200}' | `[^`\r\n]{1,200}` | [^\s"]+ )"#;
-    Pattern::new(pattern)
+    Pattern::new([keyword, rest].concat()).requiring(keyword)
 });
 
 #[rustfmt::skip]
@@ -65,6 +66,9 @@ const MIN_SECRET_CHARS: usize = 3;
 
 /// Masks secrets in sentences.
 pub fn mask(text: &str) -> Option<Cow<'_, str>> {
+    if !PROSE.may_match(text) {
+        return Some(Cow::Borrowed(text));
+    }
     let regex = PROSE.for_text(text)?;
     let (mut out, mut copied, mut at) = (String::new(), 0, 0);
     while let Some(found) = regex.captures_at(text, at) {

@@ -105,6 +105,26 @@ fn the_forms_of_a_pattern_for_ascii_and_for_unicode_find_the_same() {
 }
 
 #[test]
+fn no_pattern_is_skipped_for_a_text_that_it_matches() {
+    // `(?i)` also matches the long s and the Kelvin sign.
+    let names = ["db_PASSWORD", "pa\u{17f}\u{17f}", "to\u{212a}en", "x.pin", "Sig", "api key", "salt", "\u{fc}ser"];
+    let endings = ["=a1", " => a1", "\\\":\\\"a1\\\"", "', 'a1'", "\u{a0}: a1", "\n=a1", ":\u{e4}1@host", " is a1"];
+    let built = names.iter().flat_map(|name| endings.map(|ending| format!("{name}{ending}")));
+    for text in built.chain(TEXTS_WITH_SECRETS.iter().map(|(text, _)| (*text).to_owned())) {
+        for skipped in all_patterns().filter(|pattern| !pattern.may_match(&text)) {
+            assert!(!skipped.for_text(&text).unwrap().is_match(&text), "{text}");
+        }
+    }
+}
+
+#[test]
+fn an_ordinary_error_needs_none_of_the_large_patterns() {
+    for text in ["SMTPError: timeout after 3000 ms", "ValueError: M\u{fc}ller has no address"] {
+        assert_eq!(all_patterns().filter(|pattern| !pattern.may_match(text)).count(), 4, "{text}");
+    }
+}
+
+#[test]
 fn secrets_of_all_kinds_are_masked() {
     for (text, secret) in TEXTS_WITH_SECRETS {
         let masked = mask(text).into_owned();
