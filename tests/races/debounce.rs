@@ -366,3 +366,19 @@ async fn the_bulk_enqueue_of_the_libraries_writes_no_debounce_early() {
     a.run(&format!("SELECT count(*) FROM queen.push_items('[{items}]')")).await;
     assert_eq!(a.number("SELECT count(*) FROM queen.timer WHERE timer_key = 'k'").await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_debounces_of_a_key_write_its_row_twice_and_all_ids_lead_to_the_last() {
+    let [session] = sessions().await;
+    let pushes = "SELECT n, p.message_id FROM generate_series(1, 300) n,
+                      queen.push('q', to_jsonb(n), delay => '1 h', timer_key => least(n % 100, 1)::text) p";
+    session.run(&format!("CREATE TABLE pushed AS {pushes}; SELECT pg_stat_force_next_flush()")).await;
+    assert_eq!(session.one(TIMERS).await, "0=300 1=299");
+    let written = "SELECT n_tup_ins + n_tup_upd FROM pg_stat_all_tables WHERE relid = 'queen.timer'::regclass";
+    assert_eq!(session.number(written).await, 4);
+    session.run("SELECT queen.cancel('q', message_id) FROM pushed WHERE n = 300").await;
+    debounce(&session, "1", 301).await;
+    let states = "SELECT string_agg(state || ' ' || count, ', ' ORDER BY state)
+                    FROM (SELECT state, count(*) FROM pushed, queen.job_result('q', pushed.message_id) GROUP BY 1) s";
+    assert_eq!(session.one(states).await, "ended 3, scheduled 297");
+}

@@ -167,11 +167,31 @@ pub fn write_all() {
             sorter.add(&[&timer.tenant.to_be_bytes()[..], queue, &[0], key, &[0], &n.to_be_bytes()].concat());
         });
     }
+    let (mut key, mut entries) = (Vec::new(), Vec::new());
     let Ok(()) = sorter.each::<Infallible>(|sorted| {
-        if let Some(&n) = sorted.last_chunk() {
-            memory.run(|| read(usize::from_be_bytes(n), timer::put));
+        let Some((next_key, &n)) = sorted.split_last_chunk() else { return Ok(()) };
+        if next_key != key {
+            write_key(&std::mem::take(&mut entries), &memory);
+            next_key.clone_into(&mut key);
         }
+        out_of_memory::reserve(|| entries.try_reserve(1));
+        entries.push(usize::from_be_bytes(n));
         Ok(())
+    });
+    write_key(&entries, &memory);
+}
+
+/// Writes only the first and the last timer of a key. PostgreSQL cannot prune a transaction's own row versions, so each
+/// further write would pass all earlier ones.
+fn write_key(entries: &[usize], memory: &TemporaryContext) {
+    let [first, later @ ..] = entries else { return };
+    memory.run(|| read(*first, timer::put));
+    let [between @ .., last] = later else { return };
+    read(*last, |last| {
+        let Some(series) = memory.run(|| timer::put(last)) else { return };
+        for &n in between {
+            memory.run(|| timer::note_replacement(read(n, |replaced| replaced.message_id), last, series));
+        }
     });
 }
 
@@ -208,7 +228,9 @@ pub fn close() {
 /// Forgets the timers when the transaction ends.
 pub fn clear() {
     PENDING.with_borrow_mut(|p| {
-        p.log.forget();
-        (p.entries, p.by_hash, p.written, p.savepoints) = Default::default();
+        if p.entries.capacity() > 0 {
+            p.log.forget();
+            (p.entries, p.by_hash, p.written, p.savepoints) = Default::default();
+        }
     });
 }

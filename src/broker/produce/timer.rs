@@ -134,10 +134,10 @@ pub fn schedule(
         }
     }
     let replaced = match (key, writing) {
-        (None, _) => timer::put(&new),
+        (None, _) => timer::put(&new).is_some(),
         (Some(_), Writing::Now) => {
             pending_timers::write_all();
-            timer::put(&new)
+            timer::put(&new).is_some()
         }
         (Some(key), Writing::AtCommit) => {
             let exists = pending_timers::find(push.tenant, &push.queue, key).is_some()

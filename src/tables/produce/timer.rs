@@ -152,10 +152,10 @@ thread_local! {
     ) };
 }
 
-/// Stores a scheduled message, or replaces the one that has the same queue and timer key. Returns whether an existing
-/// scheduled message was replaced. If a running transaction has changed or deleted the scheduled message, waits until
+/// Stores a scheduled message, or replaces the one that has the same queue and timer key. After a replacement, returns
+/// the series of the key's former ids. If a running transaction has changed or deleted the scheduled message, waits until
 /// that transaction ends.
-pub fn put(timer: &NewTimer<'_>) -> bool {
+pub fn put(timer: &NewTimer<'_>) -> Option<i64> {
     let values = [
         uuid(timer.tenant).into(),
         timer.queue.into(),
@@ -174,19 +174,22 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
         timer.is_unique.into(),
     ];
     let read = |row: &SpiHeapTupleData<'_>| Ok(spi::read_id(&row[1])?.zip(spi::read_time(&row[2])?));
-    let Some((replaced, created_at)) = PUT.with(|put| put.query("writing a timer", &values, read)).pop().flatten()
-    else {
-        return false;
-    };
+    let (replaced, created_at) = PUT.with(|put| put.query("writing a timer", &values, read)).pop()??;
     let NewTimer { tenant, queue, key, .. } = *timer;
     let series = transaction_hash(&format!("{tenant}\n{queue}\n{}\n{created_at}", key.unwrap_or_default())) as i64;
+    note_replacement(replaced, timer, series);
+    Some(series)
+}
+
+/// Lets the id `replaced` lead to a timer that [`put`] has written.
+pub fn note_replacement(replaced: u128, timer: &NewTimer<'_>, series: i64) {
+    let NewTimer { tenant, queue, .. } = *timer;
     Alias::new(tenant, queue, replaced, timer.message_id).insert_into_series(
         &Tables::default(),
         series,
         timer.deliver_at.max(timer.now),
     );
     flow_wait::wake_for(tenant, queue, [replaced]);
-    true
 }
 
 /// Stores timers that have no key, with one statement.
