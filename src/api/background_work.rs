@@ -3,10 +3,12 @@
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::NoArguments;
 use crate::pg::calls::function_call::Call;
+use crate::pg::process::extension_version;
 use crate::pg::shared::worker_times;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::database::hold;
+use crate::tables::flows::flow_wait;
 use pgrx::pg_sys::Datum;
 
 /// Works with an older version of the extension too, because a dump is restored into the version that wrote it.
@@ -15,6 +17,9 @@ pub fn note_restore(call: &Call, _: NoArguments) -> Result<Datum> {
         .trigger_table()
         .ok_or_else(|| error(ErrorKind::InvalidArgument, "only a trigger can call queen.note_restore"))?;
     hold::begin_load(&table);
+    if table == "flow" && extension_version::require_current().is_ok() {
+        flow_wait::wake_restored();
+    }
     // A statement trigger returns a null pointer, but not the SQL value NULL.
     Ok(Datum::null())
 }

@@ -2,7 +2,7 @@
 //! when its first member can go on. So a wake-up that is lost only costs time.
 
 use super::members::Verdict;
-use crate::broker::outcomes::lookout::{Lookout, Lookouts};
+use crate::broker::outcomes::lookout::{Lookout, Lookouts, rest_of_pause};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::State;
 use crate::pg::process::clock;
@@ -13,7 +13,7 @@ use crate::tables::flows::flow_wait::{self, Line};
 use crate::tables::flows::watched_job;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
-use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, pause_between_rounds, pause_while_parked};
+use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, WakeUps, pause_between_rounds, pause_while_parked};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -54,16 +54,16 @@ impl Parking {
     pub fn pause(self, tables: &Tables, flow: &Counting, verdict: Verdict) -> i64 {
         let quiet_for = clock::now() - flow.changed_at;
         let may_park = self.open_flows > FEW_FLOWS && verdict == Verdict::Wait;
-        let longest = if may_park { park(tables, flow) } else { 0 };
-        longest.clamp(pause_between_rounds(quiet_for), pause_while_parked(quiet_for, self.open_flows))
+        let (longest, wake_ups) = if may_park { park(tables, flow) } else { (0, WakeUps::Usual) };
+        longest.clamp(pause_between_rounds(quiet_for), pause_while_parked(quiet_for, self.open_flows, wake_ups))
     }
 }
 
 /// Returns how long the flow cannot end unless it is woken.
-fn park(tables: &Tables, flow: &Counting) -> i64 {
-    // The seal wakes it, or a replay.
+fn park(tables: &Tables, flow: &Counting) -> (i64, WakeUps) {
     let Some((_, first)) = watched_job::of_watcher(tables, flow.flow_id, 0..=u128::MAX, 1).pop() else {
-        return i64::MAX;
+        // The seal wakes it, or a replay. The discard of a stopped flow's dead letter does not.
+        return (i64::MAX, if flow.is_sealed { WakeUps::Usual } else { WakeUps::All });
     };
     let stored = Lookouts::new(tables).visit(&first, |partition, place, readers| {
         if !have_reached(readers, place.offset) {
@@ -72,16 +72,14 @@ fn park(tables: &Tables, flow: &Counting) -> i64 {
                 place.offset,
                 flow.flow_id,
             );
-            return Some(i64::MAX);
+            return Some((i64::MAX, WakeUps::All));
         }
-        let rest = |reader: &Consumer<'_>| match reader.delivery_state_of(place.offset) {
-            State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_sub(clock::now()),
-            _ => 0,
-        };
-        readers.iter().map(rest).max()
+        // In an ordered partition, a call for another message can end the pause.
+        let wake_ups = if readers.iter().all(Consumer::is_parallel) { WakeUps::All } else { WakeUps::Usual };
+        Some((rest_of_pause(readers, place.offset), wake_ups))
     });
     // A scheduled member wakes it when it is stored or cancelled.
-    stored.unwrap_or(if first.outcome.is_none() { i64::MAX } else { 0 })
+    stored.unwrap_or((if first.outcome.is_none() { i64::MAX } else { 0 }, WakeUps::All))
 }
 
 fn have_reached(readers: &[Consumer<'_>], offset: i64) -> bool {
@@ -126,6 +124,9 @@ fn reached_in(tables: &Tables, line: &Line) -> Vec<(Tid, u128)> {
 
 pub fn wake(tables: &Tables, reached: &[(Tid, u128)]) {
     for same in reached.chunk_by(|(_, a), (_, b)| a == b) {
+        if same[0].1 == flow_wait::ALL_FLOWS {
+            flow_turn::make_due(clock::now());
+        }
         if flow_turn::wake(same[0].1, clock::now()) {
             same.iter().for_each(|&(tid, flow_id)| flow_wait::delete(tables, tid, flow_id));
         }

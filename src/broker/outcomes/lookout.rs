@@ -2,9 +2,10 @@
 
 use super::judge::{Judge, Place};
 use crate::broker::position::Consumer;
-use crate::broker::position::progress::Readers;
+use crate::broker::position::progress::{Readers, State};
 use crate::broker::storage::find_message;
 use crate::error::Result;
+use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::flows::watched_job::Watched;
 use crate::tables::groups::subscription::{self, Subscription};
@@ -28,6 +29,15 @@ pub(super) fn places(stored: &Stored) -> Result<HashMap<u128, Place>> {
     let parsed = stored.parse()?;
     let place = |i: usize| Place { offset: stored.base + i as i64, stored_at: stored.created_at };
     Ok((0..parsed.len()).filter_map(|i| Some((parsed.id(i)?, place(i)))).collect())
+}
+
+/// Returns the microseconds until the last of the groups may get a message again that it has given back.
+pub fn rest_of_pause(readers: &[Consumer<'_>], offset: i64) -> i64 {
+    let rest = |reader: &Consumer<'_>| match reader.delivery_state_of(offset) {
+        State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_sub(clock::now()),
+        _ => 0,
+    };
+    readers.iter().map(rest).max().unwrap_or(0)
 }
 
 impl<'a> Lookout<'a> {

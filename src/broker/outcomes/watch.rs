@@ -1,14 +1,15 @@
 //! Stores the outcomes of [watched jobs](watched_job) before retention, a seek or a drop deletes their evidence.
+//! Wakes their flows, because these calls can end a job during its retry pause.
 
 use super::kept;
-use super::lookout::{Lookout, places};
+use super::lookout::{Lookout, places, rest_of_pause};
 use crate::broker::position;
 use crate::pg::process::interrupts;
 use crate::pg::process::memory_context::TemporaryContext;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
-use crate::tables::flows::flow_member;
 use crate::tables::flows::watched_job::{self, Watched};
+use crate::tables::flows::{flow_member, flow_wait};
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
@@ -23,9 +24,9 @@ const PAGE: usize = 1000;
 impl<'a> Lookout<'a> {
     /// Returns `None` unless the queue has watched jobs, or members that a flow keeps.
     pub fn if_needed(tables: &'a Tables, queue: &Queue) -> Option<Self> {
-        let first = watched_job::of_queue(tables, queue.tenant, &queue.name, 0..=u128::MAX, 1);
-        (!first.is_empty() || flow_member::any_in(tables, queue.tenant, &queue.name))
-            .then(|| Lookout::new(tables, queue.clone()))
+        (watched_job::any_in(tables, queue.tenant, &queue.name)
+            || flow_member::any_in(tables, queue.tenant, &queue.name))
+        .then(|| Lookout::new(tables, queue.clone()))
     }
 
     /// Stores the outcomes of the watched jobs in the segment that retention deletes next. Returns `false` if another
@@ -44,6 +45,7 @@ impl<'a> Lookout<'a> {
         if !jobs.iter().all(|&(tid, _)| watched_job::try_lock(tables, tid)) {
             return false;
         }
+        flow_wait::wake_each(tables, jobs.iter().map(|(_, job)| job.watcher));
         for (tid, job) in jobs {
             let stage = self.stage(job.message_id, job.group.as_deref()).ok().flatten();
             let outcome = stage.and_then(|stage| stage.outcome()).or(Some(if_unfinished));
@@ -56,6 +58,13 @@ impl<'a> Lookout<'a> {
             ids.chunk_by(|a, b| a + 1 == *b).flat_map(of_run).map(|(_, one)| one.message_id).collect();
         listed.into_iter().for_each(|message_id| kept::before_deletion(self, message_id, if_unfinished));
         true
+    }
+
+    fn is_paused(&mut self, job: &Watched) -> bool {
+        let rest = self.visit(job.message_id, job.group.as_deref(), |_, place, readers, _| {
+            Ok(rest_of_pause(readers, place.offset))
+        });
+        matches!(rest, Ok(Some(1..)))
     }
 }
 
@@ -102,16 +111,21 @@ fn keep(queue: &Queue, is_wanted: fn(&Watched) -> bool, if_unfinished: Option<Ou
             let page = watched_job::of_queue(&tables, queue.tenant, &queue.name, first..=u128::MAX, PAGE);
             let next = page.last()?.1.message_id.checked_add(1);
             let mut lookout = Lookout::new(&tables, queue.clone());
+            let mut woken = Vec::new();
             for (tid, job) in page.into_iter().filter(|(_, job)| job.outcome.is_none() && is_wanted(job)) {
                 let outcome = match lookout.stage(job.message_id, job.group.as_deref()) {
                     Ok(Some(Stage::Ended(ending))) => Some(ending.outcome),
                     Ok(Some(_)) if job.is_duplicate => if_unfinished,
                     _ => None,
                 };
+                if outcome.is_some() || lookout.is_paused(&job) {
+                    woken.push(job.watcher);
+                }
                 if outcome.is_some() && (matches!(if_locked, IfLocked::Wait) || watched_job::try_lock(&tables, tid)) {
                     watched_job::update(&tables, tid, &Watched { outcome, ..job });
                 }
             }
+            flow_wait::wake_each(&tables, woken);
             next
         });
         interrupts::check();

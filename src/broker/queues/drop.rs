@@ -16,7 +16,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::consume::rate_window;
 use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::{dead_letter, discard_request, dlq_event};
-use crate::tables::flows::flow;
+use crate::tables::flows::{flow, flow_wait};
 use crate::tables::groups::{first_wait, subscription};
 use crate::tables::outcomes::{group_offsets, kept_outcome, schedule_run};
 use crate::tables::produce::{cron, timer};
@@ -46,6 +46,7 @@ fn drop_by_name(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     // a due message into the queue takes its locks in the same order.
     let had_flows = flow::cancel(tenant, name, None);
     let had_timers = timer::delete_of_queue(tenant, name) || had_flows;
+    flow_wait::wake_for_queue(tenant, name);
     schedule_run::delete_of_queue(tenant, name);
     queue::lock_name(tables, tenant, name);
     first_wait::remove(tables, tenant, Some(name), None);

@@ -2,6 +2,7 @@
 //! the flow conflicts with that lock.
 
 use crate::pg::calls::spi::{self, Prepared, uuid};
+use crate::pg::commit::transaction;
 use crate::tables::flows::flow_wait;
 use queen_core::id;
 use std::collections::HashSet;
@@ -164,7 +165,12 @@ pub fn cancel(tenant: u128, queue: &str, flow_id: Option<u128>) -> bool {
           WHERE {} AND (tenant, queue) IS NOT DISTINCT FROM ($1, $2) AND payload IS NOT NULL",
         if flow_id.is_some() { "flow_id = $3" } else { "ended_at IS NULL" }
     );
-    spi::execute("cancelling a flow", &statement, &[uuid(tenant).into(), queue.into(), flow_id.map(uuid).into()]) > 0
+    let values = [uuid(tenant).into(), queue.into(), flow_id.map(uuid).into()];
+    let had_job = spi::execute("cancelling a flow", &statement, &values) > 0;
+    if had_job {
+        transaction::wake_worker();
+    }
+    had_job
 }
 
 /// Returns those of the messages that will be stored later: timers, and the last jobs of flows.

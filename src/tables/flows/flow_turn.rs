@@ -114,7 +114,7 @@ pub fn wake(flow_id: u128, now: i64) -> bool {
     WAKE.with(|wake| wake.query("waking a flow", &[uuid(flow_id).into(), spi::time(now)], |_| Ok(()))).is_empty()
 }
 
-/// Makes all open flows due, after the clock was set back.
+/// Makes all open flows due, after a restore or after the clock was set back.
 pub fn make_due(now: i64) {
     let statement = "UPDATE queen.flow SET check_at = $1, changed_at = least(changed_at, $1) WHERE ctid = ANY (ARRAY( \
         SELECT ctid FROM queen.flow WHERE ended_at IS NULL AND check_at > $1 FOR NO KEY UPDATE SKIP LOCKED))";

@@ -1,5 +1,6 @@
 //! Stores what flows wait for. Whoever wakes a flow only inserts a row, and so waits for nobody.
 
+use crate::pg::calls::spi;
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
@@ -8,7 +9,9 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::flows::watched_job::{self, SCHEDULES};
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+
+/// Stands in place of a flow's id.
+pub const ALL_FLOWS: u128 = u128::MAX;
 
 /// A partition and a group, which is empty for all. The default has the flows that are woken.
 #[derive(Clone, Default)]
@@ -66,13 +69,30 @@ pub fn wake(tables: &Tables, flow_id: u128) {
     transaction::wake_worker_at(clock::now());
 }
 
+/// Lets all flows be counted once a restore has ended, because no dump has their lines.
+pub fn wake_restored() {
+    Line::default().insert(&Tables::default(), 0, ALL_FLOWS);
+}
+
+/// Wakes those watchers that are flows.
+pub fn wake_each(tables: &Tables, watchers: impl IntoIterator<Item = u128>) {
+    let flows: BTreeSet<u128> = watchers.into_iter().filter(|&watcher| watcher != SCHEDULES).collect();
+    flows.into_iter().for_each(|flow_id| wake(tables, flow_id));
+}
+
 /// Wakes the flows that wait for these messages.
 pub fn wake_for(tenant: u128, queue: &str, ids: impl IntoIterator<Item = u128>) {
     let tables = Tables::default();
-    let watched = |ids: RangeInclusive<u128>| watched_job::of_queue(&tables, tenant, queue, ids, 1);
-    if !watched(0..=u128::MAX).is_empty() {
-        let flows: BTreeSet<u128> =
-            ids.into_iter().flat_map(|id| watched(id..=id)).map(|(_, job)| job.watcher).collect();
-        flows.into_iter().filter(|&flow_id| flow_id != SCHEDULES).for_each(|flow_id| wake(&tables, flow_id));
+    if watched_job::any_in(&tables, tenant, queue) {
+        let jobs = ids.into_iter().flat_map(|id| watched_job::of_queue(&tables, tenant, queue, id..=id, 1));
+        wake_each(&tables, jobs.map(|(_, job)| job.watcher));
     }
+}
+
+/// Wakes the flows that have a member in this queue.
+pub fn wake_for_queue(tenant: u128, queue: &str) {
+    let statement = "SELECT DISTINCT watcher FROM queen.watched_job WHERE tenant = $1 AND queue = $2";
+    let values = [spi::uuid(tenant).into(), queue.into()];
+    let watchers = spi::query("looking for flows", statement, &values, |row| spi::read_id(&row[1]));
+    wake_each(&Tables::default(), watchers.into_iter().flatten());
 }

@@ -107,6 +107,10 @@ pub fn of_queue(
     read(tables, BY_QUEUE, vec![eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))], ids, limit)
 }
 
+pub fn any_in(tables: &Tables, tenant: u128, queue: &str) -> bool {
+    !of_queue(tables, tenant, queue, 0..=u128::MAX, 1).is_empty()
+}
+
 /// Lets those who watch a message that is dropped as a duplicate watch its original.
 pub fn follow_original(tables: &Tables, tenant: u128, queue: &str, dropped: u128, original: u128) {
     for (tid, job) in of_queue(tables, tenant, queue, dropped..=dropped, 1) {

@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::pg::calls::spi::{self, uuid};
 use crate::tables::dead_letters::dead_letter::{self, Deletable};
-use crate::tables::flows::flow;
+use crate::tables::flows::{flow, flow_wait};
 use crate::tables::outcomes::kept_outcome;
 use crate::tables::storage::partition;
 use pgrx::datum::DatumWithOid;
@@ -36,13 +36,17 @@ impl<'a> Scope<'a> {
 
     /// Cancels scheduled messages and the last jobs of flows, and returns their number.
     pub fn cancel_scheduled(self) -> i64 {
-        let flows = format!("SELECT flow_id FROM queen.flow WHERE {IN_SCOPE} AND payload IS NOT NULL");
-        let flows = spi::query("erasing messages", &flows, &self.values(), |row| spi::read_id(&row[1]));
-        let flows = flows.into_iter().filter(|&id| flow::cancel(self.tenant, self.queue, id)).count();
-        flows as i64 + self.execute(&format!(
+        let ids =
+            |statement: String| spi::query("erasing messages", &statement, &self.values(), |row| spi::read_id(&row[1]));
+        let mut cancelled = ids(format!("SELECT flow_id FROM queen.flow WHERE {IN_SCOPE} AND payload IS NOT NULL"));
+        cancelled.retain(|&id| flow::cancel(self.tenant, self.queue, id));
+        cancelled.extend(ids(format!(
             "WITH gone AS (DELETE FROM queen.timer WHERE {IN_SCOPE} AND cron IS NULL RETURNING message_id, tenant, queue) \
-             INSERT INTO queen.cancelled_timer (message_id, tenant, queue, actor) SELECT *, queen.actor() FROM gone"
-        ))
+             INSERT INTO queen.cancelled_timer (message_id, tenant, queue, actor) SELECT *, queen.actor() FROM gone \
+             RETURNING message_id"
+        )));
+        flow_wait::wake_for(self.tenant, self.queue, cancelled.iter().flatten().copied());
+        cancelled.len() as i64
     }
 
     /// Returns the names of the schedules.

@@ -2,3 +2,4 @@
 
 mod kept_flows;
 mod members;
+mod parked;

@@ -69,9 +69,20 @@ pub const FEW_FLOWS: i64 = 100;
 /// More open flows than this do not lengthen a [`pause_while_parked`].
 pub const MANY_FLOWS: i64 = 30_000;
 
-/// Returns the pause of a flow that is woken when it can go on. All such flows together are looked at 50 times a second.
-pub fn pause_while_parked(quiet_for: i64, open_flows: i64) -> i64 {
-    quiet_for.min(open_flows * 20_000).max(pause_between_rounds(quiet_for))
+/// Which of the events that let a parked flow continue wake it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum WakeUps {
+    /// So its checks only renew its counts.
+    All,
+    /// Only a check finds the others.
+    Usual,
+}
+
+/// Returns the pause of a parked flow. It grows until all such flows together are looked at 50 times a second, and with
+/// [`WakeUps::All`] to two minutes at least.
+pub fn pause_while_parked(quiet_for: i64, open_flows: i64, wake_ups: WakeUps) -> i64 {
+    let longest = (open_flows * 20_000).max(if wake_ups == WakeUps::All { 120_000_000 } else { 0 });
+    quiet_for.min(longest).max(pause_between_rounds(quiet_for))
 }
 
 #[cfg(test)]

@@ -8,8 +8,10 @@ use crate::broker::settle::parallel;
 use crate::broker::storage::delivery_hints;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::values::row::{IfLocked, Lock};
+use crate::tables::flows::flow_wait;
 use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::{self, Delivery};
+use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::jobs::outcome::Outcome;
 
@@ -101,6 +103,9 @@ fn take_out<'o>(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &'o [i64]
         parallel::remove(consumer, delivery, &inside.iter().copied().collect());
         return inside;
     }
+    if delivery.due_at > clock::now() {
+        wake_flows(consumer, inside);
+    }
     delivery::delete(tables, delivery);
     let mut first = delivery.first;
     for end in inside.iter().copied().chain([delivery.last + 1]) {
@@ -112,6 +117,15 @@ fn take_out<'o>(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &'o [i64]
         first = end + 1;
     }
     inside
+}
+
+/// Wakes the flows that sleep until the retry pauses of these messages end.
+fn wake_flows(consumer: &Consumer<'_>, offsets: &[i64]) {
+    let id_at = |&offset: &i64| {
+        let stored = segment::holding(consumer.tables, consumer.partition.pid, offset)?;
+        stored.parse().ok()?.id((offset - stored.base) as usize)
+    };
+    flow_wait::wake_for(consumer.queue.tenant, &consumer.queue.name, offsets.iter().filter_map(id_at));
 }
 
 fn between(offsets: &[i64], first: i64, last: i64) -> &[i64] {
