@@ -20,6 +20,7 @@ use crate::broker::housekeeping::round;
 use crate::pg::calls::worker::{self, Worker};
 use crate::pg::process::lock_timeout::with_lock_timeout;
 use crate::pg::process::{clock, extension_version};
+use crate::pg::rows::table_size::has_no_page;
 use crate::pg::shared::worker_times;
 use crate::pg::shared::worker_times::Work;
 use crate::settings;
@@ -219,11 +220,17 @@ const TASKS: [(fn() -> Duration, Work); 3] =
     [(fire_timers, Work::Urgent), (replay, Work::Urgent), (|| round::step_of(STEP), Work::Housekeeping)];
 
 fn fire_timers() -> Duration {
+    if [c"timer", c"flow", c"replay_plan"].into_iter().all(has_no_page) {
+        return worker_times::LONGEST;
+    }
     // `COMMIT PREPARED` wakes no worker. Ask before the work, so that a commit in between is not missed.
     let longest = if worker::has_prepared_transactions() { IDLE } else { worker_times::LONGEST };
     due_work::run(None).min(longest)
 }
 
 fn replay() -> Duration {
+    if has_no_page(c"replay_plan") {
+        return worker_times::LONGEST;
+    }
     plan::run_due_plan(None).wait_ms.map_or(worker_times::LONGEST, |ms| Duration::from_millis(ms.max(0) as u64))
 }

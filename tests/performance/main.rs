@@ -8,6 +8,7 @@ mod cancel_and_timers;
 mod dead_letters;
 mod dedup;
 mod groups;
+mod host;
 mod idle_keys;
 mod job_lists;
 mod limits;

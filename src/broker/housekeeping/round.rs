@@ -40,6 +40,8 @@ use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
 const ROUND_INTERVAL: Duration = Duration::from_secs(30);
+/// A round may begin so much earlier. A worker's next start counts from before its round, so it comes a little too early.
+const HEAD_START: Duration = Duration::from_millis(250);
 /// Maintenance pauses at least this many times as long as it has searched for work, so that this uses at most 5% of a
 /// CPU core. Deleting does not count: its cost follows the traffic, and a budget for it would let the tables grow.
 const PAUSE_FACTOR: i64 = 20;
@@ -105,12 +107,14 @@ pub fn step_of(length: Duration) -> Duration {
     clock_steps::notice(None);
     let mut progress = Progress::read();
     let (began, began_at) = (clock::steady(), clock::now());
-    if progress.due_at > began_at {
+    if progress.due_at > began_at + micros(HEAD_START) {
         return Duration::from_micros((progress.due_at - began_at) as u64).min(ROUND_INTERVAL);
     }
-    let Ok(scope) = Scope::begin() else { return hold::RETRY_INTERVAL };
     let until = began + micros(length);
     let tidies = began_at - progress.tidied_at >= micros(TIDY_INTERVAL);
+    // Such a round only records its time, which disturbs no restore.
+    let is_idle = !tidies && restored_table::is_untouched();
+    let Ok(scope) = (if is_idle { Ok(Scope::NoQueues) } else { Scope::begin() }) else { return hold::RETRY_INTERVAL };
     let has_passed_all = (scope == Scope::NoQueues
         || (apply_retention(&mut progress, until) && summaries::step(&mut progress, until)))
         && (!tidies || tidy_until(&mut progress, scope, until));
@@ -118,6 +122,8 @@ pub fn step_of(length: Duration) -> Duration {
         progress.turn_to(0);
         progress.summarized = (0, 0);
         progress.held = std::mem::take(&mut progress.held_so_far);
+    }
+    if has_passed_all && scope == Scope::All {
         lost_hints::heal(&Tables::default(), None);
     }
     if has_passed_all && tidies {

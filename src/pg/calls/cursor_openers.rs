@@ -34,11 +34,15 @@ unsafe extern "C-unwind" fn on_executor_start(query: *mut QueryDesc, flags: c_in
         fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
     }
     // SAFETY: an error may jump over this function, because it has no value with a destructor. Each portal has a name,
-    // which is empty for plain statements, and a started query has its state.
+    // which is empty for plain statements, and a started query has its state. The portal of `EXECUTE` is invisible.
     unsafe {
         NEXT_HOOK.unwrap_or(standard_ExecutorStart)(query, flags);
         let portal = pg_sys::ActivePortal;
-        if !portal.is_null() && (*portal).status == pg_sys::PortalStatus::PORTAL_DEFINED && *(*portal).name != 0 {
+        if !portal.is_null()
+            && (*portal).visible
+            && (*portal).status == pg_sys::PortalStatus::PORTAL_DEFINED
+            && *(*portal).name != 0
+        {
             remember((*(*query).estate).es_query_cxt);
         }
     }

@@ -1,8 +1,10 @@
 //! Starts and runs PostgreSQL background workers.
 #![allow(unsafe_code)]
 
+use crate::pg::commit::transaction;
 use crate::pg::process::interrupts;
 use crate::pg::process::latch::wait_latch;
+use crate::pg::rows::table_layout::find_oid;
 use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BackgroundWorkerStatus, DynamicBackgroundWorker};
 use pgrx::pg_sys::{self, Datum, Oid};
 use std::ffi::{CStr, c_int};
@@ -97,6 +99,7 @@ pub fn connect(database: Oid) {
         pg_sys::BackgroundWorkerUnblockSignals();
         pg_sys::BackgroundWorkerInitializeConnectionByOid(database, Oid::INVALID, 0);
     }
+    transaction::note_use();
     // Override the defaults of the database and the role, because a worker must write, and must see the latest commits.
     set(c"default_transaction_read_only", c"off");
     set(c"default_transaction_isolation", c"read committed");
@@ -126,12 +129,7 @@ pub fn keep_extension() -> bool {
             find() == oid
         }
     };
-    exists
-        && crate::pg::process::extension_version::require_current().is_ok()
-        && pgrx::Spi::get_one::<bool>("SELECT pg_catalog.to_regclass('queen.queue') IS NOT NULL")
-            .ok()
-            .flatten()
-            .unwrap_or(false)
+    exists && crate::pg::process::extension_version::require_current().is_ok() && find_oid(c"queue") != Oid::INVALID
 }
 
 /// Returns whether a transaction of this database is prepared for a two-phase commit.

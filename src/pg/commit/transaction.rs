@@ -57,6 +57,8 @@ struct State {
     must_be_durable: bool,
     /// The number of locks that this transaction has taken to keep queues from being dropped.
     queue_locks: usize,
+    /// How often this transaction has renewed a lease whose row it had written itself.
+    repeated_renewals: usize,
     /// Whether a call has answered that something is done already, perhaps without writing.
     has_confirmed: bool,
     /// Whether a trigger on a table of queen has been fired or deferred since [`fire_deferred_triggers`].
@@ -81,6 +83,13 @@ thread_local! {
     static STATE: RefCell<State> = RefCell::default();
 }
 
+/// Whether this process has done any work for queen. Until then, the callbacks have nothing to finish or to forget.
+static IS_USED: AtomicBool = AtomicBool::new(false);
+
+pub(in crate::pg) fn note_use() {
+    IS_USED.store(true, Relaxed);
+}
+
 fn with<T>(f: impl FnOnce(&mut State) -> T) -> T {
     STATE.with(|s| f(&mut s.borrow_mut()))
 }
@@ -93,6 +102,7 @@ fn wal_records() -> i64 {
 /// At the start of each of queen's SQL functions, checks whether code outside of queen has written data in this
 /// transaction.
 pub fn begin_call() {
+    note_use();
     with(|s| {
         if !s.active {
             s.active = true;
@@ -218,6 +228,14 @@ pub fn count_queue_lock() -> usize {
     })
 }
 
+/// Increments and returns the number of renewals of rows that this transaction had written itself.
+pub fn count_repeated_renewal() -> usize {
+    with(|s| {
+        s.repeated_renewals += 1;
+        s.repeated_renewals
+    })
+}
+
 /// Records that other sessions probably wait for a partition that this transaction locks.
 pub fn note_contention() {
     with(|s| s.is_contended = true);
@@ -308,6 +326,11 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
     // SAFETY: `callbacks` is the pointer that `register` has passed to PostgreSQL.
     let callbacks = unsafe { &*callbacks.cast::<Callbacks>() };
     match event {
+        _ if !IS_USED.load(Relaxed) => {
+            if matches!(event, XACT_EVENT_COMMIT | XACT_EVENT_ABORT | XACT_EVENT_PREPARE) {
+                statement_snapshot::end_transaction();
+            }
+        }
         _ if out_of_memory::has_happened() => {
             append_offers::finish(false);
             early_release::end();
@@ -472,6 +495,7 @@ unsafe extern "C-unwind" fn on_release(
 ) {
     if !is_top_level
         || phase != pg_sys::ResourceReleasePhase::RESOURCE_RELEASE_AFTER_LOCKS
+        || !IS_USED.load(Relaxed)
         || out_of_memory::has_happened()
     {
         return;
@@ -507,7 +531,7 @@ unsafe extern "C-unwind" fn on_subtransaction(
     // SAFETY: `callbacks` is the pointer that `register` has passed to PostgreSQL.
     let callbacks = unsafe { &*callbacks.cast::<Callbacks>() };
     match event {
-        _ if out_of_memory::has_happened() => {}
+        _ if !IS_USED.load(Relaxed) || out_of_memory::has_happened() => {}
         pg_sys::SubXactEvent::SUBXACT_EVENT_COMMIT_SUB => {
             turn::savepoint_released(nest_level());
             (callbacks.savepoint_released)(nest_level());

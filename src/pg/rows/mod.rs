@@ -8,5 +8,6 @@ mod scan_state;
 pub mod table;
 pub mod table_layout;
 pub mod table_shape;
+pub mod table_size;
 mod table_writer;
 pub mod unique_row;

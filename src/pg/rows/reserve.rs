@@ -4,7 +4,8 @@
 
 use crate::pg::calls::spi;
 use crate::pg::rows::table_layout::find_oid;
-use pgrx::pg_sys::{self, BlockNumber, ForkNumber, LOCKMODE, Oid, Relation};
+use crate::pg::rows::table_size::with_relation;
+use pgrx::pg_sys::{self, BlockNumber, Oid, Relation};
 use queen_core::disk_space::DiskSpace;
 use std::ffi::c_char;
 
@@ -179,20 +180,4 @@ fn extend_maps(oid: Oid) {
             pg_sys::ReleaseBuffer(buffer);
         }
     });
-}
-
-/// Calls `work` with the relation and its number of pages, unless it is dropped or another session's lock is in the way.
-fn with_relation(oid: Oid, mode: u32, work: impl FnOnce(Relation, BlockNumber)) {
-    // SAFETY: the relation is locked while it is open. After an error, PostgreSQL closes and unlocks it.
-    unsafe {
-        if !pg_sys::ConditionalLockRelationOid(oid, mode as LOCKMODE) {
-            return;
-        }
-        let relation = pg_sys::try_relation_open(oid, pg_sys::NoLock as LOCKMODE);
-        if !relation.is_null() {
-            work(relation, pg_sys::RelationGetNumberOfBlocksInFork(relation, ForkNumber::MAIN_FORKNUM));
-            pg_sys::relation_close(relation, pg_sys::NoLock as LOCKMODE);
-        }
-        pg_sys::UnlockRelationOid(oid, mode as LOCKMODE);
-    }
 }

@@ -2,6 +2,7 @@
 //! sets last.
 
 use crate::pg::calls::spi;
+use crate::pg::rows::table_size::{has_no_page, has_no_subscription};
 
 /// Each sequence, its column, and the tables that have the column. Rows of a dropped queue or group can outlive it, and
 /// a new one with the same id would inherit them.
@@ -46,4 +47,9 @@ pub fn advance_sequences() {
 pub fn has_had_queue() -> bool {
     let statement = "SELECT FROM queen.queue_qid_seq WHERE is_called";
     !spi::select("reading a sequence", statement, &[], |_| Ok(())).is_empty()
+}
+
+/// Returns whether this database has no queue, and no sign that a restore or a subscription brings one. It runs no statement.
+pub fn is_untouched() -> bool {
+    has_no_page(c"queue") && has_no_page(c"restored_table") && has_no_subscription()
 }
