@@ -1235,7 +1235,7 @@ CREATE TABLE queen.restored_table (
 ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
 
 -- Room that queen gives up when the disk is full. Its rows mean nothing: see src/pg/rows/reserve.rs.
--- Bounded by: a fixed size
+-- Bounded by: 2 MB, plus about 420 bytes for each partition
 -- Dumped: no
 CREATE TABLE queen.reserve (
     filler text NOT NULL

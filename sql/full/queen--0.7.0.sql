@@ -1920,7 +1920,7 @@ CREATE TABLE queen.restored_table (
 ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
 
 -- Room that queen gives up when the disk is full. Its rows mean nothing: see src/pg/rows/reserve.rs.
--- Bounded by: a fixed size
+-- Bounded by: 2 MB, plus about 420 bytes for each partition
 -- Dumped: no
 CREATE TABLE queen.reserve (
     filler text NOT NULL
@@ -3169,7 +3169,8 @@ REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 
 -- Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
 --
--- It never shortens a lease. For messages that another transaction has locked, see queen.renew_leases.
+-- It never shortens a lease. For messages that another transaction has locked, see queen.renew_leases. After 100 quick
+-- renewals in one transaction, a parallel partition adds up to a second, which saves writes.
 --
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
@@ -4118,7 +4119,7 @@ REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUB
 --             - upToOffset: the message at this offset, and those that its group gets before it. It needs queue and partition.
 --   after     The value of next from the previous page.
 --   max_rows  Return at most this many jobs, from 1 to 10000.
---   max_ms    Stop searching after this many milliseconds.
+--   max_ms    Stop searching after this many milliseconds. Finding the first page of running or retrying jobs does not count.
 --   redacted  If true, search and show the payloads as queen.messages redacts them.
 -- Result: {"jobs", "next", "searched"}.
 --         - jobs: each has the keys of queen.job_json, and the first 500 characters of its payload (arguments) and,

@@ -114,8 +114,9 @@ fn no_retention(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice>
     if queue.has_only_copies() || queue.has_age_limit() || (queue.options.retention_enabled && seconds > 0) {
         return None;
     }
-    let harm = "The queue grows until the disk is full. The statement DELETES old messages that all groups of their partition \
-                have settled, so a new group cannot read them.";
+    let harm = "The queue grows until the disk is full. It can also keep the marks of once for ever, in all queues with a group of \
+                the same name, unless queen.processed_message_days is set. The statement DELETES old messages that all groups \
+                of their partition have settled, so a new group cannot read them.";
     let seconds = seconds.max(recommended.completed_retention_seconds);
     // A retentionSeconds that is turned off must not begin to delete unread messages.
     Some(advice(harm, json!({"retentionEnabled": true, "retentionSeconds": 0, "completedRetentionSeconds": seconds})))

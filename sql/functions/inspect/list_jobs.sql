@@ -14,7 +14,7 @@
 --             - upToOffset: the message at this offset, and those that its group gets before it. It needs queue and partition.
 --   after     The value of next from the previous page.
 --   max_rows  Return at most this many jobs, from 1 to 10000.
---   max_ms    Stop searching after this many milliseconds.
+--   max_ms    Stop searching after this many milliseconds. Finding the first page of running or retrying jobs does not count.
 --   redacted  If true, search and show the payloads as queen.messages redacts them.
 -- Result: {"jobs", "next", "searched"}.
 --         - jobs: each has the keys of queen.job_json, and the first 500 characters of its payload (arguments) and,

@@ -26,6 +26,11 @@ use queen_core::options::QueueOptions;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// PostgreSQL cannot prune a transaction's own row versions, so each renewal passes all earlier ones. After this many in
+/// quick succession, a renewal adds [`RENEWAL_SLACK`] microseconds, during which the next ones write nothing.
+const MAX_EXACT_RENEWALS: usize = 100;
+const RENEWAL_SLACK: i64 = 1_000_000;
+
 /// Applies a batch of acknowledgments that all carry the lease id `lease`, or that all carry no lease id.
 pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
     loop {
@@ -310,7 +315,10 @@ pub(super) fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) 
     let renewed = change_lease(tables, tenant, lease, IfLocked::Skip, |consumer, delivery| {
         if end > delivery.due_at {
             delivery::delete(tables, delivery);
-            delivery.due_at = end;
+            let is_heartbeat = delivery.is_own
+                && end - delivery.due_at < RENEWAL_SLACK
+                && transaction::count_repeated_renewal() > MAX_EXACT_RENEWALS;
+            delivery.due_at = if is_heartbeat { end + RENEWAL_SLACK } else { end };
             delivery_hints::store_delivery(consumer, delivery);
         }
     })?;

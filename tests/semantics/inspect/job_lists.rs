@@ -153,3 +153,21 @@ async fn dropping_a_queue_deletes_the_errors_of_its_retries() {
     fail(&db, &db.pop(POP).await, ", error => 'boom'").await;
     assert_eq!(db.rows("SELECT queen.drop_queue('q'); SELECT count(*) FROM queen.failed_attempt").await, "t\n0");
 }
+
+#[tokio::test]
+async fn a_page_is_full_although_finding_it_has_taken_all_the_time() {
+    let db = Db::with_real_clock().await;
+    db.push("q", "a b c").await;
+    for _ in 0..3 {
+        fail(&db, &db.pop(POP).await, "").await;
+    }
+    // The lock delays the search as a backlog in many keys does.
+    let locker = db.session().await;
+    locker.run("BEGIN; LOCK queen.delivery").await;
+    let release = "DO $$ BEGIN
+        WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP
+            PERFORM pg_sleep(0.05);
+        END LOOP; END $$; SELECT pg_sleep(2); COMMIT";
+    let list = r#"SELECT json_array_length(queen.list_jobs('{"state": "retrying"}') -> 'jobs')"#;
+    assert_eq!(tokio::join!(db.rows(list), locker.run(release)).0, "3");
+}

@@ -85,3 +85,25 @@ async fn indexes_have_an_entry_for_each_row() {
     assert_eq!(db.rows("SELECT count(*) > 0 FROM queen.cursor WHERE indexed_lease_id IS NOT NULL").await, "t");
     assert_eq!(db.rows("SELECT count(DISTINCT lease_id IS NULL) FROM queen.delivery").await, "2");
 }
+
+#[queen_tests::on_parallel_engine]
+async fn a_transaction_that_renews_for_each_row_writes_few_versions_of_its_lease() {
+    let (db, batch) = with_lease().await;
+    let extra_seconds = async |renewals: i32| {
+        let end = format!("queen.renew_lease('{}', 3600)", batch.lease);
+        db.rows(&format!(
+            "SELECT round(min(extra), 1), round(max(extra), 1) FROM (SELECT pg_sleep(0.001),
+                 extract(epoch FROM {end} - clock_timestamp()) - 3600 AS extra FROM generate_series(1, {renewals})) r"
+        ))
+        .await
+    };
+    assert_eq!(extra_seconds(100).await, "0.0|0.0");
+    db.run("SELECT pg_stat_force_next_flush()").await;
+    db.run("BEGIN").await;
+    let extra = extra_seconds(1500).await;
+    let written = db.rows("SELECT pg_stat_get_xact_tuples_inserted('queen.delivery'::regclass)").await;
+    assert!(written.parse::<i32>().unwrap() < 110, "{written}");
+    assert_eq!(extra, "0.0|1.0");
+    db.run("COMMIT").await;
+    assert_eq!(complete(&db, &batch).await, "2");
+}

@@ -114,10 +114,13 @@ impl List {
     fn add_received(&mut self, search: &Search<'_>, state: LiveState) -> Result<bool> {
         let (group, partition) = (search.filter.group.as_deref(), search.filter.partition.as_deref());
         let mut limit = self.max_rows + 1;
+        let mut first_read = Some(Instant::now());
         loop {
             let from = self.key_in(state).map_or(i64::MIN, |key| key[0]);
             let page = Page { state: Some(state), group, partition, offset: None, from, limit };
             let found = page.read(search.tables, &search.queues);
+            // A read visits all waiting keys, whatever the deadline. Dropping its jobs would save no time.
+            self.deadline += first_read.take().map(|began| began.elapsed()).unwrap_or_default();
             for one in &found {
                 let place = Place { queue: one.queue, partition: &one.partition, group: Some(&one.group) };
                 if !self.add_spans(search, place, (state, one.span.time()), vec![one.span])? {
