@@ -2,7 +2,8 @@
 # PostgreSQL. PostgreSQL refuses to run as root, so root runs its programs as user postgres.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-bin=$("${PG_CONFIG:=/usr/lib/postgresql/15/bin/pg_config}" --bindir)
+: "${PG_CONFIG:=/usr/lib/postgresql/15/bin/pg_config}"
+bin=$("$PG_CONFIG" --bindir)
 
 # server PROGRAM ARGUMENT...: runs a program as the owner of the cluster.
 server() {
