@@ -94,3 +94,14 @@ async fn a_decode_error_stores_no_value() {
     let named = "SELECT count(*) FROM queen.dlq() WHERE reason LIKE 'decode error: field `n`: invalid type: string, expected u32%'";
     assert_eq!(db.session.number(named).await, 2);
 }
+
+#[tokio::test]
+async fn computed_floats_arrive_unchanged() {
+    let db = Database::new().await;
+    let sent: Vec<f64> = (1..=1000).map(|n| f64::from(n).sqrt() * 3.1).collect();
+    publish(&db.pool, "shop", &sent, "k").await.unwrap();
+    let (sender, received) = channel();
+    let handler = move |event: Vec<f64>| std::future::ready(sender.send(event).map_err(JobError::from));
+    run_all(&db.pool, Subscriber::new("shop", "g").on("*", handler).worker()).await.unwrap();
+    assert_eq!(received.try_recv().unwrap(), sent);
+}

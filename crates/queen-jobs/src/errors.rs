@@ -1,6 +1,7 @@
 //! Errors of the library, and errors that handlers return.
 
 use crate::values::outcomes::JobOutcome;
+use std::fmt;
 use std::time::Duration;
 
 /// An error of any type.
@@ -86,7 +87,8 @@ impl Error {
 
 /// The error of a handler, which decides what happens to the job.
 ///
-/// Every [`std::error::Error`] becomes [`JobError::Retryable`], so a handler can use `?`.
+/// Every [`std::error::Error`] becomes [`JobError::Retryable`], so a handler can use `?`. With the feature `anyhow`, so
+/// does all that converts into a [`BoxError`], such as `anyhow::Error` and a text.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum JobError {
@@ -135,6 +137,23 @@ impl JobError {
     }
 }
 
+impl fmt::Display for JobError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Retryable(error) | Self::RetryAfter { error, .. } | Self::Fatal(error) => error.fmt(f),
+            Self::Deferred { after, reason } => write!(f, "deferred for {after:?}: {reason}"),
+        }
+    }
+}
+
+#[cfg(feature = "anyhow")]
+impl<E: Into<BoxError>> From<E> for JobError {
+    fn from(error: E) -> Self {
+        Self::retryable(error)
+    }
+}
+
+#[cfg(not(feature = "anyhow"))]
 impl<E: std::error::Error + Send + Sync + 'static> From<E> for JobError {
     fn from(error: E) -> Self {
         Self::Retryable(Box::new(error))

@@ -62,6 +62,7 @@ pub enum StartAt {
 /// inventory.worker().run_until(database, queen_jobs::stop_signal()).await
 /// # }
 /// ```
+#[derive(Debug)]
 #[must_use]
 pub struct Subscriber {
     worker: Worker,

@@ -41,6 +41,7 @@ use schedules_and_rates::CronEntry;
 pub use setup::declare;
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::future::Future;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -178,6 +179,16 @@ pub struct DeadLetter {
     pub job: Envelope,
     /// The cause and the error text, for example `fatal error: no such mailbox`.
     pub reason: String,
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Worker")
+            .field("job_types", &self.job_types())
+            .field("queues", &self.all_queues())
+            .field("group", &self.group)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for Worker {
