@@ -29,7 +29,7 @@ use serde::de::DeserializeOwned;
 /// earlier. Renaming the type is safe. Changing [`Self::NAME`], or adding a field without `#[serde(default)]`, turns
 /// waiting jobs into dead letters. An older worker drops a field that it does not know, and logs its name. With
 /// `#[serde(deny_unknown_fields)]` and [`Worker::unknown_jobs_wait`](crate::Worker::unknown_jobs_wait), it leaves such a job
-/// to the newer workers.
+/// to the newer workers. A unit struct such as `struct Cleanup;` denies unknown fields, and can get fields with defaults later.
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the job type in stored messages.
     const NAME: &'static str;

@@ -8,7 +8,7 @@ use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
 use serde_ignored::Path;
 use serde_path_to_error::Segment;
-use std::iter::once;
+use std::iter::{empty, once};
 use tracing::warn;
 
 const LOG_TARGET: &str = "queen_jobs::worker::arguments";
@@ -114,6 +114,36 @@ impl IntoDeserializer<'_> for FieldNamer<'_> {
     }
 }
 
+/// As [`from_json`], for a payload that may have no arguments.
+pub(crate) fn job_from_json<J: DeserializeOwned>(json: &str) -> serde_json::Result<J> {
+    from_json(json).or_else(|error| without_arguments(json).ok_or(error))
+}
+
+/// serde writes a unit struct as `null`, whereas other languages write `{}`. This reads both as either kind of struct.
+pub(super) fn without_arguments<J: DeserializeOwned>(json: &str) -> Option<J> {
+    let is_empty = json == "null" || json.chars().filter(|one| !one.is_ascii_whitespace()).eq("{}".chars());
+    is_empty.then(|| J::deserialize(NoArguments).ok())?
+}
+
+struct NoArguments;
+
+impl<'de> Deserializer<'de> for NoArguments {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_map(MapDeserializer::new(empty::<((), ())>()))
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit newtype_struct
+        seq tuple tuple_struct map struct enum identifier ignored_any
+    }
+}
+
 /// Decodes a job, and warns of the arguments that its type drops.
 pub(crate) fn decode_job<J: Job>(envelope: &Envelope, warned: &Warned) -> Result<J, serde_json::Error> {
     let (mut json, mut dropped) = (serde_json::Deserializer::from_str(envelope.payload.get()), Vec::new());
@@ -123,7 +153,7 @@ pub(crate) fn decode_job<J: Job>(envelope: &Envelope, warned: &Warned) -> Result
         _ => {}
     });
     // serde_ignored refuses some keys of maps that serde_json accepts, such as floats.
-    let Ok(job) = job else { return from_json(envelope.payload.get()) };
+    let Ok(job) = job else { return job_from_json(envelope.payload.get()) };
     for name in dropped.iter().map(|name| &name[..name.floor_char_boundary(MAX_NAME_BYTES)]) {
         if warned.insert(name) {
             warn!(target: LOG_TARGET, "the job `{}` has no argument `{}` in this worker, and runs without it", J::NAME, Escaped(name));
@@ -160,6 +190,19 @@ mod tests {
     #[allow(dead_code)]
     struct Line {
         cents: u8,
+    }
+
+    /// serde buffers the fields until it has found the tag, and then reads them without us.
+    #[test]
+    fn an_error_within_a_tagged_enum_names_no_field() {
+        #[derive(Debug, Deserialize)]
+        #[serde(tag = "type")]
+        #[allow(dead_code)]
+        enum Event {
+            Paid(Line),
+        }
+        let error = from_json::<Event>(r#"{"type": "Paid", "cents": "Ada"}"#).unwrap_err();
+        assert_eq!(error.to_string(), "invalid type: string, expected u8");
     }
 
     #[test]

@@ -93,7 +93,8 @@ impl Envelope {
     /// # Errors
     /// Returns an error if the payload does not have the form of `J`.
     pub fn decode<J: Job>(&self) -> Result<J, serde_json::Error> {
-        serde_json::from_str(self.payload.get())
+        let json = self.payload.get();
+        serde_json::from_str(json).or_else(|error| super::decode::without_arguments(json).ok_or(error))
     }
 }
 
