@@ -14,6 +14,7 @@ use crate::values::headers::{COUNTS_HEADER, Headers, ID_HEADER};
 use crate::values::outcomes::FlowCounts;
 use crate::values::returned::{Returned, storable};
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
@@ -45,6 +46,18 @@ pub(crate) struct Fields {
     pub started: Instant,
     pub progress: OnceLock<Arc<ProgressSender>>,
     pub is_stopping: watch::Receiver<bool>,
+}
+
+/// Leaves out the key and the headers, which can have personal data.
+impl fmt::Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context")
+            .field("job_id", &self.0.job_id)
+            .field("job_type", &self.0.job_type)
+            .field("queue", &self.0.queue)
+            .field("attempt", &self.0.attempt)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Context {
@@ -169,20 +182,23 @@ impl Context {
 
     /// Waits until the worker stops. The handler then has the worker's [`grace`](crate::Worker::grace) time to end.
     ///
-    /// Also returns when the job's lease has ended, or the job was cancelled. The worker then drops the handler, but it
-    /// cannot drop a thread or a task that the handler has started. Give these a clone of the context.
+    /// Also returns when the job's lease has ended, when the job was cancelled, and after the handler was dropped, as at its
+    /// [`timeout`](crate::Worker::timeout). The worker cannot drop a thread or a task that the handler has started, so give
+    /// these a clone of the context.
+    ///
+    /// To stop early, return [`JobError::deferred`](crate::JobError::deferred) with no pause. `Ok` would complete the job.
     pub async fn cancelled(&self) {
         let mut is_stopping = self.0.is_stopping.clone();
         tokio::select! {
             // An error means that the worker does not exist any more, or that there was none, as in a test.
             true = async { is_stopping.wait_for(|stopping| *stopping).await.is_ok() } => {}
-            () = self.0.key.progress.lost() => {}
+            () = self.0.key.progress.cancelled() => {}
         }
     }
 
     /// Returns whether [`Self::cancelled`] would return at once. Code that blocks its thread should ask from time to time.
     pub fn is_cancelled(&self) -> bool {
-        *self.0.is_stopping.borrow() || self.0.key.progress.is_lost()
+        *self.0.is_stopping.borrow() || self.0.key.progress.is_cancelled()
     }
 
     /// Completes the job in your transaction, so that your changes and the completion are committed together. If you do

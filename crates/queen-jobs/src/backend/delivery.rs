@@ -149,8 +149,9 @@ pub(crate) enum AttemptState {
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     state: Mutex<AttemptState>,
-    /// Tells the handler to stop, in any state.
     is_lost: AtomicBool,
+    /// Tells the handler and what it has spawned to stop, in any state.
+    is_cancelled: AtomicBool,
     has_returned: AtomicBool,
     /// How often the settlement has given up waiting for a lock.
     pub lock_timeouts: AtomicU32,
@@ -158,7 +159,7 @@ pub(crate) struct Progress {
     pub may_be_settled: AtomicBool,
     /// Is set if `once` gives the job back, because its pool has no working connection.
     pub pause_without_connection: OnceLock<Duration>,
-    lost: Notify,
+    cancelled: Notify,
     result: OnceLock<Returned>,
     clock: Mutex<Clock>,
 }
@@ -239,17 +240,26 @@ impl Progress {
     pub fn lose(&self) {
         self.is_lost.store(true, SeqCst);
         self.enter(AttemptState::Interrupted);
-        self.lost.notify_waiters();
+        self.cancel();
     }
 
     pub fn is_lost(&self) -> bool {
         self.is_lost.load(SeqCst)
     }
 
-    pub async fn lost(&self) {
-        let lost = self.lost.notified();
-        if !self.is_lost() {
-            lost.await;
+    pub fn cancel(&self) {
+        self.is_cancelled.store(true, SeqCst);
+        self.cancelled.notify_waiters();
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(SeqCst)
+    }
+
+    pub async fn cancelled(&self) {
+        let cancelled = self.cancelled.notified();
+        if !self.is_cancelled() {
+            cancelled.await;
         }
     }
 }

@@ -25,6 +25,9 @@ const STUCK_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// How often a worker asks whether its jobs are cancelled, once they have run so long.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+pub(super) const BLOCKING_ADVICE: &str = "Handlers that block the runtime's threads can keep the worker from renewing \
+    its leases: move such work into spawn_blocking";
+
 #[derive(Clone, Default)]
 pub(super) struct Leases {
     /// The messages by id.
@@ -100,7 +103,8 @@ impl Held {
         self.lost_at.get_or_insert_with(Instant::now);
         if !self.task.is_finished() && !self.key.progress.is_lost() {
             let message_id = self.key.message_id;
-            warn!(%message_id, "the lease of the job has ended, or the job was cancelled, so its handler is dropped");
+            let advice = if self.cancelled.is_some() { String::new() } else { format!(". {BLOCKING_ADVICE}") };
+            warn!(%message_id, "the lease of the job has ended, or the job was cancelled, so its handler is dropped{advice}");
             self.task.abort();
             self.key.progress.lose();
         }

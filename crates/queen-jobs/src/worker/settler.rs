@@ -1,7 +1,7 @@
 //! Reports the results of jobs to the broker. While a router cannot reach a shard, each queue gets a statement of its own.
 //! So does each job whose statement has met a lock.
 
-use super::leases::Leases;
+use super::leases::{BLOCKING_ADVICE, Leases};
 use crate::backend::delivery::MessageKey;
 use crate::backend::settlement::{Ended, Settlement};
 use crate::backend::{BRIEF_LOCK_TIMEOUT, Backend, DATABASE_RETRY_PAUSE, Settling};
@@ -137,7 +137,7 @@ impl Settler {
                     warn!(target: LOG_TARGET, message_id = %message_id, "the job was settled by the call that failed, or its lease had ended and it runs again");
                 }
                 (_, true) => {
-                    warn!(target: LOG_TARGET, message_id = %message_id, "the lease of the job had ended, so another worker may run the job again")
+                    warn!(target: LOG_TARGET, message_id = %message_id, "the lease of the job had ended, so another worker may run the job again. {BLOCKING_ADVICE}")
                 }
                 (_, false) => {}
             }

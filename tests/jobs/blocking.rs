@@ -1,0 +1,83 @@
+//! Work that a handler has spawned learns when that handler is dropped.
+
+use crate::support::{Database, Running, Task};
+use queen_jobs::testing::Harness;
+use queen_jobs::{Client, Context, JobError, State, Worker, enqueue, once};
+use std::future::pending;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const TIME_LIMIT: Duration = Duration::from_millis(20);
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// The clones that spawned work would have, one for each attempt.
+type Contexts = Arc<Mutex<Vec<Context>>>;
+
+async fn hang(_: Task, State(contexts): State<Contexts>, context: Context) -> Result<(), JobError> {
+    assert!(!context.is_cancelled());
+    assert!(contexts.lock().unwrap().iter().all(Context::is_cancelled), "an earlier attempt goes on");
+    contexts.lock().unwrap().push(context);
+    pending().await
+}
+
+#[tokio::test]
+async fn a_timeout_cancels_the_context_before_the_next_attempt_and_counts_as_a_failure() {
+    async fn hang_once(job: Task, _: &Client, contexts: State<Contexts>, context: Context) -> Result<(), JobError> {
+        hang(job, contexts, context).await
+    }
+    let db = Database::new().await;
+    for worker in [Worker::new().handle(hang), Worker::new().handle(once(&db.pool, hang_once))] {
+        let id = enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+        let worker = Running::start(worker.state(Contexts::default()).timeout(TIME_LIMIT), db.pool.clone());
+        let reason = format!("SELECT reason FROM queen.dlq('tasks') WHERE message_id = '{id}'");
+        db.session.wait_for(&format!("SELECT EXISTS ({reason})")).await;
+        worker.stop().await;
+        let expected = "max attempts (3) exhausted after attempt 3: the attempt took longer than 20ms";
+        assert_eq!(db.session.one(&reason).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropping_a_worker_cancels_the_contexts_of_its_running_jobs() {
+    let contexts = Contexts::default();
+    let harness = Harness::start(Worker::new().state(contexts.clone()).handle(hang));
+    enqueue(&harness.backend, &Task { n: 1 }).await.unwrap();
+    sleep(MINUTE).await;
+    let context = contexts.lock().unwrap().remove(0);
+    let spawned = tokio::spawn(async move { context.cancelled().await });
+    sleep(MINUTE).await;
+    assert!(!spawned.is_finished());
+    drop(harness);
+    timeout(MINUTE, spawned).await.unwrap().unwrap();
+}
+
+/// It could return `Ok` after half of its work.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handler_that_blocks_beyond_its_timeout_and_returns_is_never_cancelled() {
+    async fn block(_: Task, State(contexts): State<Contexts>, context: Context) -> Result<(), JobError> {
+        tokio::task::block_in_place(|| std::thread::sleep(5 * TIME_LIMIT));
+        contexts.lock().unwrap().push(context);
+        Ok(())
+    }
+    let contexts = Contexts::default();
+    let harness = Harness::start(Worker::new().state(contexts.clone()).timeout(TIME_LIMIT).handle(block));
+    enqueue(&harness.backend, &Task { n: 1 }).await.unwrap();
+    harness.wait_for("the job", || harness.backend.acked("tasks").len() == 1).await;
+    assert!(!contexts.lock().unwrap()[0].is_cancelled());
+}
+
+#[tokio::test]
+async fn the_log_names_blocked_threads_as_a_cause_of_an_ended_lease() {
+    crate::log::start();
+    let db = Database::new().await;
+    enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+    let block = async |_: Task| {
+        std::thread::sleep(Duration::from_millis(1100));
+        pending().await
+    };
+    let _worker = Running::start(Worker::new().lease(Duration::from_secs(1)).handle(block), db.pool.clone());
+    let warnings = || crate::log::lines_with("the lease of the job ha");
+    crate::support::wait_for("the warning", async || !warnings().is_empty()).await;
+    assert!(warnings()[0].contains("spawn_blocking"), "{:?}", warnings());
+}
