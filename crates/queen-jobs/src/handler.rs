@@ -15,6 +15,15 @@ use std::time::Duration;
 
 /// An async function that runs jobs of the type `J`. Its first argument is the job. Up to three more arguments can be
 /// [`Context`] and [`State`], in any order. `Output` is the result of a [`KeepResult`](crate::KeepResult) job.
+#[diagnostic::on_unimplemented(
+    message = "this function is not a handler for jobs or events",
+    label = "expected an `async fn(YourJob, ...) -> Result<_, JobError>`",
+    note = "return `Result<_, JobError>`, not `anyhow::Result`; `?` converts anyhow's errors with the feature `anyhow` of queen-jobs",
+    note = "after the job, take up to three of `Context` and `State<T>`: write `State<PgPool>`, not `PgPool`",
+    note = "use `queen_jobs::State`, not axum's `State`",
+    note = "the future must be `Send`: hold no `Rc` or `std::sync::MutexGuard` across an `await`",
+    note = "under `once`, the second argument is `&mut PgConnection` (sqlx) or `&Client` (tokio-postgres), not a `Transaction`"
+)]
 pub trait Handler<J, Arguments, Output = ()>: Send + Sync + 'static {
     /// Returns the name of a state that the handler needs, but the worker does not have.
     #[doc(hidden)]
@@ -39,8 +48,23 @@ pub(crate) async fn within<T>(
     delivery: &Progress,
     handler: impl Future<Output = Result<T, JobError>>,
 ) -> Result<T, JobError> {
-    let Some(limit) = limit else { return handler.await };
-    tokio::time::timeout(limit, handler).await.unwrap_or_else(|_| Err(time_out(limit, delivery)))
+    let unfinished = Unfinished(delivery);
+    let result = match limit {
+        Some(limit) => tokio::time::timeout(limit, handler).await.map_err(|_| time_out(limit, delivery))?,
+        None => handler.await,
+    };
+    std::mem::forget(unfinished);
+    result
+}
+
+/// Tells the threads and tasks of a handler that it was dropped. This must not happen earlier: a handler that still runs
+/// could return `Ok` after half of its work.
+struct Unfinished<'a>(&'a Progress);
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
 }
 
 pub(crate) fn time_out(limit: Duration, delivery: &Progress) -> JobError {
@@ -55,6 +79,7 @@ pub(crate) async fn without_panic(handler: impl Future<Output = Result<(), JobEr
 /// Runs a handler, and keeps its result for the acknowledgment.
 pub(crate) struct Keeping<H>(pub H);
 
+#[diagnostic::do_not_recommend]
 impl<J: KeepResult, Arguments, H: Handler<J, Arguments, J::Output>> Handler<J, Keeping<Arguments>> for Keeping<H> {
     fn missing_state(&self, states: &States) -> Option<&'static str> {
         self.0.missing_state(states)

@@ -78,9 +78,6 @@ pub trait OncePool {
 }
 
 /// An async function whose future borrows the connection `C` for `'c`. `AsyncFn` cannot say that this future is `Send`.
-#[diagnostic::on_unimplemented(
-    note = "`once` needs an `async fn(job, {C}) -> Result<_, JobError>`; `Context` and `State` can follow the connection"
-)]
 pub trait Borrowing<'c, J, C, Arguments, Output> {
     fn start(&self, job: J, connection: C, arguments: Arguments) -> BoxFuture<'c, Result<Output, JobError>>;
 }
@@ -132,6 +129,7 @@ pub trait LendsTo<F, J, Arguments, Output> {
     ) -> Option<BoxFuture<'c, Result<Output, JobError>>>;
 }
 
+#[diagnostic::do_not_recommend]
 impl<C, F, J, Arguments, Output> Handler<J, Arguments, Output> for Once<C, F>
 where
     C: LendsTo<F, J, Arguments, Output> + 'static,
@@ -166,7 +164,7 @@ where
         let work: run::Work = Box::new(move |transaction, state| {
             let job = match whole.take() {
                 Some(job) if state.is_all_new() => job,
-                _ => crate::values::decode::from_json(&state.new_payload()?)?,
+                _ => crate::values::decode::job_from_json(&state.new_payload()?)?,
             };
             let running = C::start(&handler, job, transaction, arguments.clone())
                 .ok_or_else(|| JobError::fatal("run_all needs a transaction of the same driver as the pool of once"))?;
