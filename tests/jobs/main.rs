@@ -1,5 +1,6 @@
 //! Workers of the crate `queen-jobs`, and of the Python package with the same name, on a real PostgreSQL.
 
+mod blocking;
 mod connections;
 mod cron;
 mod dead_letters;
@@ -7,6 +8,7 @@ mod defaults;
 mod demanded_tls;
 mod deployments;
 mod enqueue;
+mod errors;
 mod first_minutes;
 mod identity;
 mod kills;
@@ -29,6 +31,7 @@ mod sqlx;
 mod subscribers;
 mod support;
 mod transactions;
+mod unit_structs;
 mod values;
 mod vectors;
 mod worker;

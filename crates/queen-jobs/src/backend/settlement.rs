@@ -134,6 +134,13 @@ impl Settlement {
         }
     }
 
+    pub fn traceback(&self) -> Option<&str> {
+        match self {
+            Self::Retried { traceback, .. } | Self::Dead(Death { traceback, .. }) => traceback.as_deref(),
+            _ => None,
+        }
+    }
+
     /// Returns what the broker's lists say about a released job.
     fn wait_reason(&self) -> Option<String> {
         match self {

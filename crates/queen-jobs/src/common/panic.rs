@@ -85,6 +85,7 @@ impl Panic {
 const MAX_BYTES: usize = 16_000;
 /// An error can be its own source.
 const MAX_SOURCES: usize = 32;
+const CAUSED_BY: &str = "caused by: ";
 
 /// Returns the location of a panic, or an error with its sources and its backtrace. `None` if the error's text says all.
 pub(crate) fn traceback_of(error: &(dyn Error + 'static)) -> Option<String> {
@@ -96,9 +97,16 @@ pub(crate) fn traceback_of(error: &(dyn Error + 'static)) -> Option<String> {
     Some(text)
 }
 
+/// Appends the sources in a traceback that the error's text lacks. It takes only their first lines, because PostgreSQL
+/// quotes the failing row in a later one.
+pub(crate) fn with_sources(text: &str, traceback: Option<&str>) -> String {
+    let sources = traceback.unwrap_or_default().lines().filter_map(|line| line.strip_prefix(CAUSED_BY));
+    sources.fold(text.to_owned(), |text, source| if text.contains(source) { text } else { format!("{text}: {source}") })
+}
+
 fn describe(error: &dyn Error) -> Option<String> {
     let sources = std::iter::successors(error.source(), |&source| source.source()).take(MAX_SOURCES);
-    let lines: Vec<String> = sources.map(|source| format!("caused by: {source}")).chain(backtrace(error)).collect();
+    let lines: Vec<String> = sources.map(|source| format!("{CAUSED_BY}{source}")).chain(backtrace(error)).collect();
     (!lines.is_empty()).then(|| format!("{error}\n{}", lines.join("\n")))
 }
 

@@ -8,7 +8,7 @@ use crate::backend::once_outcome::{Lender, OnceState};
 use crate::backend::settlement::{Death, IfUndone, Mode, Outcome, Settlement, settle};
 use crate::backend::{Database, Refusal};
 use crate::common::log::{Escaped, Warned};
-use crate::common::panic::Panic;
+use crate::common::panic::{Panic, with_sources};
 use crate::context::{Context, Fields};
 use crate::events::ALL_TYPES;
 use crate::events::outages::Outages;
@@ -110,6 +110,8 @@ impl Shared {
             };
             context.delivery().record_return();
             context.send_last_progress().await;
+            // The settlement of a batch does not keep it.
+            let traceback = own.traceback().map(str::to_owned);
             let own = match (context.delivery().pause_without_connection.get(), self.outages.as_ref().zip(job_type)) {
                 (Some(&after), _) => Settlement::Released { after, reason: Some(NO_CONNECTION.to_owned()) },
                 (None, Some((outages, job_type))) => outages.judge(job_type.handler_id, own, job.attempt, is_batch),
@@ -134,7 +136,7 @@ impl Shared {
                 _ => {}
             }
             let settlement = &end.settlement;
-            self.log(&job, &context, settlement);
+            self.log(&job, &context, settlement, traceback.as_deref());
             if is_batch && matches!(settlement, Settlement::Deferred { .. }) {
                 self.warn_of_deferred_batch(&job);
             }
@@ -231,7 +233,7 @@ impl Shared {
             context.delivery().enter(AttemptState::Undone);
             Report::start(&shared.worker, &context, waited).end(&end);
             let span = info_span!("undone", job_id = %job.job_id, job_type = job.job_type, queue = job.queue);
-            span.in_scope(|| shared.log(&job, &context, &end.settlement));
+            span.in_scope(|| shared.log(&job, &context, &end.settlement, None));
             shared.report_death(&job, &context, &end.settlement).await;
         };
         IfUndone { settlement, report: report.boxed().shared() }
@@ -259,14 +261,15 @@ impl Shared {
         }
     }
 
-    fn log(&self, job: &Envelope, context: &Context, settlement: &Settlement) {
+    fn log(&self, job: &Envelope, context: &Context, settlement: &Settlement, traceback: Option<&str>) {
+        let explain = |error| Escaped(&with_sources(error, traceback)).to_string();
         let names_key = self.worker.logs_keys && settlement.reason().is_some();
         let key = names_key.then(|| context.message().key_for_log()).flatten();
         let key = key.as_deref();
         match settlement {
             Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => debug!("job done"),
             Settlement::Retried { after, error, .. } => {
-                log_text!(warn, job, key, ?after, "attempt failed, the job is tried again: {}", Escaped(error))
+                log_text!(warn, job, key, ?after, "attempt failed, the job is tried again: {}", explain(error))
             }
             Settlement::Deferred { after, reason } => {
                 log_text!(info, job, key, ?after, "job deferred: {}", Escaped(reason))
@@ -275,14 +278,14 @@ impl Shared {
                 log_text!(info, job, key, ?after, "job waits for another worker: {reason}")
             }
             Settlement::Split { error } => {
-                log_text!(warn, job, "the batch has failed, and its events come again one by one: {}", Escaped(error))
+                log_text!(warn, job, "the batch has failed, and its events come again one by one: {}", explain(error))
             }
             Settlement::BatchRepeated { after, error } => {
-                log_text!(warn, job, "this batch has failed too, and comes again in {after:?}: {}", Escaped(error))
+                log_text!(warn, job, "this batch has failed too, and comes again in {after:?}: {}", explain(error))
             }
             Settlement::Released { .. } => {}
             Settlement::Dead(death) => {
-                let reason = Escaped(death.reason_without_payload());
+                let reason = explain(death.reason_without_payload());
                 match self.worker.dead_letter_copies {
                     // The user does not expect dead letters, and the queue may drop the job.
                     DeadLetterCopies::Off => log_text!(warn, job, key, "job is given up: {reason}"),
