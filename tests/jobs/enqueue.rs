@@ -1,7 +1,7 @@
 //! `enqueue` stores only jobs that a worker can read.
 
 use crate::support::{Database, Log, Running, SETTLED, Task, log_job};
-use queen_jobs::{Job, Options, Worker, enqueue, enqueue_with};
+use queen_jobs::{Job, Options, PublishOptions, PushStatement, Worker, enqueue, enqueue_with};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::time::{Duration, UNIX_EPOCH};
@@ -57,4 +57,26 @@ async fn an_ordinary_job_is_not_converted_to_jsonb() {
     enqueue(&db.pool, &raw(r#"{"to":"Zoë","n":1}"#)).await.unwrap();
     let stored = db.session.one("SELECT payload_text FROM queen.messages('tasks')").await;
     assert_eq!(stored, r#"{"job_type":"task","payload":{"to":"Zoë","n":1}}"#);
+}
+
+#[tokio::test]
+async fn a_statement_for_another_driver_has_the_options_of_its_job_or_event() {
+    let db = Database::new().await;
+    let client = db.pool.get().await.unwrap();
+    let run = async |push: PushStatement| -> (String, String) {
+        let row = client.query_one(&push.sql, &[&push.parameter]).await.unwrap();
+        (row.get("message_id"), row.get("status"))
+    };
+    let options = Options::default().key("ada").unique("first").header("h", 1);
+    let (id, _) = run(PushStatement::job(&Task { n: 1 }, options.clone()).unwrap()).await;
+    assert_eq!(enqueue_with(&db.pool, &Task { n: 2 }, options.clone()).await.unwrap().to_string(), id);
+    assert_eq!(run(PushStatement::job(&Task { n: 3 }, options).unwrap()).await, (id, "duplicate".to_owned()));
+    run(PushStatement::event("shop", &Task { n: 4 }, PublishOptions::default().key("bo").header("h", 2)).unwrap())
+        .await;
+
+    let stored = |queue| {
+        format!("SELECT concat_ws(' ', partition, headers -> 'h', payload_text) FROM queen.messages('{queue}')")
+    };
+    assert_eq!(db.session.one(&stored("tasks")).await, r#"ada 1 {"job_type":"task","payload":{"n":1}}"#);
+    assert_eq!(db.session.one(&stored("shop")).await, r#"bo 2 {"n":4}"#);
 }

@@ -47,6 +47,7 @@ pub use producer::flow::{
     CancelledFlow, FlowOptions, FlowStage, FlowState, cancel_flow, flow_members, flow_state, open_flow, open_flow_with,
     seal_flow,
 };
+pub use producer::push_statement::PushStatement;
 pub use producer::result::{JobResult, JobState, KeepResult, ResultOf, ResultState, job_state};
 pub use retry::Retry;
 pub use subscriber::{EventTypes, StartAt, Subscriber};

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
-use queen_jobs::{Context, Error, Job, JobError, MemoryBackend, Options, Retry, Worker, enqueue, enqueue_with, hooks};
+use queen_jobs::{
+    Context, Error, Job, JobError, MemoryBackend, Options, PushStatement, Retry, Worker, enqueue, enqueue_with, hooks,
+};
 use serde::{Deserialize, Serialize};
 use std::future::pending;
 use std::sync::Mutex;
@@ -43,6 +45,9 @@ async fn hooks_see_each_enqueue_and_each_attempt() {
         job.headers.insert("from".into(), format!("{} {}", job.job_type, job.queue).into());
         if job.queue == "closed" { Err("closed".into()) } else { Ok(()) }
     });
+    let statement = PushStatement::job(&Act(String::new()), Options::default()).unwrap();
+    assert!(statement.parameter.contains(r#""from":"act acts""#), "{statement:?}");
+    assert!(matches!(PushStatement::event("closed", &1, Default::default()), Err(Error::Hook(_))));
     hooks::around_attempt(|context: Context, next| async move {
         record(format!("outer {}", context.headers()["from"]));
         let result = next.await;

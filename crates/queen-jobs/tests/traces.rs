@@ -97,3 +97,13 @@ async fn a_batch_links_to_each_event_and_has_no_parent() {
     assert_eq!(Vec::from_iter(batch.links.iter().map(|link| link.span_context.trace_id())), traces);
     assert!(batch.attributes.contains(&opentelemetry::KeyValue::new("messaging.batch.message_count", 3)));
 }
+
+#[test]
+fn a_statement_for_another_driver_carries_the_trace() {
+    let layer = tracing_opentelemetry::layer().with_tracer(SdkTracerProvider::builder().build().tracer("test"));
+    let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
+    let request = tracing::info_span!("request").entered();
+    let statement = queen_jobs::PushStatement::job(&Greet {}, Default::default()).unwrap();
+    let trace = request.context().span().span_context().trace_id();
+    assert!(statement.parameter.contains(&format!(r#""traceparent":"00-{trace}-"#)), "{statement:?}");
+}

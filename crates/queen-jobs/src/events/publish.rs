@@ -59,6 +59,15 @@ pub async fn publish_with(
     event: &(impl Serialize + Sync),
     options: PublishOptions,
 ) -> Result<Uuid, Error> {
+    let (event_type, push) = type_and_push(queue, event, options)?;
+    submit(connection, &event_type, push, Statement::Push).await
+}
+
+pub(crate) fn type_and_push(
+    queue: &str,
+    event: &impl Serialize,
+    options: PublishOptions,
+) -> Result<(String, Push), Error> {
     #[derive(Default, Deserialize)]
     struct Typed {
         r#type: String,
@@ -67,5 +76,5 @@ pub async fn publish_with(
     let name = serde_json::from_str::<Typed>(body.get()).unwrap_or_default().r#type;
     let PublishOptions { key: partition, transaction_id, headers } = options;
     let push = Push { queue: queue.to_owned(), partition, body, headers, transaction_id, ..Push::default() };
-    submit(connection, &name, push, Statement::Push).await
+    Ok((name, push))
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod enqueue;
 pub(crate) mod flow;
+pub(crate) mod push_statement;
 pub(crate) mod result;
 mod statements;
 mod unique;
