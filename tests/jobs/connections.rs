@@ -160,3 +160,22 @@ async fn a_settlement_that_the_broker_cannot_accept_does_not_hold_up_others() {
     db.session.wait_for("SELECT count(*) = 2 FROM queen.dlq('tasks')").await;
     worker.stop().await;
 }
+
+/// A session that waits on keeps `#[sqlx::test]` from dropping its database. The lock makes this wait endless.
+#[tokio::test]
+async fn the_waiting_session_ends_with_its_worker() {
+    const ENDLESS_WAIT: &str = "
+        ALTER PROCEDURE queen.wait_any RENAME TO original_wait_any;
+        CREATE PROCEDURE queen.wait_any(text[], text, int) LANGUAGE sql AS 'SELECT pg_advisory_xact_lock(1)';
+        SELECT pg_advisory_lock(1)";
+    const WAITS: &str =
+        "EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'CALL%')";
+    let db = Database::new().await;
+    db.session.run(ENDLESS_WAIT).await;
+    for driver in DRIVERS {
+        let worker = Running::start(Worker::new().state(Log::default()).handle(log_job), driver.connect(&db.url).await);
+        db.session.wait_for(&format!("SELECT {WAITS}")).await;
+        worker.stop().await;
+        db.session.wait_for(&format!("SELECT NOT {WAITS}")).await;
+    }
+}

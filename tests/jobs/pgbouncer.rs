@@ -82,6 +82,8 @@ async fn a_worker_leaves_no_settings_in_the_sessions_of_pgbouncer() {
         let settings = "SELECT concat_ws('|', current_setting('transaction_isolation'), current_setting('application_name'),
                                          current_setting('transaction_read_only'), current_setting('statement_timeout'))";
         assert_eq!(client.query_one(settings, &[]).await.unwrap().get::<_, &str>(0), "serializable|shop|on|0");
+        let check_interval = client.query_one("SHOW client_connection_check_interval", &[]).await.unwrap();
+        assert_eq!(check_interval.get::<_, &str>(0), "0");
         clients.push(client);
     }
 }

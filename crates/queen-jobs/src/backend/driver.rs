@@ -13,6 +13,8 @@ use std::time::Duration;
 /// | --- | --- |
 /// | `tokio-postgres` | `&Client`, `&Transaction`, and the same types and the `&Pool` of `deadpool-postgres` |
 /// | `sqlx` | `&PgPool`, `&mut PgConnection`, and so `&mut *transaction` |
+///
+/// For other drivers, use [`PushStatement`](crate::PushStatement).
 pub trait Connection: Send {
     /// Runs a statement and returns the first column of its first row.
     #[doc(hidden)]
@@ -34,6 +36,10 @@ pub trait Connection: Send {
 /// As a simple query, this returns a row only outside a transaction block.
 pub(crate) const OUTSIDE_TRANSACTION: &str = "SELECT 1 WHERE transaction_timestamp() = statement_timestamp()";
 
+/// Lets the server end a statement within a second after its client has left. A value that somebody has chosen stays.
+pub(crate) const WATCH_CLIENT: &str = "\
+SELECT set_config(name, '1s', false) FROM pg_settings WHERE name = 'client_connection_check_interval' AND source = 'default'";
+
 /// The pool of a driver.
 pub(crate) trait Pool: Send + Sync + 'static {
     type Connection: Send;
@@ -48,6 +54,10 @@ pub(crate) trait Pool: Send + Sync + 'static {
     fn is_closed(connection: &Self::Connection) -> bool;
     fn has_pooler(_: &mut Self::Connection) -> impl Future<Output = bool> + Send {
         async { false }
+    }
+    /// Runs [`WATCH_CLIENT`], and ignores a refusal. A pooler's sessions also serve other clients, so nothing is set there.
+    fn watch_client(_: &mut Self::Connection) -> impl Future<Output = ()> + Send {
+        async {}
     }
     /// Runs a statement, and returns the first column of each row, or its elements if it is an array. `settings` are statements that run before it in the
     /// same transaction. All is sent at once, so that a lost connection leaves no transaction open.

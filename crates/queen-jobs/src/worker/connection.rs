@@ -113,21 +113,25 @@ impl<P: Pool> Connections<P> {
         Duration::from_millis(self.timeout_ms.load(Relaxed))
     }
 
-    async fn take_out(&self, state: &mut LineState<P>) -> Result<Session<P>, Error> {
+    async fn take_out(&self, state: &mut LineState<P>, line: Line) -> Result<Session<P>, Error> {
         match state.session.take().filter(|session| !P::is_closed(&session.connection)) {
             Some(session) => Ok(session),
             // A login's future is large, and would otherwise be a part of each call's.
-            None => Box::pin(self.open()).await,
+            None => Box::pin(self.open(line)).await,
         }
     }
 
-    async fn open(&self) -> Result<Session<P>, Error> {
+    async fn open(&self, line: Line) -> Result<Session<P>, Error> {
         let login = self.within(CONNECT_TIMEOUT, self.pool.detach()).await;
         self.note_login(login.as_ref().err());
         let mut connection = login?;
         if Executor::link(self).has_pooler.is_none() {
             let has_pooler = self.within(self.timeout(), P::has_pooler(&mut connection).map(Ok)).await?;
             lock(&self.link).has_pooler = Some(has_pooler);
+        }
+        // A stopping worker drops its wait, and sqlx cannot cancel one. A settlement may outlast its connection.
+        if matches!(line, Line::Taking) {
+            self.within(self.timeout(), P::watch_client(&mut connection).map(Ok)).await?;
         }
         let rows = self.within(self.timeout(), P::query(&mut connection, None, INTRODUCE, &application_name())).await?;
         Ok(Session { connection, defaults: serde_json::from_str(&rows.concat()).map_err(broken)?, is_new: true })
@@ -176,7 +180,7 @@ impl<P: Pool> Executor for Connections<P> {
                 Line::Taking => self.taking.lock().await,
                 Line::Settling | Line::SettlingWithData => self.settling.lock().await,
             };
-            let mut session = self.take_out(&mut state).await?;
+            let mut session = self.take_out(&mut state, line).await?;
             let (timeout, sent) = (self.timeout() * (1 << state.doublings), Instant::now());
             let settings = session.settings(timeout);
             let (connection, settings) = (&mut session.connection, settings.as_deref());
@@ -201,7 +205,7 @@ impl<P: Pool> Executor for Connections<P> {
     fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<Waited, Error>> {
         Box::pin(async move {
             let mut state = self.taking.lock().await;
-            let mut session = self.take_out(&mut state).await?;
+            let mut session = self.take_out(&mut state, Line::Taking).await?;
             let time = match session.defaults.statement_timeout_ms {
                 0 => time,
                 limit => time.min(Duration::from_millis(limit / 2)),

@@ -63,6 +63,11 @@ impl driver::Pool for PgPool {
         sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await.is_ok_and(|rows| rows.is_empty())
     }
 
+    async fn watch_client(connection: &mut PgConnection) {
+        let sql = format!("{} AND {}", driver::WATCH_CLIENT, server_keepalives::IS_DIRECT);
+        _ = sqlx::raw_sql(AssertSqlSafe(sql)).execute(connection).await;
+    }
+
     async fn query(
         connection: &mut PgConnection,
         settings: Option<&str>,

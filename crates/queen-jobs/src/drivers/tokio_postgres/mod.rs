@@ -125,6 +125,12 @@ impl driver::Pool for Pool {
         queen_connect::announced_process_id(client).await.is_some_and(|id| !(1..=1 << 22).contains(&id))
     }
 
+    async fn watch_client(client: &mut ClientWrapper) {
+        if let Some(id) = queen_connect::announced_process_id(client).await {
+            _ = client.batch_execute(&format!("{} AND pg_backend_pid() = {id}", driver::WATCH_CLIENT)).await;
+        }
+    }
+
     async fn query(
         client: &mut ClientWrapper,
         settings: Option<&str>,
