@@ -11,6 +11,8 @@ pub use run_all::run_all;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
+const STEP: Duration = Duration::from_millis(10);
+
 /// A running worker on a [`MemoryBackend`], also that of a [`Subscriber`](crate::Subscriber).
 ///
 /// A handler of [`once`](crate::once) runs in a transaction of its pool, which is committed. That database does not need
@@ -60,13 +62,24 @@ impl Harness {
     /// Waits until the condition is true. `what` describes the condition for the error text.
     ///
     /// # Panics
-    /// Panics if the condition is not true after 10 seconds. With a paused clock, hours of tokio's time can pass meanwhile.
+    /// Panics if the condition is not true after 10 seconds. With a paused clock, a day of tokio's time can pass meanwhile.
     pub async fn wait_for(&self, what: &str, condition: impl Fn() -> bool) {
         let started = Instant::now();
+        let started_for_tokio = tokio::time::Instant::now();
+        let mut last_change = started_for_tokio;
         while !condition() {
             assert!(!self.worker.is_finished(), "the worker has ended while the test waited for {what}");
             assert!(started.elapsed() < Duration::from_secs(10), "the test has waited for {what} in vain");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            // Steps grow with the time that a paused clock has skipped. They are short again when a job starts or ends,
+            // so that the condition does not miss a brief state.
+            let skipped = started_for_tokio.elapsed().saturating_sub(started.elapsed());
+            let step = (skipped / 1000).min(last_change.elapsed() / 10).max(STEP);
+            let shortest_step = tokio::time::sleep(STEP);
+            if tokio::time::timeout(step, self.backend.changed()).await.is_ok() {
+                last_change = tokio::time::Instant::now();
+                // The worker reacts to the change first.
+                if step > STEP { tokio::time::sleep(STEP).await } else { shortest_step.await }
+            }
         }
     }
 }

@@ -134,3 +134,20 @@ async fn a_subscriber_gets_batches_and_keeps_the_order_of_a_key_after_a_failure(
     assert_eq!(h.backend.ignored("shop").len(), 1);
     assert_eq!(h.backend.dead_letters("shop")[0].1, "the event has no type");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_hour_takes_few_steps_and_a_short_attempt_after_it_is_seen() {
+    let h = Harness::start(Worker::new().handle(async |_: SendEmail| {
+        tokio::time::sleep(Duration::from_millis(30)).await;
+        Ok(())
+    }));
+    let later = queen_jobs::Options::default().after(Duration::from_secs(3600));
+    queen_jobs::enqueue_with(&h.backend, &email("ada@example.com"), later).await.unwrap();
+    let steps = std::cell::Cell::new(0);
+    let has_started = || {
+        assert!(steps.replace(steps.get() + 1) < 20_000);
+        h.backend.attempts(EMAILS).len() == 1
+    };
+    h.wait_for("the start", has_started).await;
+    assert!(h.backend.acked(EMAILS).is_empty());
+}

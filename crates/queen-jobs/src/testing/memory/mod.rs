@@ -446,6 +446,10 @@ impl MemoryBackend {
         true
     }
 
+    pub(super) async fn changed(&self) {
+        self.0.changed.notified().await;
+    }
+
     fn take_now(&self, queues: &mut Queues, queue: &str, slots: usize) -> Vec<Delivered> {
         let (now, now_ms) = (Instant::now(), self.now_ms());
         queues.admit_due(now);
@@ -468,6 +472,7 @@ impl MemoryBackend {
         }
         let deliver = |mut job: Stored| {
             job.is_started = true;
+            self.0.changed.notify_waiters();
             let message = Delivered {
                 key: MessageKey { transaction_id: job.run_id().unwrap_or_default(), ..message_key(job.id, lease) },
                 queue: job.queue.clone(),
