@@ -5,9 +5,15 @@ use queen_jobs::{Context, JobError, State, Worker, enqueue};
 use queen_tests::session::WAIT_TIMEOUT;
 use sqlx::PgPool;
 use std::path::Path;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 #[path = "../../examples/rust/src/billing.rs"]
 mod billing;
+#[path = "../../examples/rust/src/export.rs"]
+mod export;
+#[path = "../../examples/rust/src/service.rs"]
+mod service;
 
 /// Connects sqlx to the database of a connection string for tokio-postgres.
 pub async fn pool(url: &str) -> PgPool {
@@ -73,13 +79,72 @@ async fn the_example_books_each_payment_and_sends_its_receipt() {
     let db = Database::new().await;
     let admin = pool(&db.url).await;
     billing::deploy(&admin).await.unwrap();
-    for cents in [2000, 500] {
-        billing::pay(&admin, "ada", cents).await.unwrap();
+    for (id, cents) in [(1, 2000), (2, 500)] {
+        billing::pay(&admin, id, "ada", cents).await.unwrap();
     }
     let sent =
         "SELECT count(*) = 2 FROM queen.messages('receipts') WHERE queen.job_state('receipts', message_id) = 'done'";
     billing::work(&admin, || db.session.wait_for(sent)).await.unwrap();
     assert_eq!(db.session.number("SELECT cents FROM account WHERE name = 'ada'").await, 2500);
+}
+
+#[tokio::test]
+async fn the_example_serves_requests_and_stops_together_with_its_workers() {
+    let db = Database::new().await;
+    let pool = pool(&db.url).await;
+    let folder = tempfile::tempdir().unwrap();
+    service::deploy(&pool, folder.path().into()).await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let status_of = async |request: &str, body: &str| {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let headers = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+        stream.write_all(format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes()).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response.split(' ').nth(1).unwrap().to_owned()
+    };
+    let (running, stopped) = tokio::sync::watch::channel(());
+    let stop = || {
+        let mut stopped = stopped.clone();
+        async move { _ = stopped.changed().await }
+    };
+    let file = folder.path().join("balances.csv");
+    let client = async {
+        for request in ["PUT /payments/1", "PUT /payments/1", "PUT /payments/2"] {
+            assert_eq!(status_of(request, r#"{"account": "ada", "cents": 700}"#).await, "202");
+        }
+        assert_eq!(status_of("PUT /payments/3", r#"{"account": "", "cents": 700}"#).await, "422");
+        db.session.wait_for("SELECT NOT queen.has_work('payments', 'ledger')").await;
+        assert_eq!(status_of("POST /exports", "").await, "202");
+        wait_for("the export", async || file.exists()).await;
+        drop(running);
+    };
+    let served = tokio::time::timeout(3 * WAIT_TIMEOUT, service::serve(&pool, listener, folder.path().into(), stop));
+    tokio::join!(async { served.await.unwrap().unwrap() }, client);
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "ada,1400\n");
+}
+
+#[tokio::test]
+async fn the_example_leaves_an_interrupted_export_to_the_next_worker() {
+    let db = Database::new().await;
+    let pool = pool(&db.url).await;
+    let folder = tempfile::tempdir().unwrap();
+    service::deploy(&pool, folder.path().into()).await.unwrap();
+    enqueue(&pool, &export::ExportBalances).await.unwrap();
+    let mut lock = pool.begin().await.unwrap();
+    sqlx::raw_sql("LOCK account; INSERT INTO account VALUES ('ada', 1)").execute(&mut *lock).await.unwrap();
+    let stop = async {
+        db.session
+            .wait_for("SELECT count(*) > 0 FROM pg_locks WHERE relation = 'account'::regclass AND NOT granted")
+            .await;
+        tokio::spawn(lock.commit());
+    };
+    let worker = || export::exporter(&pool, folder.path().into());
+    worker().run_until(pool.clone(), stop).await.unwrap();
+    assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+    let attempts = queen_jobs::testing::run_all(&pool, worker()).await.unwrap();
+    assert_eq!((attempts[0].attempt, attempts[0].result), (1, queen_jobs::AttemptResult::Done));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Books each payment exactly once, and sends a receipt for it.
 
+use anyhow::Context as _;
 use queen_jobs::{
     Context, Error, Job, JobError, Options, Retry, Subscriber, Worker, declare, enqueue_with, once, publish,
 };
@@ -34,36 +35,42 @@ const BOOK: &str = "INSERT INTO account (name, cents) VALUES ($1, $2)
 
 /// The booking, the job and the event's acknowledgment are committed together.
 async fn book(Paid { account, cents }: Paid, tx: &mut PgConnection) -> Result<(), JobError> {
-    sqlx::query(BOOK).bind(&account).bind(cents).execute(&mut *tx).await?;
+    sqlx::query(BOOK).bind(&account).bind(cents).execute(&mut *tx).await.context("cannot book the payment")?;
     let options = Options::default().key(&account);
     enqueue_with(tx, &SendReceipt { account, cents }, options).await?;
     Ok(())
 }
 
 /// A mail cannot be rolled back, so its provider gets a key with which it recognizes a repetition.
+#[tracing::instrument(skip_all, fields(account = job.account))]
 async fn send_receipt(job: SendReceipt, context: Context) -> Result<(), JobError> {
-    println!("Receipt {}: {} has paid {} cents", context.idempotency_key(), job.account, job.cents);
+    tracing::info!(key = context.idempotency_key(), "receipt for {} cents", job.cents);
     Ok(())
 }
 
-fn ledger(pool: &PgPool) -> Worker {
+pub fn ledger(pool: &PgPool) -> Worker {
     Subscriber::new("payments", "ledger").on("Paid", once(pool, book)).worker()
 }
 
-fn mailer() -> Worker {
+pub fn mailer() -> Worker {
     Worker::new().handle(send_receipt)
 }
 
-/// Creates the table and the queues, so that workers do not need the permission `declare`.
+/// Creates the tables and the queues, so that workers do not need the permission `declare`.
 pub async fn deploy(pool: &PgPool) -> Result<(), Error> {
     sqlx::raw_sql(include_str!("../schema.sql")).execute(pool).await?;
     declare(pool.clone(), &ledger(pool)).await?;
     declare(pool.clone(), &mailer()).await
 }
 
-pub async fn pay(pool: &PgPool, account: &str, cents: i64) -> Result<(), Error> {
-    publish(pool, "payments", &Paid { account: account.to_owned(), cents }, account).await?;
-    Ok(())
+/// Stores a payment together with its event. A known id is ignored, so a client can repeat its request.
+pub async fn pay(pool: &PgPool, id: i64, account: &str, cents: i64) -> Result<(), Error> {
+    let mut tx = pool.begin().await?;
+    let insert = sqlx::query("INSERT INTO payment (id, account, cents) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING");
+    if insert.bind(id).bind(account).bind(cents).execute(&mut *tx).await?.rows_affected() == 1 {
+        publish(&mut *tx, "payments", &Paid { account: account.to_owned(), cents }, account).await?;
+    }
+    Ok(tx.commit().await?)
 }
 
 /// Jobs beside a subscriber need a worker of their own. Both share the pool.
