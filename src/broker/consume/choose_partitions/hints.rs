@@ -1,0 +1,158 @@
+//! Lets a pop follow its group's due delivery hints, and decides what becomes of each hint.
+
+use super::sweep::Sweep;
+use super::{PassedOver, Search};
+use crate::broker::consume::claim::{FoundBy, Revisit};
+use crate::broker::position::Consumer;
+use crate::broker::storage::delivery_hints::{self, IfLeased, sweeps};
+use crate::error::{Error, Result};
+use crate::pg::process::clock;
+use crate::pg::rows::index_scan::InProgress;
+use crate::pg::shared::hint_times;
+use crate::tables::groups::subscription::{self, Subscription};
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::delivery_hint::{self, DueHint, PARKED};
+use crate::tables::storage::partition;
+use foldhash::HashMap;
+
+/// How often a pop that finds nothing reads the delivery hints at most.
+const MAX_LOOKS: usize = 4;
+
+impl Search<'_> {
+    /// A concurrent pop may replace a hint behind the back of a scan. So if the pop has found nothing while another session
+    /// has written a hint, it looks again.
+    pub(super) fn follow_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
+        let passed_before = passed.hints.len();
+        for _ in 0..MAX_LOOKS {
+            passed.hints.truncate(passed_before);
+            let has_changed = hint_times::watch(group.gid, || self.follow_due_hints(queue, group, passed))?;
+            if !self.found.is_empty() || self.is_complete() || !has_changed {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn follow_due_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
+        let tables = self.tables;
+        // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
+        let mut handled: HashMap<i64, bool> = HashMap::default();
+        let mut skipped = 0;
+        let mut paused_sweeps = Vec::new();
+        delivery_hint::each_due_expecting(tables, group.gid, clock::now(), self.request.spare_leases, |due| {
+            let hint = &due.hint;
+            match (hint.sweep_after(), handled.get(&hint.pid)) {
+                (Some(_), _) if sweeps::awaits_change(tables, queue, hint) => {}
+                (Some(_), _) if hint.is_review() && matches!(due.in_progress, Some(InProgress::Insert(_))) => {}
+                (Some(_), _) => {
+                    let mut sweep = Sweep::begin(tables, group.gid, due);
+                    match self.sweep_on(queue, group, &mut sweep, passed)? {
+                        true => paused_sweeps.push(sweep),
+                        false => sweep.end(tables, queue, group),
+                    }
+                }
+                (None, _) if passed.has(hint.pid) => passed.hints.extend(due.in_progress.is_none().then_some(*hint)),
+                (None, Some(true)) if due.in_progress.is_none() => _ = delivery_hints::remove_followed(tables, hint),
+                (None, Some(_)) => {}
+                (None, None) => {
+                    handled.extend(self.follow_hint(queue, group, due, &mut skipped)?.map(|has| (hint.pid, has)))
+                }
+            }
+            Ok::<_, Error>(!self.is_complete())
+        })?;
+        self.end_sweeps(queue, group, paused_sweeps, passed)?;
+        // `auto_ack` leases nothing, so it also reads the partitions that are hidden because they are at their limit.
+        if self.request.auto_ack && group.options(queue).concurrency_limits().partition > 0 && !self.is_complete() {
+            for (hint, _) in delivery_hint::between(tables, group.gid, (PARKED, PARKED), None, usize::MAX) {
+                if !self.is_complete()
+                    && !passed.has(hint.pid)
+                    && let Some(partition) = &partition::by_pid(tables, hint.pid)
+                {
+                    self.try_claim(&Consumer { tables, queue, partition, group }, FoundBy::Name)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Claims messages of the partition that a hint names, and updates the hint. Returns whether the partition's other
+    /// due hints are needless now, or `None` if the pop may try it again. `skipped` counts the partitions that the pop
+    /// has passed because they were in use.
+    pub(super) fn follow_hint(
+        &mut self,
+        queue: &Queue,
+        group: &Subscription,
+        due: &DueHint,
+        skipped: &mut usize,
+    ) -> Result<Option<bool>> {
+        let (tables, hint) = (self.tables, &due.hint);
+        let Some(partition) = &partition::by_pid(tables, hint.pid) else {
+            // Keep the hint of a partition whose creation is not committed yet.
+            if !partition::is_known(tables, hint.pid) {
+                delivery_hints::remove_followed(tables, hint);
+            }
+            return Ok(None);
+        };
+        let consumer = &Consumer { tables, queue, partition, group };
+        if due.in_progress.is_some() {
+            // Another transaction is changing the hint. It has the partition to itself, unless that is shared.
+            return Ok((consumer.may_share() && self.try_claim(consumer, FoundBy::Name)?.0).then_some(false));
+        }
+        let (if_leased, found_before) = (delivery_hints::if_leased(hint, *skipped), self.found.len());
+        let ignored_before = self.ignored_events();
+        let (has_found, revisit) = self.try_claim(consumer, FoundBy::Hint(due, if_leased))?;
+        let again = self.found[found_before..].iter().filter(|batch| batch.attempt > 1 || batch.deferrals > 0).count();
+        let has_left_events = self.request.budget.left_in(hint.pid).is_some();
+        if has_left_events && !has_found && revisit == Revisit::Soon {
+            // The partition keeps its place in line for the other process.
+            return Ok(Some(false));
+        }
+        if self.request.budget.skipped_lone_in == Some(hint.pid) && has_found && revisit == Revisit::Soon {
+            // The partition keeps its place in line, so that this message comes first in one of the next pops.
+            return Ok(Some(false));
+        }
+        let has_hint_to_update = matches!(revisit, Revisit::Soon | Revisit::Never);
+        if (again > 0 || (has_left_events && has_found))
+            && due.others_wait
+            && has_hint_to_update
+            && delivery_hints::merge_due(tables, group.gid, due, again)
+        {
+            return Ok(Some(false));
+        }
+        let has_claimed = revisit == Revisit::Arranged || (revisit == Revisit::Soon && consumer.may_share());
+        let may_overlap = !has_found || self.request.budget.has_met_overlap;
+        if due.others_wait && has_claimed && may_overlap && delivery_hints::may_pile_up(consumer) {
+            if revisit == Revisit::Arranged && !self.request.auto_ack {
+                delivery_hints::remove_repeated(tables, group.gid, due);
+            } else if delivery_hints::merge_due(tables, group.gid, due, 64) {
+                return Ok(Some(false));
+            }
+        }
+        match revisit {
+            Revisit::Arranged => return Ok(Some(!self.request.auto_ack)),
+            // With a coarse clock, this scan can reach the new hint, and must not take it for a needless one.
+            Revisit::At(time) => {
+                return Ok(delivery_hints::postpone(tables, group.gid, hint, time).then_some(time > due.visited_until));
+            }
+            // Only this hint may lead to a message that lies between the group's new start and its old one.
+            Revisit::Never if !has_found && !consumer.may_share() && subscription::may_start_earlier(tables, group) => {
+            }
+            Revisit::Never => {
+                // Ignored events have a limit of their own.
+                let was_needless = !has_found && self.ignored_events() == ignored_before;
+                let is_removed = delivery_hints::remove_followed(tables, hint);
+                self.needless_hints += usize::from(was_needless && is_removed);
+            }
+            Revisit::Soon if has_found => delivery_hints::end_turn(tables, group.gid, hint),
+            Revisit::WhenFree if if_leased == IfLeased::MoveHint => {
+                return Ok(delivery_hints::park(consumer, hint).then_some(true));
+            }
+            Revisit::Soon | Revisit::WhenFree => *skipped += 1,
+        }
+        Ok(has_found.then_some(false))
+    }
+
+    fn ignored_events(&self) -> usize {
+        self.request.budget.events.as_ref().map_or(0, |selection| selection.ignored)
+    }
+}
