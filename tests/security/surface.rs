@@ -168,5 +168,5 @@ async fn every_table_has_a_replica_identity() {
             AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)",
     )
     .await;
-    assert!(missing.is_empty(), "add a primary key, or this to sql/20-tables.sql:\n{missing}");
+    assert!(missing.is_empty(), "add a primary key, or this to its file in sql/tables/:\n{missing}");
 }

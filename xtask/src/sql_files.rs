@@ -34,6 +34,12 @@ pub fn folder_scripts(sql: &Path, folder: &str) -> Result<Vec<String>> {
     Ok(scripts)
 }
 
+/// Returns the text of all scripts of one folder, in the order of their names.
+pub fn read_folder(folder: &Path) -> Result<String> {
+    let read = |file: &String| fs::read_to_string(folder.join(file)).wrap_err_with(|| format!("cannot read {file}"));
+    folder_scripts(folder, "")?.iter().map(read).collect()
+}
+
 fn folder_entries(folder: &Path) -> Result<Vec<PathBuf>> {
     fs::read_dir(folder)
         .wrap_err_with(|| format!("cannot list {}", folder.display()))?

@@ -8,9 +8,25 @@ use std::cell::OnceCell;
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-pub const TABLE_DEFINITIONS: &str = include_str!("../../../sql/20-tables.sql");
+/// `cargo xtask schema` checks that no file is missing here.
+pub const TABLE_DEFINITIONS: &str = concat!(
+    include_str!("../../../sql/tables/consume.sql"),
+    include_str!("../../../sql/tables/database.sql"),
+    include_str!("../../../sql/tables/dead_letters.sql"),
+    include_str!("../../../sql/tables/flows.sql"),
+    include_str!("../../../sql/tables/groups.sql"),
+    include_str!("../../../sql/tables/housekeeping.sql"),
+    include_str!("../../../sql/tables/inspect.sql"),
+    include_str!("../../../sql/tables/outcomes.sql"),
+    include_str!("../../../sql/tables/position.sql"),
+    include_str!("../../../sql/tables/produce.sql"),
+    include_str!("../../../sql/tables/queues.sql"),
+    include_str!("../../../sql/tables/settle.sql"),
+    include_str!("../../../sql/tables/storage.sql"),
+    include_str!("../../../sql/tables/workers.sql"),
+);
 
-/// The names of a table in `sql/20-tables.sql` and of its indexes, in the order in which index scans number them.
+/// The names of a table in `sql/tables/` and of its indexes, in the order in which index scans number them.
 pub struct Layout {
     pub name: &'static CStr,
     /// The types of the columns that the library reads by position. It finds later ones by name, because an update may

@@ -85,7 +85,7 @@ fn missing_index(name: &CStr) -> Problem {
     Problem {
         text: format!("index queen.{name} is missing, but queen reads it, even if the statistics show no scans"),
         remedy: definition.map_or_else(
-            || "Add its constraint again, as in the file sql/20-tables.sql of queen's source.".to_owned(),
+            || "Add its constraint again, as in the folder sql/tables of queen's source.".to_owned(),
             |statement| format!("Create it again: {statement}"),
         ),
     }

@@ -1,4 +1,4 @@
-//! Nothing grows without a way to bound it. The header of each table in `sql/20-tables.sql` names that way.
+//! Nothing grows without a way to bound it. The header of each table in `sql/tables/` names that way.
 
 use crate::support::Db;
 

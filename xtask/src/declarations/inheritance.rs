@@ -1,12 +1,13 @@
 //! The field `Inherits:` of a function or a view, which becomes its rows in `sql/update/inherited_rights.sql`.
 
 use crate::fields::{Fields, comments_above, one_line};
-use crate::reference::{Catalog, read};
+use crate::reference::Catalog;
+use crate::sql_files::read_folder;
 use crate::{NAME, VERSION, released};
 use eyre::{Context, OptionExt, Result, ensure};
 use std::path::Path;
 
-const VIEWS: &str = "sql/40-views.sql";
+const VIEWS: &str = "sql/views";
 
 /// Sorts by version first, because an heir passes its rights on to the heirs of later versions.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +28,7 @@ pub fn rows(root: &Path, catalog: &Catalog) -> Result<String> {
         let found = parse(&function.name, &function.header.fields, &versions, &names);
         all.extend(found.wrap_err_with(|| function.file.clone())?);
     }
-    for (view, comment) in comments_above(&read(&root.join(VIEWS))?, "VIEW") {
+    for (view, comment) in comments_above(&read_folder(&root.join(VIEWS))?, "VIEW") {
         let found = Fields::parse(comment, &["Inherits"]).and_then(|fields| parse(view, &fields, &versions, &names));
         all.extend(found.wrap_err_with(|| format!("{VIEWS}: view {view}"))?);
     }

@@ -5,13 +5,16 @@ use crate::fields::{Fields, comments_above, one_line};
 use crate::reference::markdown::{self, Markdown};
 use crate::reference::{PART_END, page, read};
 use crate::released::{self, Release};
+use crate::sql_files::{folder_scripts, read_folder};
 use crate::update::statement::{Statement, split};
 use crate::{NAME, VERSION};
 use eyre::{Context, Result, bail, ensure};
 use std::path::{Path, PathBuf};
 
-const TABLES: &str = "sql/20-tables.sql";
-const PART_BEGIN: &str = "<!-- `cargo xtask schema --write` generates this part from sql/20-tables.sql. -->\n";
+const TABLES: &str = "sql/tables";
+/// Includes the files of the tables in the library, which finds missing indexes and added columns by them.
+const LAYOUTS: &str = "src/pg/rows/table_layout.rs";
+const PART_BEGIN: &str = "<!-- `cargo xtask schema --write` generates this part from sql/tables. -->\n";
 
 struct Table {
     name: String,
@@ -53,9 +56,17 @@ fn parse_all(script: &str) -> Result<Vec<Table>> {
     comments_above(script, "TABLE").into_iter().map(parse).collect()
 }
 
+fn check_included(root: &Path, layouts: &str) -> Result<()> {
+    for file in folder_scripts(root, TABLES)? {
+        ensure!(layouts.contains(&file), "add {file} to TABLE_DEFINITIONS in {LAYOUTS}");
+    }
+    Ok(())
+}
+
 /// Fills the lists of tables into the install script.
 pub fn complete(root: &Path, script: &str) -> Result<String> {
-    fill_in(script, &parse_all(&read(&root.join(TABLES))?)?, &released::of(root, NAME)?)
+    check_included(root, &read(&root.join(LAYOUTS))?)?;
+    fill_in(script, &parse_all(&read_folder(&root.join(TABLES))?)?, &released::of(root, NAME)?)
 }
 
 fn fill_in(script: &str, tables: &[Table], releases: &[Release]) -> Result<String> {
@@ -111,7 +122,7 @@ fn rows_by_first_dump(mut tables: Vec<&str>, releases: &[Release]) -> String {
 /// Returns the path and the current text of `storage.md`.
 pub fn storage_page(root: &Path) -> Result<(PathBuf, String)> {
     let text = Markdown { headings: Vec::new() };
-    let rows = parse_all(&read(&root.join(TABLES))?)?.into_iter().map(|table| {
+    let rows = parse_all(&read_folder(&root.join(TABLES))?)?.into_iter().map(|table| {
         let dumped = if table.dumped == Dumped::No { "no" } else { "yes" };
         vec![
             format!("`{}`", table.name),
@@ -137,6 +148,15 @@ mod tests {
         let (_, page) = storage_page(&crate::root())?;
         assert!(page.contains("| `segment` | Stored messages | the retention options of the queue | yes |"));
         Ok(())
+    }
+
+    #[test]
+    fn the_library_must_include_each_file_of_tables() -> Result<()> {
+        let root = crate::root();
+        let layouts = read(&root.join(LAYOUTS))?;
+        let without_flows = check_included(&root, &layouts.replace("flows.sql", ""));
+        assert!(without_flows.is_err_and(|error| error.to_string().contains("add sql/tables/flows.sql")));
+        check_included(&root, &layouts)
     }
 
     #[test]

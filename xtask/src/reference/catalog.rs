@@ -2,7 +2,7 @@
 
 use super::function::{Function, grantees};
 use super::read;
-use crate::sql_files::folder_scripts;
+use crate::sql_files::{folder_scripts, read_folder};
 use crate::update::statement::{Statement, split};
 use eyre::{Context, OptionExt, Result, bail, ensure};
 use std::path::Path;
@@ -57,7 +57,7 @@ pub struct Column {
 
 impl Catalog {
     pub fn read(sql: &Path) -> Result<Catalog> {
-        let mut views = relations(&read(&sql.join("40-views.sql"))?, "VIEW");
+        let mut views = relations(&read_folder(&sql.join("views"))?, "VIEW");
         views.retain(|view| !view.roles.is_empty());
         let list = read(&sql.join("chapters.list"))?;
         let lines = list.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
