@@ -23,7 +23,7 @@ WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$P
 .PHONY: check expected test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "PG_CONFIG selects the PostgreSQL (now: $(PG_CONFIG))."
 
 demo: prerequisites ## show a tour in SQL and over HTTP, and then the web console, in a temporary cluster
@@ -55,6 +55,7 @@ test-long: long-prerequisites ## run all tests on a release build, also on a Pos
 	target/python/bin/python tests/databases/move.py
 	SOAK_MINUTES=9 SOAK_RATE=500 benches/week/soak.sh
 	@$(MAKE) test-languages
+	@$(MAKE) test-rust-projects
 	@$(MAKE) test-site
 	@$(MAKE) test-install
 
@@ -63,12 +64,15 @@ test-install: package package-libraries ## install each part from its package an
 	tests/install/images.sh
 	$(CARGO) test --locked --manifest-path tests/install/cloudnative-pg/Cargo.toml --target-dir target/cloudnative-pg
 
-.PHONY: test-images test-languages test-arm64
+.PHONY: test-images test-languages test-rust-projects test-arm64
 test-images: prerequisites ## build the Dockerfiles with buildah, and deliver messages through the images; needs root
 	tests/install/dockerfiles.sh
 
 test-languages: install ## run the examples in Java and Go
 	tests/install/languages.sh
+
+test-rust-projects: install ## run the example in Rust, and enqueue with Diesel and SeaORM; needs network
+	tests/install/rust-projects.sh
 
 test-arm64: prerequisites ## cross-compile the extension for arm64, and run the layers sql and semantics under emulation
 	scripts/test-arm64.sh
