@@ -29,6 +29,9 @@ const MAX_WOKEN: usize = 100;
 /// How long the number of open flows holds, in microseconds.
 const COUNT_INTERVAL: i64 = 1_000_000;
 
+/// Long pauses end at a multiple of this many microseconds, because scattered checks would keep a background worker running.
+const SHARED_CHECK: i64 = 60_000_000;
+
 thread_local! {
     /// The steady time of the next look, and the last line that was visited.
     static NEXT_LOOK: RefCell<(i64, Line)> = RefCell::default();
@@ -55,31 +58,35 @@ impl Parking {
         let quiet_for = clock::now() - flow.changed_at;
         let may_park = self.open_flows > FEW_FLOWS && verdict == Verdict::Wait;
         let (longest, wake_ups) = if may_park { park(tables, flow) } else { (0, WakeUps::Usual) };
-        longest.clamp(pause_between_rounds(quiet_for), pause_while_parked(quiet_for, self.open_flows, wake_ups))
+        let pause =
+            longest.clamp(pause_between_rounds(quiet_for), pause_while_parked(quiet_for, self.open_flows, wake_ups));
+        if pause >= 2 * SHARED_CHECK { pause - (clock::now() + pause) % SHARED_CHECK } else { pause }
     }
 }
 
 /// Returns how long the flow cannot end unless it is woken.
 fn park(tables: &Tables, flow: &Counting) -> (i64, WakeUps) {
-    let Some((_, first)) = watched_job::of_watcher(tables, flow.flow_id, 0..=u128::MAX, 1).pop() else {
-        // The seal wakes it, or a replay. The discard of a stopped flow's dead letter does not.
-        return (i64::MAX, if flow.is_sealed { WakeUps::Usual } else { WakeUps::All });
-    };
-    let stored = Lookouts::new(tables).visit(&first, |partition, place, readers| {
+    let members = watched_job::of_watcher(tables, flow.flow_id, 0..=u128::MAX, 2);
+    // The seal wakes it, or a replay. The discard of a stopped flow's dead letter does not.
+    let Some((_, first)) = members.first() else { return (i64::MAX, WakeUps::Usual) };
+    // Only the first member wakes it. But a producer may wait for the counts, and any member's failure stops a flow.
+    let others_matter = !flow.is_sealed || (flow.options.stops_on_failure && members.len() > 1);
+    let wake_ups = if others_matter { WakeUps::Usual } else { WakeUps::All };
+    let stored = Lookouts::new(tables).visit(first, |partition, place, readers| {
         if !have_reached(readers, place.offset) {
             Line { pid: partition.pid, group: first.group.clone().unwrap_or_default() }.join(
                 tables,
                 place.offset,
                 flow.flow_id,
             );
-            return Some((i64::MAX, WakeUps::All));
+            return Some((i64::MAX, wake_ups));
         }
         // In an ordered partition, a call for another message can end the pause.
-        let wake_ups = if readers.iter().all(Consumer::is_parallel) { WakeUps::All } else { WakeUps::Usual };
+        let wake_ups = if readers.iter().all(Consumer::is_parallel) { wake_ups } else { WakeUps::Usual };
         Some((rest_of_pause(readers, place.offset), wake_ups))
     });
     // A scheduled member wakes it when it is stored or cancelled.
-    stored.unwrap_or((if first.outcome.is_none() { i64::MAX } else { 0 }, WakeUps::All))
+    stored.unwrap_or((if first.outcome.is_none() { i64::MAX } else { 0 }, wake_ups))
 }
 
 fn have_reached(readers: &[Consumer<'_>], offset: i64) -> bool {

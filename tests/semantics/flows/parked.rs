@@ -17,9 +17,14 @@ impl Db {
         db
     }
 
-    /// Seals a flow, and checks all flows as after a quiet hour. Returns the seconds until its next check.
     async fn park(&self, flow: &str) -> String {
         self.seal(flow).await;
+        self.pause_of(flow).await
+    }
+
+    /// Checks all flows as after a quiet hour, at second 20 of a minute. Returns the seconds until its next check.
+    async fn pause_of(&self, flow: &str) -> String {
+        self.run("SELECT pg_sleep(80 - extract(second FROM clock_timestamp()))").await;
         self.run("UPDATE queen.flow SET changed_at = now() - interval '1 hour'").await;
         self.last_jobs().await;
         let pause = "round(extract(epoch FROM check_at - clock_timestamp()))";
@@ -39,13 +44,13 @@ impl Db {
 }
 
 #[tokio::test]
-async fn a_flow_is_checked_every_two_minutes_if_all_that_can_end_it_wakes_it() {
+async fn a_flow_is_checked_at_every_second_full_minute_if_all_that_can_end_it_wakes_it() {
     let db = Db::new().await;
     let alone = db.open_flow("").await;
     db.add_member(&alone, ", delay => '1 day'").await;
     assert_eq!(db.park(&alone).await, "10");
     db.run(CROWD).await;
-    for (partition, pause) in [("Default", "120"), ("ordered", "10")] {
+    for (partition, pause) in [("Default", "100"), ("ordered", "10")] {
         let flow = db.open_flow("").await;
         db.add_retrying_member(&flow, &format!(", '{partition}'")).await;
         assert_eq!(db.park(&flow).await, pause);
@@ -58,8 +63,13 @@ async fn a_flow_is_checked_every_two_minutes_if_all_that_can_end_it_wakes_it() {
     assert_eq!(db.park(&stopped).await, "10");
     for more in [", delay => '1 day'", ""] {
         let flow = db.open_flow("").await;
+        db.run(&format!("SELECT queen.configure_flow({flow}, stop_on_failure => true)")).await;
+        assert_eq!(db.pause_of(&flow).await, "10");
         db.add_member(&flow, more).await;
-        assert_eq!(db.park(&flow).await, "120");
+        assert_eq!(db.pause_of(&flow).await, "10");
+        assert_eq!(db.park(&flow).await, "100");
+        db.add_member(&flow, more).await;
+        assert_eq!(db.pause_of(&flow).await, "10");
     }
 }
 
