@@ -2197,7 +2197,8 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 
 -- functions/produce/job_state.sql
 
--- Returns the state of a message for a consumer group: scheduled, waiting, running, done, dead or unknown.
+-- Older function (use job_result): returns the state of a message for a consumer group.
+-- That is scheduled, waiting, running, done, dead or unknown.
 --
 -- It shows no payload, writes nothing, and works on a standby. queen.job_result also tells how a job has ended.
 --
@@ -2228,7 +2229,8 @@ CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text
     AS 'MODULE_PATHNAME', 'queen_job_state';
 
 COMMENT ON FUNCTION queen.job_state(text, uuid, text) IS
-'Returns the state of a message for a consumer group: scheduled, waiting, running, done, dead or unknown.
+'Older function (use job_result): returns the state of a message for a consumer group.
+That is scheduled, waiting, running, done, dead or unknown.
 Example: SELECT queen.job_state(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
 REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 
@@ -5486,7 +5488,7 @@ REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
 -- Lists pending and approved dead letters, newest failure first.
 --
 -- The order is stable, so you can get the next page with skip. For many dead letters or more filters, use
--- queen.dlq_list.
+-- queen.dlq_list_v2.
 --
 -- Arguments:
 --   queue              Return only dead letters of this queue.
@@ -5877,33 +5879,13 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 
 -- functions/dead_letters/dlq_export.sql
 
--- Exports the dead letters that match a filter as JSON Lines, newest failure first.
+-- Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
 --
--- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
--- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
+-- Unlike its successor, it works on a router. There, the lines come shard by shard, and the export fails if a shard is down.
 --
--- If the export has payloads that viewers see redacted, the audit log gets the event payload_revealed. So on a standby,
--- operators pass `redacted => true`. Through a router, the lines come shard by shard, and the export fails if a shard is down.
---
--- Arguments:
---   queue           Export only dead letters of this queue.
---   consumer_group  Export only dead letters of this consumer group.
---   failure_class   Export only dead letters of this class.
---   error_code      Export only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Export only dead letters with this fingerprint.
---   status          Export only dead letters with this status. all means every status; NULL means pending and approved.
---                   blocking means those that block their key, which the call checks one by one.
---   from            Export only dead letters whose message failed at or after this time.
---   to              Export only dead letters whose message failed before this time.
---   job             Export only dead letters of this job type.
---   error           Export only dead letters whose error contains this text, in any case.
---   payload         Export only dead letters for which the first result of this JSON path is neither missing nor false nor null.
---   redacted        If true, redact encrypted payloads even if the caller may read them.
---   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
---                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
--- Result: A row for each dead letter.
--- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path); 22023 (it never
---         reads the payload, and is neither true nor false).
+-- Arguments: The same as in queen.dlq_export_v2, without partition.
+-- Result: As in queen.dlq_export_v2.
+-- Errors: Those of queen.dlq_export_v2.
 -- Example: SELECT line FROM queen.dlq_export(error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
@@ -5985,31 +5967,42 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) IS
-'Exports the dead letters that match a filter as JSON Lines, newest failure first.
+'Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
 Example: SELECT line FROM queen.dlq_export(error => ''timeout'');';
 REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_export_v2.sql
 
--- Exports dead letters as dlq_export does, and can select one key.
+-- Exports the dead letters that match a filter as JSON Lines, newest failure first.
+--
+-- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
+-- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
+--
+-- If the export has payloads that viewers see redacted, the audit log gets the event payload_revealed. So on a standby,
+-- operators pass `redacted => true`.
+--
+-- On a router, use queen.dlq_export.
 --
 -- Arguments:
---   queue           The same as in queen.dlq_export.
---   consumer_group  The same as in queen.dlq_export.
---   failure_class   The same as in queen.dlq_export.
---   error_code      The same as in queen.dlq_export.
---   fingerprint     The same as in queen.dlq_export.
---   status          The same as in queen.dlq_export.
---   from            The same as in queen.dlq_export.
---   to              The same as in queen.dlq_export.
---   job             The same as in queen.dlq_export.
---   error           The same as in queen.dlq_export.
---   payload         The same as in queen.dlq_export.
---   redacted        The same as in queen.dlq_export.
---   after           The same as in queen.dlq_export.
+--   queue           Export only dead letters of this queue.
+--   consumer_group  Export only dead letters of this consumer group.
+--   failure_class   Export only dead letters of this class.
+--   error_code      Export only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Export only dead letters with this fingerprint.
+--   status          Export only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
+--   from            Export only dead letters whose message failed at or after this time.
+--   to              Export only dead letters whose message failed before this time.
+--   job             Export only dead letters of this job type.
+--   error           Export only dead letters whose error contains this text, in any case.
+--   payload         Export only dead letters for which the first result of this JSON path is neither missing nor false nor null.
+--   redacted        If true, redact encrypted payloads even if the caller may read them.
+--   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
+--                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
 --   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
--- Result: As in queen.dlq_export.
--- Errors: Those of queen.dlq_export.
+-- Result: A row for each dead letter.
+-- Errors: Those of queen.dlq_list_v2; QN013 (no such queue); 42601 (payload is no JSON path); 22023 (it never
+--         reads the payload, and is neither true nor false).
 -- Example: SELECT line FROM queen.dlq_export_v2('orders', partition => 'Default');
 -- Tables: Those of queen.dlq_export.
 -- Locks: The call never waits for a lock.
@@ -6094,32 +6087,19 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) IS
-'Exports dead letters as dlq_export does, and can select one key.
+'Exports the dead letters that match a filter as JSON Lines, newest failure first.
 Example: SELECT line FROM queen.dlq_export_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_failures.sql
 
--- Lists the failures that dead letters have in common, with their number, times and newest error.
+-- Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
 --
--- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
--- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
+-- Unlike its successor, it works on a router.
 --
--- Arguments:
---   queue           Select only dead letters of this queue.
---   consumer_group  Select only dead letters of this consumer group.
---   failure_class   Select only dead letters of this class.
---   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Select only dead letters with this fingerprint.
---   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
---                   blocking means those that block their key, which the call checks one by one.
---   from            Select only dead letters whose message failed at or after this time.
---   to              Select only dead letters whose message failed before this time.
---   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
---   max_rows        Return at most this many rows.
--- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
---         pending, approved, replayed and discarded count the dead letters with any status.
--- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Arguments: The same as in queen.dlq_failures_v2, without partition.
+-- Result: As in queen.dlq_failures_v2.
+-- Errors: Those of queen.dlq_failures_v2.
 -- Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue,
 --         queen.dlq_event (read).
@@ -6249,30 +6229,36 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) IS
-'Lists the failures that dead letters have in common, with their number, times and newest error.
+'Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
 Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_failures_v2.sql
 
--- Lists and counts failures as dlq_failures does, and can select one key.
+-- Lists the failures that dead letters have in common, with their number, times and newest error.
 --
+-- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
+-- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
 -- With partition, it reads all dead letters of that key. total_messages is the number of those that match.
 --
+-- On a router, use queen.dlq_failures.
+--
 -- Arguments:
---   queue           The same as in queen.dlq_failures.
---   consumer_group  The same as in queen.dlq_failures.
---   failure_class   The same as in queen.dlq_failures.
---   error_code      The same as in queen.dlq_failures.
---   fingerprint     The same as in queen.dlq_failures.
---   status          The same as in queen.dlq_failures.
---   from            The same as in queen.dlq_failures.
---   to              The same as in queen.dlq_failures.
---   after           The same as in queen.dlq_failures.
---   max_rows        The same as in queen.dlq_failures.
+--   queue           Select only dead letters of this queue.
+--   consumer_group  Select only dead letters of this consumer group.
+--   failure_class   Select only dead letters of this class.
+--   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Select only dead letters with this fingerprint.
+--   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
+--   from            Select only dead letters whose message failed at or after this time.
+--   to              Select only dead letters whose message failed before this time.
+--   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many rows.
 --   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
--- Result: As in queen.dlq_failures.
--- Errors: Those of queen.dlq_failures.
+-- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
+--         pending, approved, replayed and discarded count the dead letters with any status.
+-- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
 -- Example: SELECT pending, error FROM queen.dlq_failures_v2('orders', partition => 'Default');
 -- Tables: Those of queen.dlq_failures.
 -- Locks: The call never waits for a lock.
@@ -6355,33 +6341,19 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) IS
-'Lists and counts failures as dlq_failures does, and can select one key.
+'Lists the failures that dead letters have in common, with their number, times and newest error.
 Example: SELECT pending, error FROM queen.dlq_failures_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_list.sql
 
--- Lists the dead letters that match a filter, newest failure first, page by page.
+-- Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
 --
--- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
--- letters.
+-- Unlike its successor, it works on a router.
 --
--- Arguments:
---   queue           Return only dead letters of this queue.
---   consumer_group  Return only dead letters of this consumer group.
---   failure_class   Return only dead letters of this class.
---   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Return only dead letters with this fingerprint.
---   status          Return only dead letters with this status. all means every status; NULL means pending and approved.
---                   blocking means those that block their key, which the call checks one by one.
---   from            Return only dead letters whose message failed at or after this time.
---   to              Return only dead letters whose message failed before this time.
---   after           The page_cursor of the last dead letter on the previous page. NULL returns the first page.
---   max_rows        Return at most this many rows.
---   redacted        If true, redact encrypted payloads even if the caller may read them.
--- Result: The dead letters. If the queue's option deadLetterPayload has encrypted a payload, the function decrypts it
---         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
--- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Arguments: The same as in queen.dlq_list_v2, without partition.
+-- Result: As in queen.dlq_list_v2.
+-- Errors: Those of queen.dlq_list_v2.
 -- Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list('orders', failure_class => 'poison');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
@@ -6405,29 +6377,36 @@ CREATE FUNCTION queen.dlq_list(
     AS 'MODULE_PATHNAME', 'queen_dlq_list';
 
 COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) IS
-'Lists the dead letters that match a filter, newest failure first, page by page.
+'Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
 Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
 REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_list_v2.sql
 
--- Lists dead letters as dlq_list does, and can select one key.
+-- Lists the dead letters that match a filter, newest failure first, page by page.
+--
+-- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
+-- letters.
+--
+-- On a router, use queen.dlq_list.
 --
 -- Arguments:
---   queue           The same as in queen.dlq_list.
---   consumer_group  The same as in queen.dlq_list.
---   failure_class   The same as in queen.dlq_list.
---   error_code      The same as in queen.dlq_list.
---   fingerprint     The same as in queen.dlq_list.
---   status          The same as in queen.dlq_list.
---   from            The same as in queen.dlq_list.
---   to              The same as in queen.dlq_list.
---   after           The same as in queen.dlq_list.
---   max_rows        The same as in queen.dlq_list.
---   redacted        The same as in queen.dlq_list.
+--   queue           Return only dead letters of this queue.
+--   consumer_group  Return only dead letters of this consumer group.
+--   failure_class   Return only dead letters of this class.
+--   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Return only dead letters with this fingerprint.
+--   status          Return only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
+--   from            Return only dead letters whose message failed at or after this time.
+--   to              Return only dead letters whose message failed before this time.
+--   after           The page_cursor of the last dead letter on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many rows.
+--   redacted        If true, redact encrypted payloads even if the caller may read them.
 --   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
--- Result: As in queen.dlq_list.
--- Errors: Those of queen.dlq_list.
+-- Result: The dead letters. If the queue's option deadLetterPayload has encrypted a payload, the function decrypts it
+--         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
+-- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
 -- Example: SELECT failed_at, error FROM queen.dlq_list_v2('orders', partition => 'Default');
 -- Tables: Those of queen.dlq_list.
 -- Locks: The call never waits for a lock.
@@ -6453,7 +6432,7 @@ CREATE FUNCTION queen.dlq_list_v2(
     AS 'MODULE_PATHNAME', 'queen_dlq_list_v2';
 
 COMMENT ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) IS
-'Lists dead letters as dlq_list does, and can select one key.
+'Lists the dead letters that match a filter, newest failure first, page by page.
 Example: SELECT failed_at, error FROM queen.dlq_list_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) FROM PUBLIC;
 
@@ -6520,7 +6499,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
 --         paused or canary_done).
--- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list('orders', max_rows => 1);
+-- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list_v2('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no
@@ -6533,14 +6512,14 @@ CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_pa
 
 COMMENT ON FUNCTION queen.dlq_move_v1(uuid, text, text) IS
 'Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
-Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list(''orders'', max_rows => 1);';
+Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list_v2(''orders'', max_rows => 1);';
 REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_note.sql
 
--- Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures returns it.
+-- Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures_v2 returns it.
 --
--- The function queen.dlq_failures returns the newest note of each failure. The audit log keeps all notes.
+-- The function queen.dlq_failures_v2 returns the newest note of each failure. The audit log keeps all notes.
 --
 -- Arguments:
 --   queue           Queue of the dead letters.
@@ -6548,7 +6527,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 --   fingerprint     Fingerprint of the failure.
 --   note            The note, at most 2000 characters. An empty note removes the last one.
 -- Errors: QN027 (there is no dead letter with this queue, consumer group and fingerprint); 22023 (note is NULL or too long).
--- Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'looking into it') FROM queen.dlq_failures() LIMIT 1;
+-- Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'looking into it') FROM queen.dlq_failures_v2() LIMIT 1;
 -- Tables: queen.dlq_tally (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no
@@ -6577,8 +6556,8 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.dlq_note(text, text, text, text) IS
-'Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures returns it.
-Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, ''looking into it'') FROM queen.dlq_failures() LIMIT 1;';
+'Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures_v2 returns it.
+Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, ''looking into it'') FROM queen.dlq_failures_v2() LIMIT 1;';
 REVOKE ALL ON FUNCTION queen.dlq_note(text, text, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_purge.sql
@@ -8060,7 +8039,7 @@ REVOKE ALL ON FUNCTION queen.checkup() FROM PUBLIC;
 
 -- functions/maintain/compatibility.sql
 
--- Returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
+-- Older function (for programs of 0.0.1): returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
 --
 -- Errors: None.
 -- Example: SELECT queen.compatibility();
@@ -8075,7 +8054,7 @@ CREATE FUNCTION queen.compatibility()
     AS 'MODULE_PATHNAME', 'queen_compatibility';
 
 COMMENT ON FUNCTION queen.compatibility() IS
-'Returns ''0.0.1'' if this database has the behaviour of that release, and otherwise NULL.
+'Older function (for programs of 0.0.1): returns ''0.0.1'' if this database has the behaviour of that release, and otherwise NULL.
 Example: SELECT queen.compatibility();';
 REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
 
@@ -8183,11 +8162,12 @@ REVOKE ALL ON FUNCTION queen.finish_restore() FROM PUBLIC;
 
 -- Lists the functions and views of queen by task, or describes one of them.
 --
--- The list begins with the twelve functions that most programs need.
+-- The list begins with the twelve functions that most programs need. Without an argument, it leaves out older functions,
+-- and those for libraries, the console and the sidecar.
 -- The texts are the comments of the functions and views, which `\df+` and `\dv+` also show.
 --
 -- Arguments:
---   name  A function or view, for example push. NULL lists all of them. If there is no function or view with this name,
+--   name  A function or view, for example push. An empty text lists all of them. If there is no function or view with this name,
 --         the result lists those whose comment contains the word.
 -- Result: Lines of text. The description of a function has its arguments, its comment with an example, and the roles
 --         that may call it.
@@ -8245,22 +8225,23 @@ BEGIN
 
     RETURN QUERY
     -- xtask fills in the tasks from sql/chapters.list.
-    WITH task(n, title, names) AS (VALUES
-        (0, 'Start with these', 'push push_items pop wait ack_lease nack renew_lease configure schedule cancel dlq problems'),
-        (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule run_timers'),
-        (2, 'Consume messages', 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases process_once original_message pop_each'),
-        (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
-        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths backlog messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
-        (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase fail_jobs run_jobs_now run_now'),
-        (6, 'Handle dead letters', 'dlq_list dlq_list_v2 dlq_count dlq_failures dlq_failures_v2 dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export dlq_export_v2'),
-        (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
-        (8, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
-        (9, 'Check and maintain', 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
-        (10, 'For library authors', 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate count_blocked_keys'),
-        (11, 'For the console', 'find_jobs find_names group_lag history key_history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
-        (12, 'For the sidecar', 'depths_with_keys shorten_texts')),
-    listed(n, title, place, name) AS (
-        SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
+    WITH task(n, title, is_for_users, names) AS (VALUES
+        (0, 'Start with these', true, 'push push_items pop wait ack_lease nack renew_lease configure schedule cancel dlq problems'),
+        (1, 'Push messages', true, 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule run_timers'),
+        (2, 'Consume messages', true, 'pop_matching next wait_any ack_leases ack ack_batch release renew_leases process_once original_message pop_each'),
+        (3, 'Results and flows', true, 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
+        (4, 'Look at queues and messages', true, 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths backlog messages message read search_messages find_messages messages_at blocking_transactions count_jobs disk_space list_jobs rate stalls'),
+        (5, 'Change queues and consumer groups', true, 'seek seek_preview pause_group resume_group set_subscription grant grants has_privilege revoke cancel_jobs configure_group drop_consumer_group drop_queue erase fail_jobs run_jobs_now run_now'),
+        (6, 'Handle dead letters', true, 'dlq_list_v2 dlq_list dlq_count dlq_failures_v2 dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions blocked_keys blocked_groups dlq_move_all dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export dlq_export_v2'),
+        (7, 'Replay many dead letters', true, 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
+        (8, 'Trace the work on messages', true, 'record_trace traces traces_by_name trace_names delete_traces'),
+        (9, 'Check and maintain', true, 'verify maintain run_maintenance maintenance checkup compatibility current_tenant decode_segment defaults help key_problems oldest_transaction set_compatibility use_defaults'),
+        (10, 'For library authors', false, 'declare_jobs job_setup pop_jobs refuse_job has_handler declare_events pop_events begin_once finish_once fail_once report_worker has_work keep_schedule keep_rate count_blocked_keys'),
+        (11, 'For the console', false, 'find_jobs find_names group_lag history key_history message_endings message_groups message_life message_outcomes queue_status record_counts record_reveal tail_messages'),
+        (12, 'For the sidecar', false, 'depths_with_keys shorten_texts')),
+    listed(n, title, is_for_users, place, name) AS (
+        SELECT t.n, t.title, t.is_for_users, m.place, m.name
+          FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (
         SELECT p.proname, obj_description(p.oid, 'pg_proc'), p.proacl FROM pg_proc p WHERE p.pronamespace = 'queen'::regnamespace
         UNION ALL
@@ -8272,6 +8253,7 @@ BEGIN
           FROM described d
           LEFT JOIN listed l ON l.name = d.name
          WHERE strpos(lower(d.name || ' ' || d.comment), word) > 0
+           AND ($1 IS NOT NULL OR l.is_for_users IS NOT FALSE AND d.comment NOT LIKE 'Older function %')
                -- Functions without a task are public if a role other than queen_sidecar may call them.
            AND (l.name IS NOT NULL OR d.comment NOT LIKE 'Part of %' AND d.name NOT LIKE E'%\\_json' AND EXISTS (
                 SELECT FROM aclexplode(d.acl) a WHERE a.grantee <> a.grantor AND a.grantee::regrole::text <> 'queen_sidecar')))
@@ -8285,6 +8267,9 @@ BEGIN
         RETURN NEXT format('No function, view or comment has the word "%s".', left(word, 64));
     END IF;
     RETURN NEXT '';
+    IF $1 IS NULL THEN
+        RETURN NEXT 'SELECT queen.help('''') also lists older functions, and those for libraries, the console and the sidecar.';
+    END IF;
     RETURN NEXT 'SELECT queen.help(''push'') describes one function or view.';
 END
 $$;
@@ -8449,7 +8434,8 @@ REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
 
 -- functions/maintain/set_compatibility.sql
 
--- Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
+-- Older function (for programs of 0.0.1): gives this database the behaviour of that release, or with NULL the current one.
+-- Affects all tenants.
 --
 -- It is for programs that were written against 0.0.1. The update from that release calls it for you, and dumps keep the
 -- choice. It applies to all sessions from the commit on. Existing queues keep their options, and options that you pass
@@ -8482,7 +8468,8 @@ CREATE FUNCTION queen.set_compatibility(release text)
     AS 'MODULE_PATHNAME', 'queen_set_compatibility';
 
 COMMENT ON FUNCTION queen.set_compatibility(text) IS
-'Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
+'Older function (for programs of 0.0.1): gives this database the behaviour of that release, or with NULL the current one.
+Affects all tenants.
 Example: SELECT queen.set_compatibility(NULL);';
 REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 

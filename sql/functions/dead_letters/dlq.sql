@@ -1,7 +1,7 @@
 -- Lists pending and approved dead letters, newest failure first.
 --
 -- The order is stable, so you can get the next page with skip. For many dead letters or more filters, use
--- queen.dlq_list.
+-- queen.dlq_list_v2.
 --
 -- Arguments:
 --   queue              Return only dead letters of this queue.

@@ -1,30 +1,10 @@
--- Exports the dead letters that match a filter as JSON Lines, newest failure first.
+-- Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
 --
--- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
--- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
+-- Unlike its successor, it works on a router. There, the lines come shard by shard, and the export fails if a shard is down.
 --
--- If the export has payloads that viewers see redacted, the audit log gets the event payload_revealed. So on a standby,
--- operators pass `redacted => true`. Through a router, the lines come shard by shard, and the export fails if a shard is down.
---
--- Arguments:
---   queue           Export only dead letters of this queue.
---   consumer_group  Export only dead letters of this consumer group.
---   failure_class   Export only dead letters of this class.
---   error_code      Export only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Export only dead letters with this fingerprint.
---   status          Export only dead letters with this status. all means every status; NULL means pending and approved.
---                   blocking means those that block their key, which the call checks one by one.
---   from            Export only dead letters whose message failed at or after this time.
---   to              Export only dead letters whose message failed before this time.
---   job             Export only dead letters of this job type.
---   error           Export only dead letters whose error contains this text, in any case.
---   payload         Export only dead letters for which the first result of this JSON path is neither missing nor false nor null.
---   redacted        If true, redact encrypted payloads even if the caller may read them.
---   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
---                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
--- Result: A row for each dead letter.
--- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path); 22023 (it never
---         reads the payload, and is neither true nor false).
+-- Arguments: The same as in queen.dlq_export_v2, without partition.
+-- Result: As in queen.dlq_export_v2.
+-- Errors: Those of queen.dlq_export_v2.
 -- Example: SELECT line FROM queen.dlq_export(error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.

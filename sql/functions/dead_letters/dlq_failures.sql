@@ -1,23 +1,10 @@
--- Lists the failures that dead letters have in common, with their number, times and newest error.
+-- Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
 --
--- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
--- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
+-- Unlike its successor, it works on a router.
 --
--- Arguments:
---   queue           Select only dead letters of this queue.
---   consumer_group  Select only dead letters of this consumer group.
---   failure_class   Select only dead letters of this class.
---   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Select only dead letters with this fingerprint.
---   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
---                   blocking means those that block their key, which the call checks one by one.
---   from            Select only dead letters whose message failed at or after this time.
---   to              Select only dead letters whose message failed before this time.
---   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
---   max_rows        Return at most this many rows.
--- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
---         pending, approved, replayed and discarded count the dead letters with any status.
--- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Arguments: The same as in queen.dlq_failures_v2, without partition.
+-- Result: As in queen.dlq_failures_v2.
+-- Errors: Those of queen.dlq_failures_v2.
 -- Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue,
 --         queen.dlq_event (read).

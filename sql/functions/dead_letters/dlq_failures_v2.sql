@@ -1,21 +1,27 @@
--- Lists and counts failures as dlq_failures does, and can select one key.
+-- Lists the failures that dead letters have in common, with their number, times and newest error.
 --
+-- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
+-- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
 -- With partition, it reads all dead letters of that key. total_messages is the number of those that match.
 --
+-- On a router, use queen.dlq_failures.
+--
 -- Arguments:
---   queue           The same as in queen.dlq_failures.
---   consumer_group  The same as in queen.dlq_failures.
---   failure_class   The same as in queen.dlq_failures.
---   error_code      The same as in queen.dlq_failures.
---   fingerprint     The same as in queen.dlq_failures.
---   status          The same as in queen.dlq_failures.
---   from            The same as in queen.dlq_failures.
---   to              The same as in queen.dlq_failures.
---   after           The same as in queen.dlq_failures.
---   max_rows        The same as in queen.dlq_failures.
+--   queue           Select only dead letters of this queue.
+--   consumer_group  Select only dead letters of this consumer group.
+--   failure_class   Select only dead letters of this class.
+--   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Select only dead letters with this fingerprint.
+--   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
+--   from            Select only dead letters whose message failed at or after this time.
+--   to              Select only dead letters whose message failed before this time.
+--   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many rows.
 --   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
--- Result: As in queen.dlq_failures.
--- Errors: Those of queen.dlq_failures.
+-- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
+--         pending, approved, replayed and discarded count the dead letters with any status.
+-- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
 -- Example: SELECT pending, error FROM queen.dlq_failures_v2('orders', partition => 'Default');
 -- Tables: Those of queen.dlq_failures.
 -- Locks: The call never waits for a lock.

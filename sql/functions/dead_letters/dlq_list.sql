@@ -1,24 +1,10 @@
--- Lists the dead letters that match a filter, newest failure first, page by page.
+-- Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
 --
--- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
--- letters.
+-- Unlike its successor, it works on a router.
 --
--- Arguments:
---   queue           Return only dead letters of this queue.
---   consumer_group  Return only dead letters of this consumer group.
---   failure_class   Return only dead letters of this class.
---   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Return only dead letters with this fingerprint.
---   status          Return only dead letters with this status. all means every status; NULL means pending and approved.
---                   blocking means those that block their key, which the call checks one by one.
---   from            Return only dead letters whose message failed at or after this time.
---   to              Return only dead letters whose message failed before this time.
---   after           The page_cursor of the last dead letter on the previous page. NULL returns the first page.
---   max_rows        Return at most this many rows.
---   redacted        If true, redact encrypted payloads even if the caller may read them.
--- Result: The dead letters. If the queue's option deadLetterPayload has encrypted a payload, the function decrypts it
---         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
--- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Arguments: The same as in queen.dlq_list_v2, without partition.
+-- Result: As in queen.dlq_list_v2.
+-- Errors: Those of queen.dlq_list_v2.
 -- Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list('orders', failure_class => 'poison');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.

@@ -1,20 +1,27 @@
--- Lists dead letters as dlq_list does, and can select one key.
+-- Lists the dead letters that match a filter, newest failure first, page by page.
+--
+-- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
+-- letters.
+--
+-- On a router, use queen.dlq_list.
 --
 -- Arguments:
---   queue           The same as in queen.dlq_list.
---   consumer_group  The same as in queen.dlq_list.
---   failure_class   The same as in queen.dlq_list.
---   error_code      The same as in queen.dlq_list.
---   fingerprint     The same as in queen.dlq_list.
---   status          The same as in queen.dlq_list.
---   from            The same as in queen.dlq_list.
---   to              The same as in queen.dlq_list.
---   after           The same as in queen.dlq_list.
---   max_rows        The same as in queen.dlq_list.
---   redacted        The same as in queen.dlq_list.
+--   queue           Return only dead letters of this queue.
+--   consumer_group  Return only dead letters of this consumer group.
+--   failure_class   Return only dead letters of this class.
+--   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Return only dead letters with this fingerprint.
+--   status          Return only dead letters with this status. all means every status; NULL means pending and approved.
+--                   blocking means those that block their key, which the call checks one by one.
+--   from            Return only dead letters whose message failed at or after this time.
+--   to              Return only dead letters whose message failed before this time.
+--   after           The page_cursor of the last dead letter on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many rows.
+--   redacted        If true, redact encrypted payloads even if the caller may read them.
 --   partition       Only dead letters of this key, which is the exact name of their partition. NULL means all keys.
--- Result: As in queen.dlq_list.
--- Errors: Those of queen.dlq_list.
+-- Result: The dead letters. If the queue's option deadLetterPayload has encrypted a payload, the function decrypts it
+--         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
+-- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
 -- Example: SELECT failed_at, error FROM queen.dlq_list_v2('orders', partition => 'Default');
 -- Tables: Those of queen.dlq_list.
 -- Locks: The call never waits for a lock.

@@ -27,7 +27,7 @@
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
 --         paused or canary_done).
--- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list('orders', max_rows => 1);
+-- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list_v2('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no

@@ -1,6 +1,6 @@
--- Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures returns it.
+-- Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures_v2 returns it.
 --
--- The function queen.dlq_failures returns the newest note of each failure. The audit log keeps all notes.
+-- The function queen.dlq_failures_v2 returns the newest note of each failure. The audit log keeps all notes.
 --
 -- Arguments:
 --   queue           Queue of the dead letters.
@@ -8,7 +8,7 @@
 --   fingerprint     Fingerprint of the failure.
 --   note            The note, at most 2000 characters. An empty note removes the last one.
 -- Errors: QN027 (there is no dead letter with this queue, consumer group and fingerprint); 22023 (note is NULL or too long).
--- Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'looking into it') FROM queen.dlq_failures() LIMIT 1;
+-- Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'looking into it') FROM queen.dlq_failures_v2() LIMIT 1;
 -- Tables: queen.dlq_tally (read); queen.dlq_event (written).
 -- Locks: None.
 -- Read-only: no

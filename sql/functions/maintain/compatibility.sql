@@ -1,4 +1,4 @@
--- Returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
+-- Older function (for programs of 0.0.1): returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
 --
 -- Errors: None.
 -- Example: SELECT queen.compatibility();

@@ -1,10 +1,11 @@
 -- Lists the functions and views of queen by task, or describes one of them.
 --
--- The list begins with the twelve functions that most programs need.
+-- The list begins with the twelve functions that most programs need. Without an argument, it leaves out older functions,
+-- and those for libraries, the console and the sidecar.
 -- The texts are the comments of the functions and views, which `\df+` and `\dv+` also show.
 --
 -- Arguments:
---   name  A function or view, for example push. NULL lists all of them. If there is no function or view with this name,
+--   name  A function or view, for example push. An empty text lists all of them. If there is no function or view with this name,
 --         the result lists those whose comment contains the word.
 -- Result: Lines of text. The description of a function has its arguments, its comment with an example, and the roles
 --         that may call it.
@@ -62,10 +63,11 @@ BEGIN
 
     RETURN QUERY
     -- xtask fills in the tasks from sql/chapters.list.
-    WITH task(n, title, names) AS (VALUES
+    WITH task(n, title, is_for_users, names) AS (VALUES
         @TASKS@),
-    listed(n, title, place, name) AS (
-        SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
+    listed(n, title, is_for_users, place, name) AS (
+        SELECT t.n, t.title, t.is_for_users, m.place, m.name
+          FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (
         SELECT p.proname, obj_description(p.oid, 'pg_proc'), p.proacl FROM pg_proc p WHERE p.pronamespace = 'queen'::regnamespace
         UNION ALL
@@ -77,6 +79,7 @@ BEGIN
           FROM described d
           LEFT JOIN listed l ON l.name = d.name
          WHERE strpos(lower(d.name || ' ' || d.comment), word) > 0
+           AND ($1 IS NOT NULL OR l.is_for_users IS NOT FALSE AND d.comment NOT LIKE 'Older function %')
                -- Functions without a task are public if a role other than queen_sidecar may call them.
            AND (l.name IS NOT NULL OR d.comment NOT LIKE 'Part of %' AND d.name NOT LIKE E'%\\_json' AND EXISTS (
                 SELECT FROM aclexplode(d.acl) a WHERE a.grantee <> a.grantor AND a.grantee::regrole::text <> 'queen_sidecar')))
@@ -90,6 +93,9 @@ BEGIN
         RETURN NEXT format('No function, view or comment has the word "%s".', left(word, 64));
     END IF;
     RETURN NEXT '';
+    IF $1 IS NULL THEN
+        RETURN NEXT 'SELECT queen.help('''') also lists older functions, and those for libraries, the console and the sidecar.';
+    END IF;
     RETURN NEXT 'SELECT queen.help(''push'') describes one function or view.';
 END
 $$;

@@ -1,4 +1,5 @@
--- Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
+-- Older function (for programs of 0.0.1): gives this database the behaviour of that release, or with NULL the current one.
+-- Affects all tenants.
 --
 -- It is for programs that were written against 0.0.1. The update from that release calls it for you, and dumps keep the
 -- choice. It applies to all sessions from the commit on. Existing queues keep their options, and options that you pass

@@ -1,4 +1,5 @@
--- Returns the state of a message for a consumer group: scheduled, waiting, running, done, dead or unknown.
+-- Older function (use job_result): returns the state of a message for a consumer group.
+-- That is scheduled, waiting, running, done, dead or unknown.
 --
 -- It shows no payload, writes nothing, and works on a standby. queen.job_result also tells how a job has ended.
 --

@@ -98,16 +98,16 @@ impl Catalog {
         ESSENTIALS.iter().filter_map(|name| self.functions().find(|function| function.name == *name))
     }
 
-    /// Returns rows of `VALUES` with the number, the title and the names of each chapter that `queen.help` lists.
+    /// Returns rows of `VALUES` for the chapters that `queen.help` lists: number, title, `is_for_users` and names.
     /// It lists each name once, so the essentials leave their chapters.
     fn tasks(&self) -> String {
         let rows = self.chapters.iter().filter(|chapter| !chapter.is_internal()).zip(1..).filter_map(|(chapter, n)| {
             let names = chapter.entries.iter().filter(|e| e.is_in_help()).map(Entry::name);
             let names: Vec<&str> = names.filter(|name| !ESSENTIALS.contains(name)).collect();
-            (!names.is_empty())
-                .then(|| format!("({n}, '{}', '{}')", chapter.title.replace('\'', "''"), names.join(" ")))
+            let title = chapter.title.replace('\'', "''");
+            (!names.is_empty()).then(|| format!("({n}, '{title}', {}, '{}')", chapter.is_for_users(), names.join(" ")))
         });
-        let essentials = format!("(0, '{ESSENTIALS_TITLE}', '{}')", ESSENTIALS.join(" "));
+        let essentials = format!("(0, '{ESSENTIALS_TITLE}', true, '{}')", ESSENTIALS.join(" "));
         std::iter::once(essentials).chain(rows).collect::<Vec<_>>().join(",\n        ")
     }
 }
@@ -131,6 +131,11 @@ impl Chapter {
         }
         entries.sort_by_key(|entry| first.iter().position(|name| *name == entry.name()).unwrap_or(first.len()));
         Ok(Chapter { folder: folder.to_owned(), title: title.to_owned(), entries })
+    }
+
+    /// Without an argument, `queen.help` lists only these chapters.
+    fn is_for_users(&self) -> bool {
+        !["libraries", "console", "sidecar"].contains(&self.folder.as_str())
     }
 
     pub fn is_internal(&self) -> bool {
