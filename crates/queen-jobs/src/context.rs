@@ -24,7 +24,14 @@ use uuid::Uuid;
 
 /// Describes the running job. A handler gets it as an argument.
 #[derive(Clone)]
-pub struct Context(Arc<Fields>);
+pub struct Context(Arc<Fields>, Receiver);
+
+/// A hook sees a timeout or a panic in the result. If these also cancelled its context, it could take them for a shutdown.
+#[derive(Clone, Copy)]
+enum Receiver {
+    Handler,
+    Hook,
+}
 
 pub(crate) struct Fields {
     /// `None` in tests that call a handler by itself.
@@ -62,7 +69,11 @@ impl fmt::Debug for Context {
 
 impl Context {
     pub(crate) fn new(fields: Fields) -> Self {
-        Self(Arc::new(fields))
+        Self(Arc::new(fields), Receiver::Handler)
+    }
+
+    pub(crate) fn for_hook(&self) -> Self {
+        Self(self.0.clone(), Receiver::Hook)
     }
 
     /// Returns a context for a test that calls a handler by itself. [`Self::complete`] and [`Self::first_time`] then do
@@ -184,7 +195,7 @@ impl Context {
     ///
     /// Also returns when the job's lease has ended, when the job was cancelled, and after the handler was dropped, as at its
     /// [`timeout`](crate::Worker::timeout). The worker cannot drop a thread or a task that the handler has started, so give
-    /// these a clone of the context.
+    /// these a clone of the context. The context of a [hook](crate::hooks) does not report a dropped handler.
     ///
     /// To stop early, return [`JobError::deferred`](crate::JobError::deferred) with no pause. `Ok` would complete the job.
     pub async fn cancelled(&self) {
@@ -192,13 +203,17 @@ impl Context {
         tokio::select! {
             // An error means that the worker does not exist any more, or that there was none, as in a test.
             true = async { is_stopping.wait_for(|stopping| *stopping).await.is_ok() } => {}
-            () = self.0.key.progress.cancelled() => {}
+            () = self.0.key.progress.wait_until(|| self.is_cancelled()) => {}
         }
     }
 
     /// Returns whether [`Self::cancelled`] would return at once. Code that blocks its thread should ask from time to time.
     pub fn is_cancelled(&self) -> bool {
-        *self.0.is_stopping.borrow() || self.0.key.progress.is_cancelled()
+        let has_ended = match self.1 {
+            Receiver::Handler => self.delivery().is_cancelled(),
+            Receiver::Hook => self.delivery().is_lost(),
+        };
+        has_ended || *self.0.is_stopping.borrow()
     }
 
     /// Completes the job in your transaction, so that your changes and the completion are committed together. If you do

@@ -78,7 +78,7 @@ pub(crate) fn are_around_attempts() -> bool {
 pub(crate) fn wrap(context: &Context, handler: Next) -> Next {
     let hooks: Vec<&'static Around> = AROUND.iter().collect();
     hooks.into_iter().rfold(handler, |next, hook| {
-        let context = context.clone();
+        let context = context.for_hook();
         // The call waits for the first poll, so that it also happens inside of the outer hooks.
         Box::pin(async move { hook(context, next).await })
     })

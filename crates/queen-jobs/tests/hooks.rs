@@ -89,4 +89,27 @@ async fn hooks_see_each_enqueue_and_each_attempt() {
     }
     backend.publish_raw("acts", r#"{"job_type": "fax", "payload": {}}"#).unwrap();
     assert_eq!(run().await, "acts/fax Dead 0");
+
+    // Hooks that excuse the failures of a shutdown must not take a timeout or a panic for one.
+    hooks::around_attempt(|context: Context, next| async move {
+        let with_cleanup = async {
+            let result = next.await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            result
+        };
+        tokio::select! {
+            result = with_cleanup => result,
+            () = context.cancelled() => Err(JobError::retryable("excused")),
+        }
+    });
+    hooks::after_attempt(|context, _| record(format!("cancelled: {}", context.is_cancelled())));
+    for action in ["hang", "panic"] {
+        enqueue(&backend, &Act(action.to_owned())).await.unwrap();
+        let calls = run().await;
+        assert!(!calls.contains("excused") && calls.ends_with("cancelled: false"), "{calls}");
+    }
+    enqueue(&backend, &Act("hang".to_owned())).await.unwrap();
+    Worker::new().handle(act).run_until(backend.clone(), tokio::time::sleep(Duration::from_secs(1))).await.unwrap();
+    let calls = CALLS.lock().unwrap().join(", ");
+    assert!(calls.contains("excused") && calls.ends_with("cancelled: true"), "{calls}");
 }

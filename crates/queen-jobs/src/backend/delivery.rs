@@ -256,9 +256,13 @@ impl Progress {
         self.is_cancelled.load(SeqCst)
     }
 
-    pub async fn cancelled(&self) {
-        let cancelled = self.cancelled.notified();
-        if !self.is_cancelled() {
+    /// Checks the condition now, and after each [`Self::cancel`].
+    pub async fn wait_until(&self, condition: impl Fn() -> bool) {
+        loop {
+            let cancelled = self.cancelled.notified();
+            if condition() {
+                return;
+            }
             cancelled.await;
         }
     }

@@ -69,7 +69,7 @@ impl Drop for Report<'_> {
             call_hook(|| hook(&self.attempt));
         }
         for hook in hooks::after_attempts() {
-            call_hook(|| hook(self.context, &self.attempt));
+            call_hook(|| hook(&self.context.for_hook(), &self.attempt));
         }
     }
 }
