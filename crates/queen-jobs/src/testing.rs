@@ -62,7 +62,7 @@ impl Harness {
     /// Waits until the condition is true. `what` describes the condition for the error text.
     ///
     /// # Panics
-    /// Panics if the condition is not true after 10 seconds. With a paused clock, a day of tokio's time can pass meanwhile.
+    /// Panics if the condition is not true after 10 seconds. With a paused clock, a day between attempts can pass meanwhile.
     pub async fn wait_for(&self, what: &str, condition: impl Fn() -> bool) {
         let started = Instant::now();
         let started_for_tokio = tokio::time::Instant::now();
@@ -70,8 +70,11 @@ impl Harness {
         while !condition() {
             assert!(!self.worker.is_finished(), "the worker has ended while the test waited for {what}");
             assert!(started.elapsed() < Duration::from_secs(10), "the test has waited for {what} in vain");
-            // Steps grow with the time that a paused clock has skipped. They are short again when a job starts or ends,
+            // Steps grow with the time that a paused clock has skipped. They are short during and just after an attempt,
             // so that the condition does not miss a brief state.
+            if self.backend.has_running_jobs() {
+                last_change = tokio::time::Instant::now();
+            }
             let skipped = started_for_tokio.elapsed().saturating_sub(started.elapsed());
             let step = (skipped / 1000).min(last_change.elapsed() / 10).max(STEP);
             let shortest_step = tokio::time::sleep(STEP);

@@ -151,3 +151,24 @@ async fn a_paused_hour_takes_few_steps_and_a_short_attempt_after_it_is_seen() {
     h.wait_for("the start", has_started).await;
     assert!(h.backend.acked(EMAILS).is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_brief_state_within_a_long_attempt_is_seen() {
+    static STAGE: std::sync::Mutex<u32> = std::sync::Mutex::new(0);
+    let h = Harness::start(Worker::new().handle(async |_: SendEmail| {
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        for stage in 1..=9 {
+            *STAGE.lock().unwrap() = stage;
+            tokio::time::sleep(Duration::from_millis(11)).await;
+        }
+        Ok(())
+    }));
+    enqueue(&h.backend, &email("ada@example.com")).await.unwrap();
+    let seen = std::cell::RefCell::new(std::collections::BTreeSet::new());
+    let has_ended = || {
+        seen.borrow_mut().insert(*STAGE.lock().unwrap());
+        !h.backend.acked(EMAILS).is_empty()
+    };
+    h.wait_for("the end", has_ended).await;
+    assert_eq!(seen.into_inner(), (0..=9).collect());
+}

@@ -446,6 +446,10 @@ impl MemoryBackend {
         true
     }
 
+    pub(super) fn has_running_jobs(&self) -> bool {
+        !self.lock().taken.is_empty()
+    }
+
     pub(super) async fn changed(&self) {
         self.0.changed.notified().await;
     }
