@@ -201,3 +201,17 @@ def test_empty_queues_cost_one_pop_a_turn_and_save_up_none(quiet: int, pop_time:
     pops += [""] * 1000
     assert {take_from(queues) for _ in range(quiet)} == set(queues[1:])
     assert take_from(queues) == "0"
+
+
+def test_empty_queues_of_a_distant_database_take_at_most_a_fifth_more_time(monkeypatch) -> None:
+    now, pop_time, job_time = 0.0, 0.02, 0.2
+    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: now)
+    turns = QueueOrder([str(n) for n in range(10)], [], turn=16)
+    for _ in range(1000):
+        for queue in turns.order():
+            now += pop_time
+            turns.record(queue, asked=16, got=16 * (queue == "0"))
+            if queue == "0":
+                break
+        now += job_time
+    assert now <= 1.2 * 1000 * (pop_time + job_time)

@@ -23,3 +23,19 @@ for (const [quiet, popMs] of [[1, 1], [9, 1], [9, 9], [99, 9]] as const) {
     assert.deepEqual(queues.map(() => takeFrom(queues)), [...queues.slice(1), "0"]);
   });
 }
+
+test("empty queues of a distant database take at most a fifth more time", (t) => {
+  const [popMs, jobMs] = [20, 200];
+  let time = 0;
+  t.mock.method(performance, "now", () => time);
+  const turns = new QueueOrder([..."0123456789"], [], 16);
+  for (let n = 0; n < 1000; n++) {
+    for (const queue of turns.order()) {
+      time += popMs;
+      turns.record(queue, 16, queue === "0" ? 16 : 0);
+      if (queue === "0") break;
+    }
+    time += jobMs;
+  }
+  assert.ok(time <= 1.2 * 1000 * (popMs + jobMs), `${time} ms`);
+});

@@ -3,6 +3,8 @@ import { now } from "../common/waiting.js";
 /** A queue that was found empty comes last for at most so many seconds, however long the jobs of the others take. */
 const MIN_EMPTY_TIME = 0.1;
 const EMPTY_TIME_PER_QUEUE = 0.01;
+/** With a distant database it comes last for longer, so that empty pops add at most a fifth to the worker's time. */
+const ROUND_TRIPS_PER_QUEUE = 5;
 
 /** The order in which a worker asks its queues: ranked ones first, then the one that has started the fewest jobs. */
 export class QueueOrder {
@@ -14,6 +16,8 @@ export class QueueOrder {
   /** It stands during empty pops. Otherwise slow ones would make each other due in every round. */
   #clock = 0;
   #notedAt = now();
+  /** The time of the fastest pop, so a slow moment delays no queue. */
+  #roundTrip = Infinity;
 
   /** With quick jobs, a worker makes one empty pop for each `turn` jobs of a busy queue. */
   constructor(
@@ -34,6 +38,7 @@ export class QueueOrder {
     const started = this.#started.get(queue);
     if (started === undefined) return;
     const elapsed = this.#takeElapsed();
+    this.#roundTrip = Math.min(this.#roundTrip, elapsed);
     if (got > 0) {
       this.#clock += elapsed;
       this.#level = Math.max(this.#level, started);
@@ -42,7 +47,8 @@ export class QueueOrder {
     this.#emptyUntil.delete(queue);
     if (got >= asked) return;
     const emptyQueues = this.#emptyUntil.size + 1;
-    const seconds = Math.max(MIN_EMPTY_TIME, emptyQueues * EMPTY_TIME_PER_QUEUE);
+    const perQueue = Math.max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * this.#roundTrip);
+    const seconds = Math.max(MIN_EMPTY_TIME, emptyQueues * perQueue);
     this.#emptyUntil.set(queue, { level: this.#level + emptyQueues * this.turn, clock: this.#clock + seconds });
   }
 

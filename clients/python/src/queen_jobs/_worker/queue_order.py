@@ -1,11 +1,15 @@
 """The order in which a worker asks its queues."""
 
+import math
 from collections.abc import Sequence
 from time import monotonic
 
 MIN_EMPTY_TIME = 0.1
 EMPTY_TIME_PER_QUEUE = 0.01
 """A queue that was found empty comes last for at most so many seconds, however long the jobs of the others take."""
+
+ROUND_TRIPS_PER_QUEUE = 5
+"""With a distant database it comes last for longer, so that empty pops add at most a fifth to the worker's time."""
 
 
 class QueueOrder:
@@ -23,6 +27,8 @@ class QueueOrder:
         self._clock = 0.0
         """It stands during empty pops. Otherwise slow ones would make each other due in every round."""
         self._noted_at = monotonic()
+        self._round_trip = math.inf
+        """The time of the fastest pop, so a slow moment delays no queue."""
 
     def order(self) -> list[str]:
         """Return all queues, the next one first."""
@@ -35,6 +41,7 @@ class QueueOrder:
         if queue not in self._started:
             return
         elapsed = self._take_elapsed()
+        self._round_trip = min(self._round_trip, elapsed)
         if got:
             self._clock += elapsed
             self._level = max(self._level, self._started[queue])
@@ -42,7 +49,8 @@ class QueueOrder:
         self._empty_until.pop(queue, None)
         if got < asked:
             empty_queues = len(self._empty_until) + 1
-            seconds = max(MIN_EMPTY_TIME, empty_queues * EMPTY_TIME_PER_QUEUE)
+            per_queue = max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * self._round_trip)
+            seconds = max(MIN_EMPTY_TIME, empty_queues * per_queue)
             self._empty_until[queue] = (self._level + empty_queues * self._turn, self._clock + seconds)
 
     def _take_elapsed(self) -> float:
