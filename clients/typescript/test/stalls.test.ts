@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { NO_ANSWER, Pool, Wait } from "../dist/once/pool.js";
+import { factsOf, NO_ANSWER, Pool, Wait } from "../dist/once/pool.js";
 import { Shortage } from "../dist/once/shortage.js";
 import { type Stall, stallsOf } from "../dist/worker/stalls.js";
 
@@ -44,11 +44,11 @@ test("handlers may take turns with the spare connection", (t) => {
     const pool = new Pool({ identity: {}, size: () => size, waiting: () => waiting });
     hold(pool);
     hold(pool);
-    assert.deepEqual([pool.facts().limit, pool.facts(true).limit], [size, size - 1]);
+    assert.deepEqual([factsOf(pool).limit, factsOf(pool, true).limit], [size, size - 1]);
     time += 9000;
-    assert.equal(pool.facts().doOthersWait, false, "a brief lookup");
+    assert.equal(factsOf(pool).doOthersWait, false, "a brief lookup");
     time += 1000;
-    assert.equal(pool.facts().doOthersWait, expected);
+    assert.equal(factsOf(pool).doOthersWait, expected);
   }
 });
 
@@ -56,7 +56,7 @@ test("a connection ends the failure of its pool, but not that of another functio
   const errors = [new Pool({ identity: {}, size: () => 2 }), new Pool()].map((pool) => {
     pool.noteFailure("refused");
     hold(pool);
-    return pool.facts().failure;
+    return factsOf(pool).failure;
   });
   assert.deepEqual(errors, [undefined, "refused"]);
 });
@@ -76,4 +76,22 @@ test("jobs without a connection are offered once a minute, and otherwise make ro
   time = 1000;
   assert.ok(wait.pauseAfter("refused", "no", {}));
   assert.equal(wait.pauseAfter("refused", "no", { isImpatient: true }), undefined);
+});
+
+// With a record each, two versions in one process would together take the spare connection.
+test("the record of a pool has the name and the shape that a copy of 0.6.0 uses", (t) => {
+  t.mock.method(performance, "now", () => 0);
+  const pool = Reflect.get(globalThis, Symbol.for("queen-jobs.once-pools")).hidden;
+  hold(pool);
+  pool.noteFailure("refused");
+  assert.deepEqual(pool.sample(), {
+    size: undefined,
+    live: 1,
+    ended: 0,
+    unchangedFor: 0,
+    jobsWaitFor: 0,
+    othersWaitFor: undefined,
+    hasHandlerTimedOut: false,
+    failure: { at: 0, error: "refused" },
+  });
 });

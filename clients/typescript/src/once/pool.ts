@@ -50,6 +50,7 @@ function limitOf(size: number | undefined, leavesConnection: boolean | undefined
   return size && size > 1 && leavesConnection ? size - 1 : (size ?? Infinity);
 }
 
+/** Another version of the package in this process may have made the record, so its public members are frozen. */
 export class Pool {
   /** All but the queued ones. */
   readonly #borrowers = new Set<Borrower>();
@@ -123,7 +124,7 @@ export class Pool {
   }
 
   /** Must be called regularly, because the pool shows only who waits now. */
-  facts(leavesConnection?: boolean): PoolFacts {
+  sample() {
     const time = now();
     const asking = [...this.#borrowers].filter(({ state }) => state === "asking");
     const waiting = this.view?.waiting?.();
@@ -133,14 +134,13 @@ export class Pool {
     this.#othersWaitSince = (waiting ?? 0) >= asking.length + neededWaiters ? (this.#othersWaitSince ?? time) : undefined;
     return {
       size: this.size,
-      limit: this.size && limitOf(this.size, leavesConnection),
-      holders: live + ended,
-      endedHolders: ended,
-      waitingJobs: asking.filter(({ since }) => time - since >= STALL_TIME).length,
-      idle: time - this.#changedAt,
-      doOthersWait: waiting === undefined ? undefined : time - (this.#othersWaitSince ?? time) >= STALL_TIME,
-      wasExhausted: time < this.#exhaustedAt + FAILURE_MEMORY,
-      failure: this.#failure && time < this.#failure.at + FAILURE_MEMORY ? this.#failure.error || NO_ANSWER : undefined,
+      live,
+      ended,
+      unchangedFor: time - this.#changedAt,
+      jobsWaitFor: asking.reduce((longest, { since }) => Math.max(longest, time - since), 0),
+      othersWaitFor: waiting === undefined ? undefined : time - (this.#othersWaitSince ?? time),
+      hasHandlerTimedOut: time < this.#exhaustedAt + FAILURE_MEMORY,
+      failure: this.#failure && time < this.#failure.at + FAILURE_MEMORY ? this.#failure : undefined,
     };
   }
 
@@ -149,7 +149,22 @@ export class Pool {
   }
 }
 
-const pools = shared("once-pools-2", () => ({
+export function factsOf(pool: Pool, leavesConnection?: boolean): PoolFacts {
+  const { size, live, ended, unchangedFor, jobsWaitFor, othersWaitFor, hasHandlerTimedOut, failure } = pool.sample();
+  return {
+    size,
+    limit: size && limitOf(size, leavesConnection),
+    holders: live + ended,
+    endedHolders: ended,
+    waitingJobs: jobsWaitFor >= STALL_TIME ? pool.count("asking") : 0,
+    idle: unchangedFor,
+    doOthersWait: othersWaitFor === undefined ? undefined : othersWaitFor >= STALL_TIME,
+    wasExhausted: hasHandlerTimedOut,
+    failure: failure && (failure.error || NO_ANSWER),
+  };
+}
+
+const pools = shared("once-pools", () => ({
   bySource: new WeakMap<object, Promise<Pool>>(),
   byIdentity: new WeakMap<object, Pool>(),
   /** Stands for all pools that the library cannot see. */

@@ -2,7 +2,7 @@
 
 import { Warnings } from "../common/log.js";
 import { now } from "../common/waiting.js";
-import { NO_ANSWER, type Pool, type PoolFacts, STALL_TIME } from "../once/pool.js";
+import { factsOf, NO_ANSWER, type Pool, type PoolFacts, STALL_TIME } from "../once/pool.js";
 import type { Servers } from "./connection/servers.js";
 import type { Defaults } from "./defaults.js";
 import type { Settings } from "./settings.js";
@@ -97,7 +97,7 @@ export class Stalls {
     const refusal = this.servers.refusedLogin;
     const isRefused = refusal && now() < refusal.at + MAX_ANSWER_AGE;
     this.#current = stallsOf({
-      pools: [...this.pools].map((pool) => pool.facts(this.settings.defaults.onceLeavesConnection)),
+      pools: [...this.pools].map((pool) => factsOf(pool, this.settings.defaults.onceLeavesConnection)),
       refusedLogin: isRefused ? { error: summary(refusal.error), seconds: now() - refusal.since } : undefined,
       runningJobs,
       answerAge: now() - reportedAt,
