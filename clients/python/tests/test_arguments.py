@@ -173,6 +173,21 @@ async def test_a_worker_converts_and_a_misfit_is_a_dead_letter_at_once(
     assert "secret" not in caplog.text
 
 
+async def test_null_stands_for_no_arguments_as_in_rust(database: psycopg.Connection, queue: str) -> None:
+    seen = []
+    bare = job(queue, name="bare")(lambda: seen.append("bare"))
+    grown = job(queue, name="grown")(lambda days=7: seen.append(days))
+    required = job(queue, name="required")(lambda days: seen.append(days))
+    for name, payload in [("bare", None), ("grown", None), ("required", None), ("bare", []), ("bare", 0)]:
+        database.execute(
+            "SELECT queen.push(%s, %s::jsonb)", [queue, json.dumps({"job_type": name, "payload": payload})]
+        )
+    async with running(Worker(bare, grown, required, concurrency=1, unknown_jobs_wait=0)):
+        await wait_until_settled(database, queue)
+    assert seen == ["bare", 7]
+    assert value(database, "SELECT array_agg(error_code) FROM queen.dlq(%s)", queue) == ["decode_error"] * 3
+
+
 class Login(pydantic.BaseModel):
     """Its JSON has asterisks for the password."""
 

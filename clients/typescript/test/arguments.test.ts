@@ -8,7 +8,7 @@ import { z } from "zod";
 import { Retry } from "../dist/retry.js";
 import { Servers } from "../dist/worker/connection/servers.js";
 import { VERSION } from "../dist/worker/heartbeat.js";
-import { PACKAGE, pool } from "./support.js";
+import { column, newQueue, PACKAGE, pool, settled, withWorker } from "./support.js";
 
 const unreached = () => assert.fail("the database was asked");
 const task = job<unknown>({ queue: "tasks", name: "task" }, () => {});
@@ -202,4 +202,22 @@ test("the package has the version of the workspace", () => {
     [JSON.parse(readFileSync(`${PACKAGE}/package.json`, "utf8")).version, VERSION],
     [ofWorkspace, ofWorkspace],
   );
+});
+
+test("null stands for no arguments, as in Rust, unless the schema accepts it", async () => {
+  const queue = newQueue();
+  const grown = z.object({ days: z.number().default(7) });
+  const schemas = { bare: z.object({}), grown, nullable: grown.nullable(), required: z.object({ days: z.number() }) };
+  const seen: Record<string, unknown> = {};
+  const jobs = Object.entries<z.ZodType>(schemas).map(([name, schema]) =>
+    job({ queue, name, schema }, (payload) => {
+      seen[name] = payload;
+    }),
+  );
+  const push = (name: string, payload: unknown) => column("SELECT queen.push($1, $2::jsonb)", queue, { job_type: name, payload });
+  for (const { name } of jobs) await push(name, null);
+  await push("bare", 0);
+  await withWorker({ jobs, unknownJobsWait: "0s" }, () => settled(queue));
+  assert.deepEqual(seen, { bare: {}, grown: { days: 7 }, nullable: null });
+  assert.deepEqual(await column("SELECT error_code FROM queen.dlq($1)", queue), ["decode_error", "decode_error"]);
 });

@@ -100,6 +100,8 @@ class Job(Generic[P, R]):
 
         `convert` applies if the job has made no choice.
         """
+        # Rust stores a job without arguments as `null`.
+        payload = {} if payload is None else payload
         if not isinstance(payload, dict):
             raise ValueError("the payload is not an object")
         parameters = self._parameters.signature.parameters

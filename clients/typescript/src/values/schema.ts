@@ -49,6 +49,14 @@ export async function validate<Output>(
   return validateAtOnce(job, schema, payload);
 }
 
+/** Rust stores a job without arguments as `null`. A schema that refuses that gets `{}`, as from other languages. */
+export function validateNull(job: string, schema: Schema): Promise<unknown> {
+  return validate(job, schema, null).catch((error) => {
+    if (!(error instanceof PayloadError)) throw error;
+    return validate(job, schema, {}).catch(() => Promise.reject(error));
+  });
+}
+
 /** Returns a promise only if the schema does. */
 export function validateAtOnce<Output>(
   job: string,

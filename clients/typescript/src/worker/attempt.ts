@@ -11,7 +11,7 @@ import type { FirstTimes } from "../once/first-time.js";
 import { type OnceParts, OnceRun } from "../once/run.js";
 import { Retry } from "../retry.js";
 import { returnedOf } from "../values/returned.js";
-import { PayloadError, type Schema, validateAtOnce } from "../values/schema.js";
+import { PayloadError, type Schema, validateAtOnce, validateNull } from "../values/schema.js";
 import { Attempt, Timeout } from "./attempt-context.js";
 import { type End, endOf } from "./attempt-end.js";
 import { retryOf, timeoutOf } from "./defaults.js";
@@ -216,6 +216,7 @@ export class Run {
   }
 
   async #decode(schema: Schema, { name, payload }: Envelope): Promise<unknown> {
+    if (payload === null && !this.settings.events) return validateNull(name, schema);
     // An event has members for other services.
     const members = isObject(payload) && !this.settings.events ? Object.keys(payload) : [];
     const output = await validateAtOnce(name, schema, payload);

@@ -182,7 +182,7 @@ class Attempts:
             arguments = self._arguments(context, job, context.payload)
         except ValueError as error:
             return await self._unknown.with_other_arguments(context, str(error))
-        for name in job.dropped_arguments(context.payload):
+        for name in job.dropped_arguments(context.payload or {}):
             warn_once("the job `%s` runs without its argument `%s`, which its function does not have", job.name, name)
         if context.number_texts.has_lost_digits:
             warn_once("`%s` gets a number with more digits than a float keeps; annotate its field as Decimal", job.name)
