@@ -1,5 +1,4 @@
 // Payloads are handled as JSON text. JSON.parse would round numbers beyond 2^53, reorder keys and drop duplicate ones.
-import type { Push } from "./api.ts"
 
 const endOfString = (text: string, start: number) => {
     let i = start + 1
@@ -90,7 +89,7 @@ export function pretty(source: string): string {
 export const withJson = (rest: object, key: string, json: string) => `{"${key}":${json},${JSON.stringify(rest).slice(1)}`
 
 /** Returns the request body that pushes a message. */
-export function pushBody({ payload, headers, ...names }: Push): string {
+export function pushBody({ payload, headers, ...names }: { queue: string; payload: string; headers?: string }): string {
     const item = withJson(names, "payload", payload)
     return `{"items":[${headers ? `${item.slice(0, -1)},"headers":${headers}}` : item}]}`
 }
