@@ -41,7 +41,7 @@ mkdirSync(folder, { recursive: true })
 await page.goto(`${server}/console/`)
 // The first rates need two samples.
 await page.getByText("falling behind").waitFor()
-await save("overview", 730)
+await save("overview", 776)
 
 await page.getByRole("link", { name: "Jobs", exact: true }).click()
 await page.getByText("Traceback").first().click()

@@ -5,12 +5,18 @@ import { test } from "node:test"
 import { gzipSync } from "node:zlib"
 import { addressOf, viewOf } from "./src/address.ts"
 import { pauseCommands, planCommands, pushCommands } from "./src/commands.ts"
-import { doneIn, duration, failedSpan, localTime, momentName, retention, shortId, size, trackPosition, visible, visibleName } from "./src/format.ts"
+import { doneIn, duration, failedSpan, localTime, momentName, placePhrase, retention, shortId, size, trackPosition, visible, visibleName } from "./src/format.ts"
 import { timeInZone } from "./src/job-texts.ts"
 import { argumentsOf, jobTypeOf, parseKeeping, payloadProblem, pretty, pushBody } from "./src/json.ts"
 import { endingSentence } from "./src/outcomes.ts"
 import { payloadPath, payloadWords } from "./src/payload-filter.ts"
 import { INVISIBLE, trimmed, typedDecimal, typedId, typedInteger, typedName, typedToken } from "./src/typed.ts"
+
+test("a headline says which name is the group and which the queue", () => {
+    assert.equal(placePhrase("releases", "feed"), "group “feed” of queue “releases”")
+    assert.equal(placePhrase("default", "__QUEUE_MODE__"), "queue “default”")
+    assert.equal(placePhrase("orders ", null), "queue “orders‹space›”")
+})
 
 test("an address leads back to its view", () => {
     const root = new URL("https://host/prefix/console/")

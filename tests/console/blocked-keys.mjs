@@ -24,7 +24,7 @@ export function blockedKeyScenarios({ PHONE, address, assert, person }) {
     /** Compares the page of account 42, oldest event first. */
     async function expectRows(one, expected) {
         await one.page.goto(address("key?queue=billing&partition=42"))
-        await one.see("What happened to 42")
+        await one.see("What happened to key “42”")
         const rows = await one.page.locator("tbody tr").evaluateAll(all =>
             all.map(row => [...row.querySelectorAll(".first, [data-group]")].map(cell => cell.textContent).join(" | ")).reverse())
         assert(rows.join() === expected.join(), rows.join("; "))
@@ -42,7 +42,7 @@ export function blockedKeyScenarios({ PHONE, address, assert, person }) {
             await ada.check("key-blocked")
 
             await ada.page.getByRole("link", { name: "Overview" }).click()
-            await ada.see("12 keys of billing, ledger are blocked")
+            await ada.see("Group “ledger” of queue “billing” has 12 blocked keys")
             await ada.see("2 events wait behind dead letters.")
             await ada.page.getByRole("link", { name: "Free all keys…" }).click()
             await ada.see("This frees 12 blocked keys. Then 2 waiting events will follow")
@@ -116,7 +116,7 @@ export function blockedKeyScenarios({ PHONE, address, assert, person }) {
             await ada.see("delays this key")
             await ada.check("retries-with-key")
             await ada.page.getByRole("link", { name: "42", exact: true }).click()
-            await ada.see("What happened to 42")
+            await ada.see("What happened to key “42”")
             await ada.leave()
             sql(`SELECT queen.dlq_cancel_plan('${plan}')`, "SELECT queen.drop_queue('billing')")
         },
@@ -127,7 +127,7 @@ export function blockedKeyScenarios({ PHONE, address, assert, person }) {
             const letter = group => sql(`SELECT id FROM queen.dlq('billing', '${group}')`)
             const repairForm = `dead-letter?id=${letter("webhooks")}&repair=1`
             for (const [name, path, ...texts] of [
-                ["overview", "", "1 key of billing, ledger is blocked"],
+                ["overview", "", "Group “ledger” of queue “billing” has 1 blocked key"],
                 ["queue", "queue?name=billing", "ledger has 1 blocked key.", "blockOnDeadLetter true"],
                 ["plan", "dead-letters?queue=billing&status=blocking&show=messages&plan=1", "1 dead letter blocks its key", "This frees 1 blocked key."],
                 ["messages", "messages?queue=billing&partition=42", "ignored by 1 of 2"],

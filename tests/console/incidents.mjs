@@ -24,7 +24,7 @@ export function incidentScenarios({ address, assert, person, until }) {
                 enqueue("newsletters", "send", 400), "SELECT count(*) FROM queen.pop('newsletters', batch => 100, auto_ack => true)", age("newsletters", "20 min"))
             const ada = await person(browser, PLANNER_TOKEN)
             await ada.page.goto(address(""))
-            await itemOf(ada, "newsletters runs at its rate limit").getByText(/300 messages wait. The last one starts in about [23]\sh/).waitFor()
+            await itemOf(ada, "Queue “newsletters” runs at its rate limit").getByText(/300 messages wait. The last one starts in about [23]\sh/).waitFor()
             await ada.see("Nothing needs attention")
             assert(await ada.page.locator("main .dead").count() === 0, "a healthy queue is red")
 
@@ -42,14 +42,14 @@ export function incidentScenarios({ address, assert, person, until }) {
             await ada.page.reload()
             await ada.see("5 things need attention")
             const shown = await ada.page.locator(".attention li").evaluateAll(items =>
-                items.map(item => `${item.querySelector(".tag").textContent}: ${item.querySelector("h2").textContent}`))
+                items.map(item => `${item.querySelector(".tag").textContent}: ${[...item.querySelectorAll("h2, code")].map(line => line.textContent).join(" | ")}`))
             assert(shown.join() === [
-                "critical: 500 jobs of crm are failing: sync_contact: ConnectionError: 503 Server Error for contact …",
-                "critical: invoices is behind",
-                "critical: The last run of nightly in reports has died",
-                "critical: A job of images may be killing its workers",
-                "warning: 1 dead letter of reports: report: HTTP 507",
-                "info: newsletters runs at its rate limit",
+                "critical: 500 “sync_contact” jobs are failing in queue “crm” | ConnectionError: 503 Server Error for contact …",
+                "critical: Queue “invoices” is behind",
+                "critical: The last run of schedule “nightly” in queue “reports” has failed",
+                "critical: A job in queue “images” may be killing its workers",
+                "warning: Queue “reports” has 1 dead letter from the “report” job | HTTP 507",
+                "info: Queue “newsletters” runs at its rate limit",
             ].join(), shown.join("\n"))
             await itemOf(ada, "invoices").getByText("No worker takes its messages.").waitFor()
             await ada.check("incidents")
@@ -81,7 +81,7 @@ export function incidentScenarios({ address, assert, person, until }) {
                 ...oldFlow("Reminders", "tomorrow", "", ", delay => '1 day'"))
             const ada = await person(browser, PLANNER_TOKEN)
             const shown = () => ada.page.locator(".attention h2").allTextContents()
-            const pause = "The default group is paused on on-hold"
+            const pause = "The default group of queue “on-hold” is paused"
             await ada.page.goto(address(""))
             await ada.see(pause)
             assert((await shown()).join() === pause, await shown())
@@ -104,11 +104,11 @@ export function incidentScenarios({ address, assert, person, until }) {
             sql(enqueue("partner", "call", 120), ...deferLong("partner"))
 
             await ada.page.goto(address(""))
-            await ada.see("partner is stalled")
-            assert((await shown()).sort().join() === ["Messages of clicks were deleted unread", pause, "The flow Thumbnails is stalled",
-                "The schedule stock is stalled", "partner is stalled"].join(), await shown())
+            await ada.see("Queue “partner” is stalled")
+            assert((await shown()).sort().join() === ["Messages of queue “clicks” were deleted unread", "Queue “partner” is stalled", pause,
+                "The flow “Thumbnails” is stalled", "The schedule “stock” is stalled"].join(), await shown())
             await ada.check("stalls")
-            await itemOf(ada, "The schedule stock").getByRole("link", { name: "Look" }).click()
+            await itemOf(ada, "The schedule “stock”").getByRole("link", { name: "Look" }).click()
             await ada.see("sync_stock")
             await ada.page.goto(address(""))
             await itemOf(ada, "Thumbnails").getByRole("link", { name: "Look" }).click()

@@ -141,7 +141,7 @@ export function jobScenarios({ address, assert, person }) {
             const ada = await person(browser, PLANNER_TOKEN)
             await ada.page.goto(address(""))
             const alarm = queue => ada.page.locator(".attention li", { hasText: queue })
-            await alarm(`${forsaken} is behind`).getByText("No worker takes its messages.").waitFor()
+            await alarm(`Queue “${forsaken}” is behind`).getByText("No worker takes its messages.").waitFor()
             await rowOf(ada, forsaken).locator(".track.dead").waitFor({ state: "attached" })
             await rowOf(ada, resting).getByText("retry pause").waitFor()
             for (const queue of [resting, running]) {

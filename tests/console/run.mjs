@@ -306,7 +306,7 @@ const scenarios = {
         await row.getByText("inventory").waitFor()
         const seconds = (Date.now() - start) / 1000
         await ada.click(row.getByRole("link"))
-        await ada.see("Partitions by how far inventory is behind")
+        await ada.see("Partitions by how far group “inventory” is behind")
         await ada.check("queue")
         await ada.click(ada.page.getByRole("row", { name: "of two" }).getByRole("link"))
         await ada.see('"late"')
@@ -322,7 +322,7 @@ const scenarios = {
         await ada.page.goto(address(`messages?queue=${queue}`))
         await ada.page.getByRole("link", { name: "first" }).waitFor()
         await ada.keys("t")
-        await ada.see(`New messages of ${queue}`)
+        await ada.see(`New messages in queue “${queue}”`)
         await call("push", { items: [{ queue, partition: "of first", transactionId: "second", payload: {} }] })
         const row = ada.page.getByRole("row", { name: "second" })
         await row.getByText("waiting").waitFor()

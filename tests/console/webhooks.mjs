@@ -15,7 +15,7 @@ export function webhookScenarios({ address, assert, person, until }) {
     async function find(one, key, error) {
         await one.click(one.page.getByRole("link", { name: "Overview" }))
         await one.click(link(one, key))
-        await one.see(`What happened to ${key}`)
+        await one.see(`What happened to key “${key}”`)
         await one.see(error)
     }
 

@@ -77,6 +77,8 @@ export function failedSpan({ from, to }: { from?: string | null; to?: string | n
 /** Returns the name of an event or a state, such as "plan created" for "plan_created". */
 export const words = (name: string) => name.replaceAll("_", " ")
 
+export const capitalized = (text: string) => text.charAt(0).toUpperCase() + text.slice(1)
+
 const EVENTS: Record<string, string> = {
     plan_created: "replay planned", plan_canary_done: "first messages replayed", plan_widened: "replay continued", replay_moved: "replayed",
     queue_configured: "options changed", group_repositioned: "group moved", message_run_now: "job run now", message_cancelled: "job cancelled",
@@ -84,10 +86,7 @@ const EVENTS: Record<string, string> = {
 }
 
 /** Returns the name of an event in the audit log. */
-export function eventName(action: string): string {
-    const name = EVENTS[action] ?? words(action.replace(/^plan_/, "replay_"))
-    return name.charAt(0).toUpperCase() + name.slice(1)
-}
+export const eventName = (action: string) => capitalized(EVENTS[action] ?? words(action.replace(/^plan_/, "replay_")))
 
 /** Returns the beginning of a long text. Transaction ids can have 65,535 bytes. */
 export const short = (text: string, length = 100) => (text.length > length ? `${text.slice(0, length)}…` : text)
@@ -116,12 +115,21 @@ export const DEFAULT_GROUP = "__QUEUE_MODE__"
 
 export const groupName = (name: string) => (name === DEFAULT_GROUP ? "default group" : visibleName(name))
 
+/** Sets a name apart from the sentence around it, because names such as "default" or "feed" are ordinary words. */
+export const quoted = (name: string) => `“${visibleName(name)}”`
+
+export const groupPhrase = (name: string) => (name === DEFAULT_GROUP ? "the default group" : `group ${quoted(name)}`)
+
+/** Returns "group “feed” of queue “releases”", or only the queue for the default group. */
+export const placePhrase = (queue: string, group?: string | null) =>
+    `${group && group !== DEFAULT_GROUP ? `${groupPhrase(group)} of ` : ""}queue ${quoted(queue)}`
+
 /** Returns the error of a failure. A consumer need not give one. */
 export const errorText = ({ job, error }: { job: string | null; error: string | null }) =>
     visible(`${job ? `${job}: ` : ""}${error || "no error text"}`)
 
 /** Returns a server's error text as a sentence. */
-export const sentence = (text: string) => visible(text.charAt(0).toUpperCase() + text.slice(1)).replace(/[^.!?]$/, "$&.")
+export const sentence = (text: string) => visible(capitalized(text)).replace(/[^.!?]$/, "$&.")
 
 /** Returns where a lag is on the time axis: 0 is now, 1 is one day or more. */
 export const trackPosition = (seconds: number) => Math.min(1, Math.log10(1 + 10 * Math.max(0, seconds)) / Math.log10(864001))

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks"
 import { type Params, change, view } from "../address.ts"
 import { DEFAULT_MAX_RECORDS, type FailureGroup, type Selection, getDeadLetter, getDeadLetters, getFailures, setNote, tryPlan } from "../api.ts"
 import type { DeadLetterFilter as Filter } from "../dead-letter-api.ts"
-import { count, errorText, groupName, number, visible, visibleName } from "../format.ts"
+import { count, errorText, groupName, number, placePhrase, quoted, visible, visibleName } from "../format.ts"
 import { person } from "../people.ts"
 import { type Reload, useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -218,10 +218,11 @@ function Note({ failure, reload }: { failure: FailureGroup; reload: Reload }) {
 function Planning({ filter, chosen, messages, ids }: { filter: Filter; chosen?: FailureGroup; messages?: number; ids?: string[] }) {
     const selection = ids ? { ids } : selectionOf(chosen ? { ...filter, queue: chosen.queue, group: chosen.group, fingerprint: chosen.fingerprint } : filter)
     const selected = ids?.length ?? messages
-    const title = chosen ? `Replay ${count(chosen.pending, "message")} of ${visibleName(chosen.queue)}, ${groupName(chosen.group)}: ${errorLine(chosen)}`
-        : `Replay ${selected === undefined ? "the messages that match" : count(selected, "message")}`
+    const key = filter.partition ? ` with key ${quoted(filter.partition)}` : ""
+    const title = chosen ? `Replay ${count(chosen.pending, "message")}${key} that failed in ${placePhrase(chosen.queue, chosen.group)}`
+        : `Replay ${selected === undefined ? "the matching messages" : count(selected, "message")}${key}`
     return <section class="details">
-        <PlanForm selection={selection} title={filter.partition ? `${title} (key ${visibleName(filter.partition)})` : title} back={() => change({ plan: undefined, ids: undefined })} />
+        <PlanForm selection={selection} title={title} failure={chosen && errorLine(chosen)} back={() => change({ plan: undefined, ids: undefined })} />
     </section>
 }
 

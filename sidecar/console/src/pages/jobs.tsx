@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { view } from "../address.ts"
 import { type Job, getMessages } from "../api.ts"
-import { DEFAULT_GROUP, groupName, number, short, shortId, visible, visibleName } from "../format.ts"
+import { DEFAULT_GROUP, groupName, number, quoted, short, shortId, visible, visibleName } from "../format.ts"
 import { type JobFilter, getJobCounts, getJobs } from "../job-api.ts"
 import { jobName } from "../job-texts.ts"
 import { argumentsOf } from "../json.ts"
@@ -39,7 +39,7 @@ export function Jobs() {
     const narrowing = isList(tab) ? [partition, job ?? "any type", text && `contains “${text}”`, times(filter), flow && "members of one flow"]
         : [tab === "flows" && flow ? "one flow" : undefined]
     return <>
-        <h1>Jobs{queue && ` of ${visibleName(queue)}`}</h1>
+        <h1>Jobs{queue && ` in queue ${quoted(queue)}`}</h1>
         <FilterLine words={[queue ?? "any queue", group && groupName(group), ...narrowing]} all={key === "{}" ? undefined : { show }}>
             <TextField name="queue" title="Queue" value={queue} /><TextField name="group" title="Group" value={group} />
             {isList(tab) && <>

@@ -1,6 +1,6 @@
 import { view } from "../address.ts"
 import type { MessageGroup } from "../api-types.ts"
-import { groupName, number, short, shortId, visible, visibleName } from "../format.ts"
+import { groupName, number, quoted, short, shortId, visible, visibleName } from "../format.ts"
 import { type KeyEvent, type KeyHistory, getKeyHistory, viewOfDeadLetter, viewOfMessage } from "../key-api.ts"
 import { useList } from "../load.ts"
 import { At, Link, Show } from "../parts/basics.tsx"
@@ -17,7 +17,7 @@ export function KeyPage() {
         <p class="path"><Link to={{ page: "queue", params: { name: queue } }}>{visibleName(queue)}</Link></p>
         <Show loaded={loaded} page="This key">{history => <>
             <div class="head">
-                <h1>What happened to {visibleName(partition)}</h1>
+                <h1>What happened to key {quoted(partition)}</h1>
                 <p class="actions">
                     <Link class="button" to={{ page: "messages", params: { queue, partition } }}>Filter or follow</Link>
                     <CopyButton text={() => location.href}>Copy link</CopyButton>

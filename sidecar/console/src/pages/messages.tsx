@@ -2,7 +2,7 @@ import type { ComponentChildren } from "preact"
 import { useEffect, useRef, useState } from "preact/hooks"
 import { change, view } from "../address.ts"
 import { LIST, type Life, type Message, type MessageFilter, getLife, getMessages, getPayload, getTail, signInNeeded } from "../api.ts"
-import { DEFAULT_GROUP, count, number, shortId, visible, visibleName } from "../format.ts"
+import { DEFAULT_GROUP, count, number, quoted, shortId, visible, visibleName } from "../format.ts"
 import { jobTypeOf } from "../json.ts"
 import { useList, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -71,7 +71,7 @@ function List({ filter }: { filter: MessageFilter }) {
     const loaded = useList(JSON.stringify(filter), (after?: string) => getMessages(filter, after), filter.where ? 0 : 5)
     const { messages = [], searched } = loaded.data ?? {}
     return <>
-        <Head filter={filter} title={filter.where && loaded.data ? `${count(messages.length, "message")} found${loaded.previous ? " further back" : ""}` : `Newest messages${filter.queue ? ` of ${visibleName(filter.queue)}` : ""}`} />
+        <Head filter={filter} title={filter.where && loaded.data ? `${count(messages.length, "message")} found${loaded.previous ? " further back" : ""}` : `Newest messages${filter.queue ? ` in queue ${quoted(filter.queue)}` : ""}`} />
         <Filter filter={filter} />
         <Show loaded={loaded}>{() => messages.length > 0 ? <MessageTable key={loaded.page} messages={messages} filter={filter} />
             : <p class="empty">{loaded.previous ? "This page has no further messages." : Object.keys(filter).length ? loaded.next ? "Nothing was found so far." : "No stored message matches this filter." : "No message is stored. Push one, or wait for your application."}</p>}</Show>
@@ -183,7 +183,7 @@ function Tail({ queue, partition }: { queue: string; partition?: string }) {
     const states = useLoaded(`states of ${queue}\n${partition}`, () => getMessages({ queue, partition }), STATE_SECONDS)
     const current = new Map(states.data?.messages.map(message => [keyOf(message), message]))
     return <>
-        <Head filter={{ queue }} title={`New messages of ${visibleName(queue)}`} />
+        <Head filter={{ queue }} title={`New messages in queue ${quoted(queue)}`} />
         <p class="filter">{partition ? visibleName(partition) : "any partition"} · following consumes nothing
             {skipped > 0 && ` · ${count(skipped, "message")} came too fast and ${skipped === 1 ? "is" : "are"} not in this list`}</p>
         {error && <Problem text={error} />}

@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from "preact/hooks"
 import { api } from "../address.ts"
 import type { Attention, Group } from "../api.ts"
 import { pushCommands } from "../commands.ts"
-import { DEFAULT_GROUP, behind, count, doneIn, groupName, number, rate, visible, visibleName } from "../format.ts"
+import { DEFAULT_GROUP, behind, capitalized, count, doneIn, groupName, groupPhrase, number, placePhrase, quoted, rate, visible, visibleName } from "../format.ts"
 import { person } from "../people.ts"
 import { REASONS } from "../job-texts.ts"
 import { useStableOrder } from "../load.ts"
@@ -48,9 +48,14 @@ function AttentionList({ items }: { items: Attention[] }) {
     return <>
         <ul class="attention" {...stable.hold}>
             {stable.items.map(item => {
-                const { title, detail, action } = describe(item)
+                const { title, error, detail, action } = describe(item)
                 return <li key={keyOf(item)} class={COLORS[item.severity]}>
-                    <div><h2>{title}</h2><p><span class={`tag ${COLORS[item.severity]}`}>{item.severity}</span> {detail}</p><TroubledKeys of={item} /></div>
+                    <div>
+                        <h2>{title}</h2>
+                        {error && <p><code>{error}</code></p>}
+                        <p><span class={`tag ${COLORS[item.severity]}`}>{item.severity}</span> {detail}</p>
+                        <TroubledKeys of={item} />
+                    </div>
                     {action}
                 </li>
             })}
@@ -66,22 +71,20 @@ function Announcements({ items }: { items: Attention[] }) {
     useEffect(() => {
         const added = items.filter(item => !known.current.has(keyOf(item)))
         known.current = new Set(items.map(keyOf))
-        if (added.length) setText(added.map(item => describe(item).title).join(". "))
+        if (added.length) setText(added.map(describe).flatMap(({ title, error }) => (error ? [title, error] : title)).join(". "))
     }, [items])
     return <p class="unseen" role="status">{text}</p>
 }
 
-/** Returns the job type and the error, without the libraries' preamble. The server writes # for numbers that differ between the messages. */
-function failureOf({ job, text }: Attention) {
-    const error = text?.replace(/^max attempts \([\d#]+\) exhausted after attempt [\d#]+: /, "").replaceAll("#", "…")
-    return [job, error].map(part => (part ? `: ${visible(part)}` : "")).join("")
-}
+/** Returns the error without the libraries' preamble. The server writes # for numbers that differ between the messages. */
+const errorOf = (text: string) => text.replace(/^max attempts \([\d#]+\) exhausted after attempt [\d#]+: /, "").replaceAll("#", "…")
 
-function describe(item: Attention): { title: string; detail: ComponentChildren; action?: ComponentChildren } {
-    const queue = visibleName(item.queue ?? "")
-    const group = groupName(item.group ?? "")
-    const isDefault = item.group === DEFAULT_GROUP
-    const where = isDefault ? queue : `${queue}, ${group}`
+function describe(item: Attention): { title: string; error?: string; detail: ComponentChildren; action?: ComponentChildren } {
+    const queue = item.queue ? placePhrase(item.queue) : ""
+    const where = placePhrase(item.queue ?? "", item.group)
+    const subject = capitalized(where)
+    const name = item.name ? quoted(item.name) : "without a name"
+    const job = item.job ? `${quoted(item.job)} job` : "job"
     const text = visible(item.text ?? "")
     const since = item.since && <Since at={item.since} />
     const waiting = item.count ? ` ${count(item.count, "message")} ${item.count === 1 ? "waits" : "wait"}.` : ""
@@ -90,33 +93,35 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
     const review = <Link class="button" to={{ page: "replay", params: { id: item.planId ?? undefined } }}>Review</Link>
     switch (item.kind) {
         case "dead_letters": return {
-            title: `${count(item.count ?? 0, "dead letter")} of ${where}${failureOf(item)}`,
+            title: `${subject} has ${count(item.count ?? 0, "dead letter")}${item.job ? ` from the ${job}` : ""}`,
+            error: errorOf(text),
             detail: <>For {since}{item.perMinute ? `, ${number(Math.round(item.perMinute * 10))} in the last 10 minutes` : ""}.{item.owner && ` Owner ${visible(item.owner)}.`}
                 {item.planId && <> <Link to={{ page: "replay", params: { id: item.planId } }}>A replay</Link> {item.severity === "info" ? "of them" : "of some"} is running.</>}</>,
             action: <Link class="button" to={{ page: "dead-letters", params: { ...place, fingerprint: item.fingerprint } }}>Look</Link>,
         }
         case "keys_blocked": return {
-            title: `${count(item.count ?? 0, "key")} of ${where} ${item.count === 1 ? "is" : "are"} blocked`,
+            title: `${subject} has ${count(item.count ?? 0, "blocked key")}`,
             detail: <>For {since}. {eventsWait(item.waiting ?? 0)} behind {item.count === 1 ? "a dead letter" : "dead letters"}.</>,
             action: <BlockedKeysActions {...place} keys={item.count ?? 0} />,
         }
         case "failing": return {
-            title: `${count(item.count ?? 0, "job")} of ${where} are failing${failureOf(item)}`,
+            title: `${count(item.count ?? 0, job)} are failing in ${where}`,
+            error: errorOf(text),
             detail: <>For {since}. They will be retried.</>,
             action: <Link class="button" to={{ page: "jobs", params: { ...place, show: "retrying" } }}>Look</Link>,
         }
         case "redelivered": return {
-            title: `A job of ${where} may be killing its workers`,
-            detail: isDefault ? text.replace(` to group ${DEFAULT_GROUP}`, "") : text,
+            title: `A job in ${where} may be killing its workers`,
+            detail: item.group === DEFAULT_GROUP ? text.replace(` to group ${DEFAULT_GROUP}`, "") : text,
             action: <Link class="button" to={{ page: "message", params: { partition: item.partitionId, offset: String(item.offset) } }}>Look</Link>,
         }
         case "schedule_failed": return {
-            title: `The last run of ${visibleName(item.name ?? "")} in ${queue} has ${item.outcome === "dead" ? "died" : "expired"}`,
+            title: `The last run of schedule ${name} in ${queue} has ${item.outcome === "dead" ? "failed" : "expired"}`,
             detail: <>It was due {since} ago. {item.lastCompletedAt ? <>The last success was <Since at={item.lastCompletedAt} /> ago.</> : "No success is on record."}</>,
             action: <Link class="button" to={{ page: "jobs", params: { queue: place.queue, show: "cron" } }}>Look</Link>,
         }
         case "stalled": return {
-            title: `${item.what === "group" ? where : `The ${item.what} ${visibleName(item.name ?? "without a name")}`} is stalled`,
+            title: `${item.what === "group" ? subject : `The ${item.what} ${name}`} is stalled`,
             detail: <>For {since}. {text}</>,
             action: <Link class="button" to={item.what === "schedule" ? { page: "job", params: { queue: place.queue, id: item.messageId! } }
                 : { page: "jobs", params: item.flowId ? { show: "flows", flow: item.flowId } : { ...place, show: "all" } }}>Look</Link>,
@@ -132,7 +137,7 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
             action: <DiscardDecision queue={item.queue ?? ""} id={item.requestId ?? ""} isOwn={item.by === me.value?.user_id} />,
         }
         case "paused": return {
-            title: `${isDefault ? `The ${group}` : group} is paused on ${queue}`,
+            title: `${capitalized(groupPhrase(item.group ?? ""))} of ${queue} is paused`,
             detail: <>{item.by && `By ${person(item.by)} `}{since} ago{text && `: ${text}`}.{waiting}</>,
             action: <PauseButton short queue={item.queue!} group={item.group!} />,
         }
@@ -147,11 +152,11 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
             action: review,
         }
         case "behind": return item.endsAt ? {
-            title: `${where} runs at its rate limit`,
+            title: `${subject} runs at its rate limit`,
             detail: <>{waiting} The last one starts in about <Since at={item.endsAt} />, at <At at={item.endsAt} />.</>,
             action: look,
         } : {
-            title: isDefault ? `${queue} is behind` : `${group} is behind on ${queue}`,
+            title: `${subject} is behind`,
             detail: <>For {since}.{waiting} {item.keysText ? visible(item.keysText) : text || (item.reason && REASONS[item.reason].text)}</>,
             action: look,
         }
@@ -160,7 +165,7 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
         case "partitions_held": return { title: `Empty partitions of ${queue} cannot be removed`, detail: text, action: look }
         case "outside_namespace": return { title: `The readers of a namespace miss ${queue}`, detail: text, action: look }
         case "blocking_transaction": return { title: `An open transaction holds up ${queue || "other sessions"}`, detail: text }
-        case "worker_stuck": return { title: `The worker ${visibleName(item.name ?? "")} is stuck`, detail: <>For {since}. {text}</> }
+        case "worker_stuck": return { title: `The worker ${name} is stuck`, detail: <>For {since}. {text}</> }
         case "disk_low": return { title: "The disk is nearly full", detail: text }
         case "dated_ahead": return { title: `Messages of ${queue} are dated in the future`, detail: text, action: look }
         case "deleted_unread": return { title: `Messages of ${queue} were deleted unread`, detail: text, action: look }

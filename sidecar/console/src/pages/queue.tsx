@@ -2,7 +2,7 @@ import { useState } from "preact/hooks"
 import { change, open, view } from "../address.ts"
 import { type QueueGroup, type QueuePage as Page, deleteQueue, getQueue } from "../api.ts"
 import { deleteCommands } from "../commands.ts"
-import { behind, count, duration, groupName, number, retention, visible, visibleName } from "../format.ts"
+import { behind, count, duration, groupName, groupPhrase, number, quoted, retention, visible, visibleName } from "../format.ts"
 import { person } from "../people.ts"
 import { LATE_SECONDS, REASONS } from "../job-texts.ts"
 import { type Paging, type Reload, useList, useStableOrder } from "../load.ts"
@@ -138,7 +138,7 @@ function Partitions({ page, paging }: { page: Page; paging: Paging }) {
     const { order, prefix, band } = view.value.params
     const stable = useStableOrder(page.partitions, partition => partition.partitionId)
     return <section>
-        <h2>{page.group ? `Partitions by how far ${groupName(page.group)} is behind` : "Partitions"}</h2>
+        <h2>{page.group ? `Partitions by how far ${groupPhrase(page.group)} is behind` : "Partitions"}</h2>
         {page.group && <Bands page={page} chosen={band} />}
         <FilterLine words={[prefix ? `names that begin with ${prefix}` : "any name", band && BANDS[Number(band)], order === "name" ? "in the order of their names" : "furthest behind first"]}
             all={prefix || band || order ? { name: page.queue, group: page.group ?? undefined } : undefined}>
@@ -166,7 +166,7 @@ function DeleteDialog({ page: { queue, total, groups }, close }: { page: Page; c
     const [typed, setTyped] = useState("")
     const unprocessed = Math.max(0, ...groups.map(group => group.waiting + group.inProgress))
     const deadLetters = groups.reduce((sum, group) => sum + group.deadLetters, 0)
-    return <Confirm title={`Delete ${visibleName(queue)}`} button={`Delete ${visibleName(queue)}`} disabled={!typed || trimmed(typed) !== trimmed(queue)} close={close}
+    return <Confirm title={`Delete queue ${quoted(queue)}`} button={`Delete ${visibleName(queue)}`} disabled={!typed || trimmed(typed) !== trimmed(queue)} close={close}
         action={async () => {
             await deleteQueue(queue)
             open({ page: "queues", params: {} })

@@ -4,7 +4,7 @@ import { type Params, open, view } from "../address.ts"
 import { type PlanRecord, type PlanStatus, type Selection, getPlan, getPlanRecords, stepPlan, tryPlan } from "../api.ts"
 import { type Commands, stepCommands } from "../commands.ts"
 import { sendPlannedRepair } from "../dead-letter-api.ts"
-import { count, duration, failedSpan, groupName, number, visible, visibleName } from "../format.ts"
+import { count, duration, failedSpan, groupName, number, placePhrase, visible, visibleName } from "../format.ts"
 import { person } from "../people.ts"
 import { type Loaded, useList, useLoaded } from "../load.ts"
 import { me, readOnlyReason } from "../me.ts"
@@ -54,10 +54,10 @@ export function Replay() {
 /** Of a dead letter that was deleted, only its id is left. */
 const nameOf = (record: PlanRecord) => visibleName(record.transactionId ?? record.dlqId)
 
-/** Says where the messages of a plan failed, such as "orders, inventory". */
+/** Says where the messages of a plan failed, such as " from queue “orders”". */
 function origin(plan: PlanStatus, records: PlanRecord[]) {
-    const places = [...new Set(records.flatMap(({ queue, consumerGroup }) => (queue === null ? [] : [`${visibleName(queue)}, ${groupName(consumerGroup)}`])))]
-    return places.length === 0 ? "" : ` of ${places.length > 2 || plan.planned > records.length && places.length > 1 ? "several groups" : places.join(" and ")}`
+    const places = [...new Set(records.flatMap(({ queue, consumerGroup }) => (queue === null ? [] : [placePhrase(queue, consumerGroup)])))]
+    return places.length === 0 ? "" : ` from ${places.length > 2 || plan.planned > records.length && places.length > 1 ? "several groups" : places.join(" and ")}`
 }
 
 const target = (plan: PlanStatus) =>

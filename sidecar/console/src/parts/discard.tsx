@@ -3,7 +3,7 @@ import { open } from "../address.ts"
 import { RequestError, type Selection, discard, tryDiscard } from "../api.ts"
 import { discardCommands } from "../commands.ts"
 import { decideDiscard, getDiscardRequests, requestDiscard } from "../dead-letter-api.ts"
-import { count, failedSpan, shortId, visible, visibleName } from "../format.ts"
+import { count, failedSpan, quoted, shortId, visible } from "../format.ts"
 import { person } from "../people.ts"
 import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -90,7 +90,7 @@ function DecisionDialog({ queue, id, decision, close }: { queue: string; id: str
     const messages = request ? count(request.records, "message") : "the messages"
     const check = useLoaded(request && decision === "approve" ? id : null, () => tryDiscard({ ids: request!.firstIds }, request!.cause))
     const verb = decision === "approve" ? "Discard" : "Keep"
-    return <Confirm title={`${verb} ${messages} of ${visibleName(queue)}`} button={`${verb} ${messages}`} disabled={!request} close={close}
+    return <Confirm title={`${verb} ${messages} of queue ${quoted(queue)}`} button={`${verb} ${messages}`} disabled={!request} close={close}
         action={async () => {
             await decideDiscard(id, decision)
             await sampleNow()

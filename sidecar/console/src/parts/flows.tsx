@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import type { View } from "../address.ts"
-import { count, number, shortId, visibleName } from "../format.ts"
+import { count, number, quoted, shortId, visibleName } from "../format.ts"
 import { type Flow, cancelFlow, getFlow, getFlows } from "../job-api.ts"
 import { useList } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -26,7 +26,7 @@ export function Flows({ queue, id }: { queue?: string; id?: string }) {
     }
     return <>
         {outcome}
-        {asked && <Confirm title={`Cancel the flow ${visibleName(asked.name ?? "without a name")}`} button="Cancel this flow" action={() => cancel(asked)} close={() => setAsked(null)}>
+        {asked && <Confirm title={`Cancel the flow ${asked.name ? quoted(asked.name) : "without a name"}`} button="Cancel this flow" action={() => cancel(asked)} close={() => setAsked(null)}>
             <p>This cancels its last job, {count(asked.unfinished, "unfinished member")}, and the flows among them. This cannot be undone, and the audit log records it.</p>
         </Confirm>}
         <Show loaded={loaded}>{({ flows }) => flows.length === 0 ? <p class="empty">There is no flow. A flow pushes one job when all its members have ended.</p>

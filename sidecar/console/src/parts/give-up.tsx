@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { bulkCommands } from "../commands.ts"
-import { count, groupName, short, visible, visibleName } from "../format.ts"
+import { count, groupPhrase, quoted, short, visible } from "../format.ts"
 import { type JobSelection, type KeyInGroup, changeJobs, getNextEvents } from "../job-api.ts"
 import { GIVE_UP_EFFECT, leftText } from "../job-texts.ts"
 import { useLoaded } from "../load.ts"
@@ -33,7 +33,7 @@ export function GiveUpDialog({ of: key, offset, say, close }: GiveUpProps) {
         const done = await changeJobs("fail", filter, { reason: reason || undefined })
         await say(`${count(done.changed, "event")} ${done.changed === 1 ? "is" : "are"} given up.${leftText(done)}`)
     }
-    return <Confirm title={`Give up events of ${visibleName(key.partition)} in ${groupName(key.consumerGroup)}`}
+    return <Confirm title={`Give up events of key ${quoted(key.partition)} in ${groupPhrase(key.consumerGroup)}`}
         button={`Give up ${found ? count(found.changed, "event") : "events"}`} disabled={!found?.changed} action={apply} close={close}>
         <Show loaded={events}>{all => <label>From the next event, up to and including
             <select value={last} onChange={event => setPicked(event.currentTarget.value)}>

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { setPaused } from "../api.ts"
 import { pauseCommands } from "../commands.ts"
-import { count, groupName, visibleName } from "../format.ts"
+import { count, groupName, groupPhrase, quoted } from "../format.ts"
 import type { Reload } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { isPaused, sample, showPaused } from "../sample.ts"
@@ -32,7 +32,7 @@ export function PauseButton({ queue, group, short, paused = isPaused(queue, grou
         <button type="button" data-key={short ? undefined : "p"} disabled={!!readOnlyReason()} onClick={() => setAsking(true)}>
             {short ? verb : `${verb} ${groupName(group)}`}…
         </button>
-        {asking && <Confirm title={`${verb} ${groupName(group)} on ${visibleName(queue)}`} button={`${verb} ${groupName(group)}`}
+        {asking && <Confirm title={`${verb} ${groupPhrase(group)} of queue ${quoted(queue)}`} button={`${verb} ${groupName(group)}`}
             action={change} close={() => setAsking(false)}>
             {paused
                 ? <p>The group gets messages again{waiting ? `. ${count(waiting, "message")} wait for it` : ""}.</p>

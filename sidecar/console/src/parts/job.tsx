@@ -2,7 +2,7 @@ import { useState } from "preact/hooks"
 import type { View } from "../address.ts"
 import { type BehindReason, type Job, cancelJob, runJob } from "../api.ts"
 import { jobCommands } from "../commands.ts"
-import { DEFAULT_GROUP, groupName, number, visible, visibleName } from "../format.ts"
+import { DEFAULT_GROUP, groupName, number, quoted, visible, visibleName } from "../format.ts"
 import { CANCEL_RESULTS, LATE_SECONDS, NO_WORKER_SECONDS, REASONS, RUN_RESULTS, jobName } from "../job-texts.ts"
 import type { Reload } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -67,7 +67,7 @@ export function useJobActions(changed: Reload, cancelled?: () => void) {
             {outcome}
             {givingUp?.group && <GiveUpDialog of={{ queue: givingUp.queue, consumerGroup: givingUp.group, partition: givingUp.partition }}
                 offset={givingUp.offset} say={say} close={() => setGivingUp(undefined)} />}
-            {asked && <Confirm title={`Cancel ${jobName(asked)} on ${visibleName(asked.queue)}`} button="Cancel this job" action={() => cancel(asked)} close={() => setAsked(null)}>
+            {asked && <Confirm title={`Cancel job “${jobName(asked)}” in queue ${quoted(asked.queue)}`} button="Cancel this job" action={() => cancel(asked)} close={() => setAsked(null)}>
                 <p>
                     {asked.state === "scheduled" ? "The job is deleted, and no group gets it."
                         : `${asked.state === "running" ? "Its worker is told to stop, but what it has done stays done. " : ""}The job gets no further attempt${inGroup(asked)}, and becomes no dead letter.`}

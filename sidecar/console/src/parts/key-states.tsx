@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { getFailures } from "../api.ts"
-import { count, groupName, number, short, visible } from "../format.ts"
+import { count, groupPhrase, number, short, visible } from "../format.ts"
 import { changeJobs } from "../job-api.ts"
 import { REASONS, leftText } from "../job-texts.ts"
 import { type KeyHistory, viewOfDeadLetter, viewOfMessage } from "../key-api.ts"
@@ -44,7 +44,7 @@ export function KeyStates({ queue, partition, history, changed }: { queue: strin
             const params = { queue, group, partition, show: "messages" }
             return <section key={group} class={`job ${blockedBy ? "blocked" : current?.state ?? ""}`}>
                 <div class="head">
-                    <h2>{titleOf(state)} in {groupName(group)}</h2>
+                    <h2>{titleOf(state)} in {groupPhrase(group)}</h2>
                     <div class="actions">
                         {current?.state === "retrying" && <button type="button" disabled={!!refusal} onClick={onClick(() => runNow(group))}>Run now</button>}
                         {hasKeyActions(state) && waiting > 0 && <button type="button" disabled={!!refusal} onClick={() => setGivingUp(state)}>Give up…</button>}

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { type Position, seek, trySeek } from "../api.ts"
 import { seekCommands } from "../commands.ts"
-import { count, exactTime, groupName, localTime, visibleName } from "../format.ts"
+import { count, exactTime, groupPhrase, localTime, quoted } from "../format.ts"
 import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { Confirm } from "./confirm.tsx"
@@ -25,7 +25,7 @@ function MoveDialog({ queue, group, done, close }: { queue: string; group: strin
     const choice = (value: string, text: string) =>
         <label class="check"><input type="radio" name="to" value={value} checked={to === value} onChange={() => setTo(value)} />{text}</label>
     const effect = !data || !fresh ? "" : data.again > 0 ? `deliver ${count(data.again, "message")} again` : data.skipped > 0 ? `skip ${count(data.skipped, "message")}` : ""
-    return <Confirm title={`Move ${groupName(group)} on ${visibleName(queue)}`} close={close} disabled={!effect}
+    return <Confirm title={`Move ${groupPhrase(group)} of queue ${quoted(queue)}`} close={close} disabled={!effect}
         button={effect ? `Move and ${effect}` : "Move"}
         action={async () => {
             await seek(queue, group, position!)

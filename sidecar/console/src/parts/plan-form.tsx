@@ -18,7 +18,7 @@ const TYPING_PAUSE = 400
 const BLOCKED_KEYS_RATE = "1000"
 
 /** Plans a replay. The summary is the server's answer to a dry run of the same request. */
-export function PlanForm({ selection, title, back }: { selection: Selection; title: string; back: () => void }) {
+export function PlanForm({ selection, title, failure, back }: { selection: Selection; title: string; failure?: string; back: () => void }) {
     const [form, setForm] = useState({ reason: "", remediation: "", rate: selection.filter?.blocking ? BLOCKED_KEYS_RATE : "10", canary: "10", toQueue: "", toPartition: "", replayTo: "", leaveOut: false })
     const [refused, setRefused] = useState("")
     const [busy, setBusy] = useState(false)
@@ -60,6 +60,7 @@ export function PlanForm({ selection, title, back }: { selection: Selection; tit
     }
     return <form class="plan" onSubmit={submit}>
         <h2>{title}</h2>
+        {failure && <p><code>{failure}</code></p>}
         <label>Why did they fail?
             <input ref={first} required list="reasons" autocomplete="off" {...field("reason")} />
             <datalist id="reasons">{earlier(plans.map(plan => plan.reason))}</datalist>
