@@ -44,11 +44,11 @@ export function incidentScenarios({ address, assert, person, until }) {
             const shown = await ada.page.locator(".attention li").evaluateAll(items =>
                 items.map(item => `${item.querySelector(".tag").textContent}: ${[...item.querySelectorAll("h2, code")].map(line => line.textContent).join(" | ")}`))
             assert(shown.join() === [
-                "critical: 500 “sync_contact” jobs are failing in queue “crm” | ConnectionError: 503 Server Error for contact …",
+                "critical: 500 jobs of type “sync_contact” are failing in queue “crm” | ConnectionError: 503 Server Error for contact …",
                 "critical: Queue “invoices” is behind",
                 "critical: The last run of schedule “nightly” in queue “reports” has failed",
                 "critical: A job in queue “images” may be killing its workers",
-                "warning: Queue “reports” has 1 dead letter from the “report” job | HTTP 507",
+                "warning: Queue “reports” has 1 dead letter of type “report” | HTTP 507",
                 "info: Queue “newsletters” runs at its rate limit",
             ].join(), shown.join("\n"))
             await itemOf(ada, "invoices").getByText("No worker takes its messages.").waitFor()

@@ -84,7 +84,7 @@ function describe(item: Attention): { title: string; error?: string; detail: Com
     const where = placePhrase(item.queue ?? "", item.group)
     const subject = capitalized(where)
     const name = item.name ? quoted(item.name) : "without a name"
-    const job = item.job ? `${quoted(item.job)} job` : "job"
+    const ofType = item.job ? ` of type ${quoted(item.job)}` : ""
     const text = visible(item.text ?? "")
     const since = item.since && <Since at={item.since} />
     const waiting = item.count ? ` ${count(item.count, "message")} ${item.count === 1 ? "waits" : "wait"}.` : ""
@@ -93,7 +93,7 @@ function describe(item: Attention): { title: string; error?: string; detail: Com
     const review = <Link class="button" to={{ page: "replay", params: { id: item.planId ?? undefined } }}>Review</Link>
     switch (item.kind) {
         case "dead_letters": return {
-            title: `${subject} has ${count(item.count ?? 0, "dead letter")}${item.job ? ` from the ${job}` : ""}`,
+            title: `${subject} has ${count(item.count ?? 0, "dead letter")}${ofType}`,
             error: errorOf(text),
             detail: <>For {since}{item.perMinute ? `, ${number(Math.round(item.perMinute * 10))} in the last 10 minutes` : ""}.{item.owner && ` Owner ${visible(item.owner)}.`}
                 {item.planId && <> <Link to={{ page: "replay", params: { id: item.planId } }}>A replay</Link> {item.severity === "info" ? "of them" : "of some"} is running.</>}</>,
@@ -105,7 +105,7 @@ function describe(item: Attention): { title: string; error?: string; detail: Com
             action: <BlockedKeysActions {...place} keys={item.count ?? 0} />,
         }
         case "failing": return {
-            title: `${count(item.count ?? 0, job)} are failing in ${where}`,
+            title: `${count(item.count ?? 0, "job")}${ofType} are failing in ${where}`,
             error: errorOf(text),
             detail: <>For {since}. They will be retried.</>,
             action: <Link class="button" to={{ page: "jobs", params: { ...place, show: "retrying" } }}>Look</Link>,
