@@ -18,6 +18,7 @@ mod once;
 #[cfg(feature = "opentelemetry")]
 mod opentelemetry;
 mod producer;
+mod push_statement;
 #[cfg(feature = "queuey")]
 pub mod queuey;
 mod retry;
@@ -47,8 +48,8 @@ pub use producer::flow::{
     CancelledFlow, FlowOptions, FlowStage, FlowState, cancel_flow, flow_members, flow_state, open_flow, open_flow_with,
     seal_flow,
 };
-pub use producer::push_statement::PushStatement;
 pub use producer::result::{JobResult, JobState, KeepResult, ResultOf, ResultState, job_state};
+pub use push_statement::PushStatement;
 pub use retry::Retry;
 pub use subscriber::{EventTypes, StartAt, Subscriber};
 pub use testing::memory::{AttemptLog, MemoryBackend};

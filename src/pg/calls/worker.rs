@@ -4,7 +4,6 @@
 use crate::pg::commit::transaction;
 use crate::pg::process::interrupts;
 use crate::pg::process::latch::wait_latch;
-use crate::pg::rows::table_layout::find_oid;
 use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BackgroundWorkerStatus, DynamicBackgroundWorker};
 use pgrx::pg_sys::{self, Datum, Oid};
 use std::ffi::{CStr, c_int};
@@ -126,10 +125,11 @@ pub fn keep_extension() -> bool {
         let oid = find();
         oid != Oid::INVALID && {
             pg_sys::LockDatabaseObject(pg_sys::ExtensionRelationId, oid, 0, pg_sys::AccessShareLock as c_int);
-            find() == oid
+            let schema = pg_sys::get_namespace_oid(c"queen".as_ptr(), true);
+            find() == oid && pg_sys::get_relname_relid(c"queue".as_ptr(), schema) != Oid::INVALID
         }
     };
-    exists && crate::pg::process::extension_version::require_current().is_ok() && find_oid(c"queue") != Oid::INVALID
+    exists && crate::pg::process::extension_version::require_current().is_ok()
 }
 
 /// Returns whether a transaction of this database is prepared for a two-phase commit.

@@ -2,7 +2,6 @@
 
 pub(crate) mod enqueue;
 pub(crate) mod flow;
-pub(crate) mod push_statement;
 pub(crate) mod result;
-mod statements;
+pub(crate) mod statements;
 mod unique;

@@ -124,7 +124,7 @@ fn push_many(pushes: &[Push]) -> Result<(String, String), Error> {
     Ok((format!("SELECT {ids} FROM {call} WITH ORDINALITY"), items))
 }
 
-pub(super) fn push_items(pushes: &[Push]) -> Result<(String, String), Error> {
+pub(crate) fn push_items(pushes: &[Push]) -> Result<(String, String), Error> {
     let items = pushes.iter().map(|push| Item {
         queue: &push.queue,
         payload: &push.body,

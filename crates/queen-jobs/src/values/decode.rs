@@ -2,13 +2,14 @@
 //! also where payloads are encrypted.
 
 use super::envelope::Envelope;
+use super::no_arguments::without_arguments;
 use crate::common::log::{Escaped, Warned};
 use crate::job::Job;
 use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
 use serde_ignored::Path;
 use serde_path_to_error::Segment;
-use std::iter::{empty, once};
+use std::iter::once;
 use tracing::warn;
 
 const LOG_TARGET: &str = "queen_jobs::worker::arguments";
@@ -117,31 +118,6 @@ impl IntoDeserializer<'_> for FieldNamer<'_> {
 /// As [`from_json`], for a payload that may have no arguments.
 pub(crate) fn job_from_json<J: DeserializeOwned>(json: &str) -> serde_json::Result<J> {
     from_json(json).or_else(|error| without_arguments(json).ok_or(error))
-}
-
-/// serde writes a unit struct as `null`, whereas other languages write `{}`. This reads both as either kind of struct.
-pub(super) fn without_arguments<J: DeserializeOwned>(json: &str) -> Option<J> {
-    let is_empty = json == "null" || json.chars().filter(|one| !one.is_ascii_whitespace()).eq("{}".chars());
-    is_empty.then(|| J::deserialize(NoArguments).ok())?
-}
-
-struct NoArguments;
-
-impl<'de> Deserializer<'de> for NoArguments {
-    type Error = Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_map(MapDeserializer::new(empty::<((), ())>()))
-    }
-
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_unit()
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit newtype_struct
-        seq tuple tuple_struct map struct enum identifier ignored_any
-    }
 }
 
 /// Decodes a job, and warns of the arguments that its type drops.

@@ -94,7 +94,7 @@ impl Envelope {
     /// Returns an error if the payload does not have the form of `J`.
     pub fn decode<J: Job>(&self) -> Result<J, serde_json::Error> {
         let json = self.payload.get();
-        serde_json::from_str(json).or_else(|error| super::decode::without_arguments(json).ok_or(error))
+        serde_json::from_str(json).or_else(|error| super::no_arguments::without_arguments(json).ok_or(error))
     }
 }
 

@@ -3,5 +3,6 @@
 pub(crate) mod decode;
 pub(crate) mod envelope;
 pub(crate) mod headers;
+mod no_arguments;
 pub(crate) mod outcomes;
 pub(crate) mod returned;

@@ -1,12 +1,12 @@
 //! Enqueues and publishes through a driver that the library does not know.
 
-use super::enqueue::{Options, push};
-use super::statements::push_items;
 use crate::backend::statement::Push;
 use crate::errors::Error;
 use crate::events::publish::{PublishOptions, type_and_push};
 use crate::hooks;
 use crate::job::Job;
+use crate::producer::enqueue::{Options, push};
+use crate::producer::statements::push_items;
 use serde::Serialize;
 
 /// The SQL that stores a job or an event, for a transaction of [Diesel, SeaORM](crate#diesel-and-seaorm) or any other driver.
