@@ -219,7 +219,7 @@ prerequisites:
 	@scripts/prerequisites.sh
 
 test-prerequisites:
-	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool nginx dpkg-dev
+	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool nginx dpkg-dev valgrind
 	@$(MAKE) --silent --jobs=2 python-packages console-packages typescript-packages import-packages
 
 long-prerequisites: test-prerequisites assert-prerequisites

@@ -2,7 +2,7 @@
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL. Prints nothing if everything exists.
 #   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool] [nginx] [pgq]
-#                    [debootstrap] [dpkg-dev] [flex] [arm64] [java] [go] [buildah]
+#                    [debootstrap] [dpkg-dev] [flex] [arm64] [java] [go] [buildah] [valgrind]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
 
@@ -35,6 +35,9 @@ case " $* " in
 esac
 case " $* " in
 *" debootstrap "*) { command -v debootstrap && command -v ip; } >/dev/null || packages+=(debootstrap iproute2) ;;
+esac
+case " $* " in
+*" valgrind "*) { command -v valgrind && command -v faketime; } >/dev/null || packages+=(valgrind faketime) ;;
 esac
 case " $* " in
 *" buildah "*) command -v buildah >/dev/null || packages+=(buildah) ;;

@@ -54,6 +54,7 @@ class Cluster:
     def __init__(self, bin_folder: Path, folder: Path, role: str = "superuser") -> None:
         """Create the cluster, the extension, and the role that makes the counted calls."""
         self.bin_folder, self.folder = bin_folder, folder
+        self.preloaded = "queen"
         if os.geteuid() == 0:
             shutil.chown(folder, "postgres")
         self.run([str(bin_folder / "initdb"), "--no-sync", "--locale=C", "--encoding=UTF8", "-D", "data"])
@@ -72,7 +73,7 @@ class Cluster:
 
     def backend(self, statements: list[str], wrapper: tuple[str, ...] = ()) -> str:
         """Run each statement in its own transaction, and return the output."""
-        settings = ["shared_preload_libraries=queen", "fsync=off", "exit_on_error=on"]
+        settings = [f"shared_preload_libraries={self.preloaded}", "fsync=off", "exit_on_error=on"]
         postgres = [str(self.bin_folder / "postgres"), "--single", "-D", "data", *(f"--{one}" for one in settings)]
         return self.run([*wrapper, *postgres, "postgres"], "".join(f"{one}\n" for one in statements))
 
