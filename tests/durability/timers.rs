@@ -91,3 +91,20 @@ async fn a_chain_of_scheduled_messages_survives_crashes() {
     let expected: Vec<_> = (1..=numbers.len()).map(|n| vec![Some(n.to_string())]).collect();
     assert_eq!(numbers, expected);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prepared_timer_that_commits_while_the_worker_looks_for_it_does_not_wait_for_the_next_visit() {
+    let cluster = Cluster::start();
+    let database = cluster.fresh_database().await;
+    let (session, locker) = (Session::open(&cluster, &database).await, Session::open(&cluster, &database).await);
+    // The worker stops at this lock when it has its first snapshot.
+    locker.run("BEGIN; ALTER VIEW pg_prepared_xacts RESET (security_barrier)").await;
+    session.run("BEGIN; SELECT queen.push('q', '1', delay => '0.1 s'); PREPARE TRANSACTION 'timer'").await;
+    session.wait_for("SELECT bool_or(NOT granted) FROM pg_locks WHERE relation = 'pg_prepared_xacts'::regclass").await;
+    session.run("UPDATE queen.maintenance_progress SET due_at = now() + '1 hour'").await;
+    session.run("COMMIT PREPARED 'timer'").await;
+    let committed_at = session.one("SELECT now()").await;
+    locker.run("ROLLBACK").await;
+    session.wait_for("SELECT EXISTS (SELECT FROM queen.segment)").await;
+    assert_eq!(session.one(&format!("SELECT created_at - '{committed_at}' < '20 s' FROM queen.segment")).await, "t");
+}

@@ -132,10 +132,11 @@ pub fn keep_extension() -> bool {
     exists && crate::pg::process::extension_version::require_current().is_ok()
 }
 
-/// Returns whether a transaction of this database is prepared for a two-phase commit.
+/// Returns whether a transaction of this database is prepared for a two-phase commit. Unlike `select`, `query` gives the later
+/// statements of this transaction new snapshots, so they see a transaction that is not prepared any more.
 pub fn has_prepared_transactions() -> bool {
     let statement = "SELECT FROM pg_prepared_xacts WHERE database = current_database() LIMIT 1";
-    !crate::pg::calls::spi::select("looking for prepared transactions", statement, &[], |_| Ok(())).is_empty()
+    !crate::pg::calls::spi::query("looking for prepared transactions", statement, &[], |_| Ok(())).is_empty()
 }
 
 /// Sleeps until the time is up or the process is woken. Obeys a cancel and a termination.
