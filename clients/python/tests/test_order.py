@@ -215,3 +215,16 @@ def test_empty_queues_of_a_distant_database_take_at_most_a_fifth_more_time(monke
                 break
         now += job_time
     assert now <= 1.2 * 1000 * (pop_time + job_time)
+
+
+def test_slow_first_pops_delay_no_queue(monkeypatch) -> None:
+    now = 0.0
+    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: now)
+    turns = QueueOrder(["quiet", "busy"], [], turn=16)
+    now += 1
+    turns.record("quiet", asked=16, got=0)
+    now += 0.001
+    turns.record("busy", asked=16, got=16)
+    assert turns.order() == ["busy", "quiet"]
+    now += 0.2
+    assert turns.order() == ["quiet", "busy"]

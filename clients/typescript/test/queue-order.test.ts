@@ -39,3 +39,16 @@ test("empty queues of a distant database take at most a fifth more time", (t) =>
   }
   assert.ok(time <= 1.2 * 1000 * (popMs + jobMs), `${time} ms`);
 });
+
+test("slow first pops delay no queue", (t) => {
+  let time = 0;
+  t.mock.method(performance, "now", () => time);
+  const turns = new QueueOrder(["quiet", "busy"], [], 16);
+  time += 1000;
+  turns.record("quiet", 16, 0);
+  time += 1;
+  turns.record("busy", 16, 16);
+  assert.deepEqual(turns.order(), ["busy", "quiet"]);
+  time += 200;
+  assert.deepEqual(turns.order(), ["quiet", "busy"]);
+});

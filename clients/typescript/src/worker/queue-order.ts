@@ -11,8 +11,8 @@ export class QueueOrder {
   readonly #started: Map<string, number>;
   /** The count from which the last queue has delivered. The next begins no lower, so none saves up turns. */
   #level = 0;
-  /** Whichever comes first. */
-  readonly #emptyUntil = new Map<string, { level: number; clock: number }>();
+  /** The state at the pop that has emptied a queue. */
+  readonly #emptied = new Map<string, { level: number; clock: number; emptyQueues: number }>();
   /** It stands during empty pops. Otherwise slow ones would make each other due in every round. */
   #clock = 0;
   #notedAt = now();
@@ -44,17 +44,17 @@ export class QueueOrder {
       this.#level = Math.max(this.#level, started);
       this.#started.set(queue, this.#level + got);
     }
-    this.#emptyUntil.delete(queue);
-    if (got >= asked) return;
-    const emptyQueues = this.#emptyUntil.size + 1;
-    const perQueue = Math.max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * this.#roundTrip);
-    const seconds = Math.max(MIN_EMPTY_TIME, emptyQueues * perQueue);
-    this.#emptyUntil.set(queue, { level: this.#level + emptyQueues * this.turn, clock: this.#clock + seconds });
+    this.#emptied.delete(queue);
+    if (got < asked) this.#emptied.set(queue, { level: this.#level, clock: this.#clock, emptyQueues: this.#emptied.size + 1 });
   }
 
   #isEmpty(queue: string): boolean {
-    const until = this.#emptyUntil.get(queue);
-    return until !== undefined && this.#level < until.level && this.#clock < until.clock;
+    const emptied = this.#emptied.get(queue);
+    if (emptied === undefined) return false;
+    const { level, clock, emptyQueues } = emptied;
+    const perQueue = Math.max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * this.#roundTrip);
+    const seconds = Math.max(MIN_EMPTY_TIME, emptyQueues * perQueue);
+    return this.#level < level + emptyQueues * this.turn && this.#clock < clock + seconds;
   }
 
   #takeElapsed(): number {

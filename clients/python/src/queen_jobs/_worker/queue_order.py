@@ -22,8 +22,8 @@ class QueueOrder:
         self._turn = turn
         self._level = 0
         """The count from which the last queue has delivered. The next begins no lower, so none saves up turns."""
-        self._empty_until: dict[str, tuple[int, float]] = {}
-        """A level and a time of `_clock`, whichever comes first."""
+        self._emptied: dict[str, tuple[int, float, int]] = {}
+        """The level, the clock and the number of empty queues at the pop that has emptied a queue."""
         self._clock = 0.0
         """It stands during empty pops. Otherwise slow ones would make each other due in every round."""
         self._noted_at = monotonic()
@@ -33,7 +33,13 @@ class QueueOrder:
     def order(self) -> list[str]:
         """Return all queues, the next one first."""
         self._clock += self._take_elapsed()
-        empty = {queue for queue, (level, at) in self._empty_until.items() if self._level < level and self._clock < at}
+        per_queue = max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * self._round_trip)
+        empty = {
+            queue
+            for queue, (level, clock, empty_queues) in self._emptied.items()
+            if self._level < level + empty_queues * self._turn
+            and self._clock < clock + max(MIN_EMPTY_TIME, empty_queues * per_queue)
+        }
         return self._ranked + sorted(self._started, key=lambda queue: (queue in empty, self._started[queue]))
 
     def record(self, queue: str, *, asked: int, got: int) -> None:
@@ -46,12 +52,9 @@ class QueueOrder:
             self._clock += elapsed
             self._level = max(self._level, self._started[queue])
             self._started[queue] = self._level + got
-        self._empty_until.pop(queue, None)
+        self._emptied.pop(queue, None)
         if got < asked:
-            empty_queues = len(self._empty_until) + 1
-            per_queue = max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * self._round_trip)
-            seconds = max(MIN_EMPTY_TIME, empty_queues * per_queue)
-            self._empty_until[queue] = (self._level + empty_queues * self._turn, self._clock + seconds)
+            self._emptied[queue] = (self._level, self._clock, len(self._emptied) + 1)
 
     def _take_elapsed(self) -> float:
         before = self._noted_at
