@@ -11,7 +11,8 @@ pub const ORIGINAL: &str = "original";
 /// Replaces the recommended defaults for a whole run. The tests in Python, TypeScript and the browser get theirs in it, too.
 pub const VARIABLE: &str = "QUEEN_TEST_DEFAULTS";
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/defaults.md");
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
+const PAGES: [&str; 2] = ["reference/defaults.md", "older-versions/older-defaults.md"];
 
 thread_local! {
     static PINNED: Cell<Option<&'static str>> = const { Cell::new(None) };
@@ -20,8 +21,8 @@ thread_local! {
 /// Gives these defaults to the databases that the running test creates from now on, outside of spawned tasks.
 /// `row` quotes the row of the manual's page that explains why the test needs them.
 pub fn pin(version: &'static str, row: &str) {
-    let page = std::fs::read_to_string(PAGE).expect("the page about defaults");
-    assert!(page.contains(row), "defaults.md does not say \"{row}\", so the difference may be a fault");
+    let pages = PAGES.map(|page| std::fs::read_to_string(format!("{DOCS}/{page}")).expect("a page about defaults"));
+    assert!(pages.concat().contains(row), "{PAGES:?} do not say \"{row}\", so the difference may be a fault");
     println!("this test has the defaults {version}, because of: {row}");
     PINNED.set(Some(version));
 }

@@ -19,7 +19,10 @@ from queen_jobs._worker.defaults import delayed_jobs_are_linked
 URL = os.environ.get("DATABASE_URL", "DATABASE_URL-is-not-set")
 """Without the variable, only the tests that connect fail: the fallback is no valid connection string."""
 
-DEFAULTS_PAGE = (Path(__file__).parents[3] / "docs/reference/defaults.md").read_text()
+DEFAULTS_PAGES = "".join(
+    (Path(__file__).parents[3] / "docs" / page).read_text()
+    for page in ("reference/defaults.md", "older-versions/older-defaults.md")
+)
 DEFAULTS = os.environ.get("QUEEN_TEST_DEFAULTS") or re.findall(r"use_defaults\('(.+?)'", DEFAULTS_PAGE)[0]
 """The defaults of a test that pins none. Without the variable, they are those that the manual recommends."""
 ORIGINAL = "original"
@@ -35,7 +38,7 @@ def use_defaults(connection: psycopg.Connection, version: str = DEFAULTS) -> Non
 
 def pin_defaults(connection: psycopg.Connection, version: str, row: str) -> None:
     """Choose older defaults for the rest of a test. `row` quotes the row of the manual that explains why."""
-    assert row in DEFAULTS_PAGE, f'defaults.md does not say "{row}", so the difference may be a fault'
+    assert row in DEFAULTS_PAGES, f'no page about defaults says "{row}", so the difference may be a fault'
     use_defaults(connection, version)
     delayed_jobs_are_linked.clear()
 

@@ -16,7 +16,9 @@ export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 export const pool = new pg.Pool({ connectionString: url, max: 4 });
 after(() => pool.end());
 
-const DEFAULTS_PAGE = readFileSync(`${PACKAGE}/../../docs/reference/defaults.md`, "utf8");
+const DEFAULTS_PAGES = ["reference/defaults.md", "older-versions/older-defaults.md"]
+  .map((page) => readFileSync(`${PACKAGE}/../../docs/${page}`, "utf8"))
+  .join("");
 /** The defaults that the manual recommends. */
 export const RECOMMENDED = String(/use_defaults\('(.+?)'/.exec(DEFAULTS_PAGE)?.[1]);
 export const ORIGINAL = "original";
@@ -32,7 +34,7 @@ await useDefaults();
  * `row` quotes the row of the manual that explains why.
  */
 export async function pinDefaults(t: TestContext, version: string, row: string): Promise<void> {
-  if (!DEFAULTS_PAGE.includes(row)) throw new Error(`defaults.md does not say "${row}", so the difference may be a fault`);
+  if (!DEFAULTS_PAGES.includes(row)) throw new Error(`no page about defaults says "${row}", so the difference may be a fault`);
   t.after(() => useDefaults());
   await useDefaults(version);
 }
