@@ -23,7 +23,7 @@ DEFAULTS_PAGES = "".join(
     (Path(__file__).parents[3] / "docs" / page).read_text()
     for page in ("reference/defaults.md", "older-versions/older-defaults.md")
 )
-DEFAULTS = os.environ.get("QUEEN_TEST_DEFAULTS") or re.findall(r"use_defaults\('(.+?)'", DEFAULTS_PAGE)[0]
+DEFAULTS = os.environ.get("QUEEN_TEST_DEFAULTS") or re.findall(r"use_defaults\('(.+?)'", DEFAULTS_PAGES)[0]
 """The defaults of a test that pins none. Without the variable, they are those that the manual recommends."""
 ORIGINAL = "original"
 

@@ -20,7 +20,7 @@ const DEFAULTS_PAGES = ["reference/defaults.md", "older-versions/older-defaults.
   .map((page) => readFileSync(`${PACKAGE}/../../docs/${page}`, "utf8"))
   .join("");
 /** The defaults that the manual recommends. */
-export const RECOMMENDED = String(/use_defaults\('(.+?)'/.exec(DEFAULTS_PAGE)?.[1]);
+export const RECOMMENDED = String(/use_defaults\('(.+?)'/.exec(DEFAULTS_PAGES)?.[1]);
 export const ORIGINAL = "original";
 
 /** Without a version, chooses the defaults of a test that pins none. */
