@@ -41,6 +41,14 @@ def test_example_programs_run_and_survive_a_restart(page: str, output: list[str]
     check_program(examples(page)[0], output)
 
 
+def test_the_command_can_import_the_programs_of_the_readme(tmp_path: Path, recommended: psycopg.Connection) -> None:
+    environment = {**os.environ, "DATABASE_URL": make_conninfo(URL, dbname=recommended.info.dbname)}
+    (tmp_path / "hello.py").write_text("".join(examples("README.md")))
+    command = [sys.executable, "-m", "queen_jobs", "hello", "--until-empty"]
+    result = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120)
+    assert (result.returncode, result.stdout) == (0, ""), result.stderr
+
+
 @pytest.mark.parametrize("guide", GUIDES)
 def test_a_guide_shows_what_its_examples_print(guide: str, recommended: psycopg.Connection) -> None:
     page = ROOT / f"docs/guides/{guide}.md"
