@@ -22,6 +22,7 @@ use std::time::Duration;
     note = "after the job, take up to three of `Context` and `State<T>`: write `State<PgPool>`, not `PgPool`",
     note = "use `queen_jobs::State`, not axum's `State`",
     note = "the future must be `Send`: hold no `Rc` or `std::sync::MutexGuard` across an `await`",
+    note = "wrap a handler that takes a connection: `once(&pool, handler)`",
     note = "under `once`, the second argument is `&mut PgConnection` (sqlx) or `&Client` (tokio-postgres), not a `Transaction`"
 )]
 pub trait Handler<J, Arguments, Output = ()>: Send + Sync + 'static {

@@ -136,7 +136,7 @@ impl Leases {
                 warn!(
                     message_id = %one.key.message_id,
                     "a worker slot is stuck: the handler blocks its thread, although its attempt has ended. Give its \
-                     calls timeouts of their own, or let it check Context::is_cancelled"
+                     calls timeouts of their own, or move them into spawn_blocking, and check Context::is_cancelled there"
                 );
             }
         }
