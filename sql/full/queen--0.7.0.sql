@@ -2237,7 +2237,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- functions/produce/push.sql
 
 -- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
--- Needs no setup: the first push creates the queue and the partition.
+-- Use it to enqueue a job or to publish an event. The first push creates the queue and the partition.
 --
 -- The session keeps its pushes until the commit, so other sessions do not wait for it. All pushes of a
 -- transaction to one partition are stored together and in order. To read the result, write
@@ -2266,9 +2266,9 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- The commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
 -- that commit fail with 40001, like the update of a row.
 -- The status tells whether the key had a timer at the time of the call; that timer can still fire before the
--- commit. queen.timer, job_state and job_result find the new timer at once, but views, lists and queen.job do not. These
+-- commit. queen.timer, job_state and job_result find the new timer immediately, but views, lists and queen.job do not. These
 -- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels any timer,
--- one that stores messages at once (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
+-- one that stores messages immediately (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
 -- drop_queue.
 --
 -- Arguments:
@@ -2328,7 +2328,7 @@ CREATE FUNCTION queen.push(
 
 COMMENT ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) IS
 'Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
-Needs no setup: the first push creates the queue and the partition.
+Use it to enqueue a job or to publish an event. The first push creates the queue and the partition.
 Example: SELECT * FROM queen.push(''orders'', ''{"id": 1}'', partition => ''customer-7'', transaction_id => ''order-1'');
 Example: SELECT * FROM queen.push(''reminders'', ''{"invoice": 7}'', delay => ''14 days'', timer_key => ''invoice-7'');';
 REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) FROM PUBLIC;
@@ -2888,7 +2888,7 @@ REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, 
 --   batch           Return at most this many messages, over all partitions; at least 1.
 --   lease_seconds   The same as in queen.pop.
 --   timeout_ms      Wait at most this many milliseconds for a message.
---   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message at once.
+--   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message immediately.
 --                   NULL means 4, or 2 if the previous call has returned at least 8 messages.
 -- Result: lease_id is the lease of the delivered messages, or NULL if there was no message. messages is a JSON array with
 --         an object for each message, which has partition, partition_id, offset, message_id, transaction_id, payload,
@@ -2959,7 +2959,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
--- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
+-- delivers them to many consumers concurrently, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
 -- All messages of a call share one lease (see queen.pop_each). Those that are not acknowledged when it expires are
 -- delivered again, with a higher delivery_attempt, but never while the transaction of the pop is open. A call returns at
@@ -2981,7 +2981,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 -- - A pop without partition creates a missing queue, with a NOTICE. A pop with partition creates neither queue nor
 --   partition; if the partition is missing, it subscribes only a group that skips the stored messages.
 -- - Until the subscription commits, the group's other consumers get nothing. So for a first pop in a transaction block
---   that starts with the oldest message, a background worker commits it at once, and it survives a rollback. This needs
+--   that starts with the oldest message, a background worker commits it immediately, and it survives a rollback. This needs
 --   a free worker slot, and a pop without partition or conflation. To subscribe a group in advance, call queen.seek.
 --
 -- A group with conflation gets only the newest message of each partition, even of a parallel one. When that is
@@ -2999,7 +2999,7 @@ REVOKE ALL ON FUNCTION queen.original_message(uuid, bigint) FROM PUBLIC;
 --   partition          Read only this partition. NULL means any partition with messages.
 --   max_partitions     Read at most this many partitions. 0 or less means no limit.
 --   lease_seconds      Duration of the lease in seconds, 1 to 604800. NULL means the queue's leaseTime.
---   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
+--   auto_ack           If true, the pop completes the messages immediately, without a lease. If the consumer then fails,
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode. If nobody has set
 --                      that, it is all. For older queues, see docs/reference/defaults.md.
@@ -3244,7 +3244,7 @@ REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
 
 -- Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
 --
--- A consumer that processes several messages at once should stop each one that the result lacks: queen.cancel has
+-- A consumer that processes several messages concurrently should stop each one that the result lacks: queen.cancel has
 -- cancelled it, or its lease has ended.
 --
 -- In a parallel partition, the call does not wait for an open transaction that has acknowledged or cancelled a message,
@@ -3717,7 +3717,7 @@ REVOKE ALL ON FUNCTION queen.set_progress(uuid, text, jsonb) FROM PUBLIC;
 --   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
 --   consumer_group  As in queen.job_result.
 --   state           Only returns the result; the value that you pass is ignored.
--- Result: state is that of queen.job_result. The call returns at once if that is ended or unknown.
+-- Result: state is that of queen.job_result. The call returns immediately if that is ended or unknown.
 -- Errors: Those of job_result; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative).
 -- Example: CALL queen.wait_job('exports', '00000000-0000-0000-0000-000000000000', 5000);
 -- Tables: Those of job_result.
@@ -4082,11 +4082,11 @@ REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 
 -- functions/inspect/jobs.sql
 
--- Lists scheduled, running or retrying messages, with job type, attempt, last error and worker.
+-- Older function (use list_jobs): lists scheduled, running or retrying messages as rows.
 --
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
--- or the retries in a partition. The list misses a pop whose transaction is still open. list_jobs has more filters.
+-- or the retries in a partition. The list misses a pop whose transaction is still open.
 -- The error of a job that was given back and has not failed is the reason for its wait.
 --
 -- Arguments:
@@ -4143,7 +4143,7 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.jobs(text, text, text, text, int, boolean) IS
-'Lists scheduled, running or retrying messages, with job type, attempt, last error and worker.
+'Older function (use list_jobs): lists scheduled, running or retrying messages as rows.
 Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs(''retrying'', ''orders'');';
 REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUBLIC;
 
@@ -4615,8 +4615,8 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - approval: a replay plan that another person than `by` must approve; also planId and expiresAt.
 -- - canary_done: a replay plan that has replayed its canary, and that a person must continue; also planId, `by` and
 --   expiresAt.
--- - redelivered (critical): messages that were delivered 5 times without an answer. In an
---   ordered partition, a retry without a pause counts too. Also partitionId, offset and deliveries of the worst one;
+-- - redelivered (critical): messages that were delivered 5 times without an answer. Before the defaults 0.7, the status
+--   retry in an ordered partition counts too. Also partitionId, offset and deliveries of the worst one;
 --   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
 --   retries or partitions.
 -- - behind: a consumer group for which a message has been due for more than 5 minutes, and is not taken; count is the
@@ -5353,6 +5353,7 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 -- functions/admin/seek.sql
 
 -- Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
+-- Use it to rewind a group, or to skip a backlog.
 --
 -- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
@@ -5394,6 +5395,7 @@ CREATE FUNCTION queen.seek(
 
 COMMENT ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) IS
 'Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
+Use it to rewind a group, or to skip a backlog.
 Example: SELECT queen.seek(''orders'', ''billing'', to_timestamp => now() - interval ''1 day'');';
 REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
 
@@ -5880,7 +5882,6 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 -- functions/dead_letters/dlq_export.sql
 
 -- Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
---
 -- Unlike its successor, it works on a router. There, the lines come shard by shard, and the export fails if a shard is down.
 --
 -- Arguments: The same as in queen.dlq_export_v2, without partition.
@@ -5968,20 +5969,20 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) IS
 'Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
+Unlike its successor, it works on a router. There, the lines come shard by shard, and the export fails if a shard is down.
 Example: SELECT line FROM queen.dlq_export(error => ''timeout'');';
 REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_export_v2.sql
 
 -- Exports the dead letters that match a filter as JSON Lines, newest failure first.
+-- On a router, use queen.dlq_export.
 --
 -- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
 -- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
 --
 -- If the export has payloads that viewers see redacted, the audit log gets the event payload_revealed. So on a standby,
 -- operators pass `redacted => true`.
---
--- On a router, use queen.dlq_export.
 --
 -- Arguments:
 --   queue           Export only dead letters of this queue.
@@ -6088,13 +6089,13 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) IS
 'Exports the dead letters that match a filter as JSON Lines, newest failure first.
+On a router, use queen.dlq_export.
 Example: SELECT line FROM queen.dlq_export_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_export_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_failures.sql
 
 -- Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
---
 -- Unlike its successor, it works on a router.
 --
 -- Arguments: The same as in queen.dlq_failures_v2, without partition.
@@ -6230,18 +6231,18 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) IS
 'Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
+Unlike its successor, it works on a router.
 Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_failures_v2.sql
 
 -- Lists the failures that dead letters have in common, with their number, times and newest error.
+-- On a router, use queen.dlq_failures.
 --
 -- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
 -- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
 -- With partition, it reads all dead letters of that key. total_messages is the number of those that match.
---
--- On a router, use queen.dlq_failures.
 --
 -- Arguments:
 --   queue           Select only dead letters of this queue.
@@ -6342,13 +6343,13 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) IS
 'Lists the failures that dead letters have in common, with their number, times and newest error.
+On a router, use queen.dlq_failures.
 Example: SELECT pending, error FROM queen.dlq_failures_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_list.sql
 
 -- Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
---
 -- Unlike its successor, it works on a router.
 --
 -- Arguments: The same as in queen.dlq_list_v2, without partition.
@@ -6378,17 +6379,17 @@ CREATE FUNCTION queen.dlq_list(
 
 COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) IS
 'Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
+Unlike its successor, it works on a router.
 Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
 REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_list_v2.sql
 
 -- Lists the dead letters that match a filter, newest failure first, page by page.
+-- On a router, use queen.dlq_list.
 --
 -- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
 -- letters.
---
--- On a router, use queen.dlq_list.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.
@@ -6433,6 +6434,7 @@ CREATE FUNCTION queen.dlq_list_v2(
 
 COMMENT ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) IS
 'Lists the dead letters that match a filter, newest failure first, page by page.
+On a router, use queen.dlq_list.
 Example: SELECT failed_at, error FROM queen.dlq_list_v2(''orders'', partition => ''Default'');';
 REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, text) FROM PUBLIC;
 
@@ -8310,7 +8312,7 @@ REVOKE ALL ON FUNCTION queen.key_problems() FROM PUBLIC;
 -- Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
 --
 -- It works on all queues of the session's tenant, and also merges counters. queen does the same by itself in small
--- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work at once.
+-- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work immediately.
 -- Only those steps remove empty partitions. Each call searches the next 64 partitions of each group for unused rows.
 -- Like each automatic round, it also checks the next 1,000 partitions of all tenants for lost delivery hints.
 --
@@ -10628,7 +10630,7 @@ REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
 --
 -- Arguments:
 --   since       The position that the previous call has returned. For NULL or an invalid position, the call returns the
---               current position at once.
+--               current position immediately.
 --   timeout_ms  Sleep at most this many milliseconds. 0 checks once and returns.
 --   changes     Only returns the result; the value that you pass is ignored.
 -- Result: changes is a JSON object with position, for the next call, and either queues or all. queues lists the tenant
@@ -13401,7 +13403,7 @@ BEGIN
     (SELECT 'warning', 0, 10, min(w.at), json_build_object(
                 'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),
                 'text', format('A consumer has waited for group %s of queue %s, which has never popped. If the name was a '
-                               'mistake, call queen.drop_consumer_group.', w.consumer_group, w.queue))
+                               'mistake, call queen.drop_consumer_group with both names.', w.consumer_group, w.queue))
        FROM queen.first_wait w WHERE w.tenant = me AND isfinite(w.at)
       GROUP BY w.queue, w.consumer_group HAVING max(w.at) < now - interval '25 hours' ORDER BY min(w.at) LIMIT 10);
 END
@@ -14745,7 +14747,7 @@ COMMENT ON COLUMN queen.workers.name IS 'Name of the worker. The libraries use i
 COMMENT ON COLUMN queen.workers.consumer_group IS 'Its consumer group.';
 COMMENT ON COLUMN queen.workers.queues IS 'The queues that it reads.';
 COMMENT ON COLUMN queen.workers.library IS 'Name and version of its library, or NULL.';
-COMMENT ON COLUMN queen.workers.concurrency IS 'How many jobs it can run at once, or NULL.';
+COMMENT ON COLUMN queen.workers.concurrency IS 'How many jobs it can run concurrently, or NULL.';
 COMMENT ON COLUMN queen.workers.running IS 'Number of its leases at its last report.';
 COMMENT ON COLUMN queen.workers.started_at IS 'Since when it has reported without a stop or a silence.';
 COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';

@@ -23,7 +23,7 @@ COMMENT ON COLUMN queen.workers.name IS 'Name of the worker. The libraries use i
 COMMENT ON COLUMN queen.workers.consumer_group IS 'Its consumer group.';
 COMMENT ON COLUMN queen.workers.queues IS 'The queues that it reads.';
 COMMENT ON COLUMN queen.workers.library IS 'Name and version of its library, or NULL.';
-COMMENT ON COLUMN queen.workers.concurrency IS 'How many jobs it can run at once, or NULL.';
+COMMENT ON COLUMN queen.workers.concurrency IS 'How many jobs it can run concurrently, or NULL.';
 COMMENT ON COLUMN queen.workers.running IS 'Number of its leases at its last report.';
 COMMENT ON COLUMN queen.workers.started_at IS 'Since when it has reported without a stop or a silence.';
 COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';

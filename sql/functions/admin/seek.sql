@@ -1,4 +1,5 @@
 -- Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
+-- Use it to rewind a group, or to skip a backlog.
 --
 -- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or

@@ -23,7 +23,7 @@
 --   batch           Return at most this many messages, over all partitions; at least 1.
 --   lease_seconds   The same as in queen.pop.
 --   timeout_ms      Wait at most this many milliseconds for a message.
---   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message at once.
+--   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message immediately.
 --                   NULL means 4, or 2 if the previous call has returned at least 8 messages.
 -- Result: lease_id is the lease of the delivered messages, or NULL if there was no message. messages is a JSON array with
 --         an object for each message, which has partition, partition_id, offset, message_id, transaction_id, payload,

@@ -3,7 +3,7 @@
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
--- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
+-- delivers them to many consumers concurrently, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
 -- All messages of a call share one lease (see queen.pop_each). Those that are not acknowledged when it expires are
 -- delivered again, with a higher delivery_attempt, but never while the transaction of the pop is open. A call returns at
@@ -25,7 +25,7 @@
 -- - A pop without partition creates a missing queue, with a NOTICE. A pop with partition creates neither queue nor
 --   partition; if the partition is missing, it subscribes only a group that skips the stored messages.
 -- - Until the subscription commits, the group's other consumers get nothing. So for a first pop in a transaction block
---   that starts with the oldest message, a background worker commits it at once, and it survives a rollback. This needs
+--   that starts with the oldest message, a background worker commits it immediately, and it survives a rollback. This needs
 --   a free worker slot, and a pop without partition or conflation. To subscribe a group in advance, call queen.seek.
 --
 -- A group with conflation gets only the newest message of each partition, even of a parallel one. When that is
@@ -43,7 +43,7 @@
 --   partition          Read only this partition. NULL means any partition with messages.
 --   max_partitions     Read at most this many partitions. 0 or less means no limit.
 --   lease_seconds      Duration of the lease in seconds, 1 to 604800. NULL means the queue's leaseTime.
---   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
+--   auto_ack           If true, the pop completes the messages immediately, without a lease. If the consumer then fails,
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode. If nobody has set
 --                      that, it is all. For older queues, see docs/reference/defaults.md.

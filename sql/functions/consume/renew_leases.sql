@@ -1,6 +1,6 @@
 -- Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
 --
--- A consumer that processes several messages at once should stop each one that the result lacks: queen.cancel has
+-- A consumer that processes several messages concurrently should stop each one that the result lacks: queen.cancel has
 -- cancelled it, or its lease has ended.
 --
 -- In a parallel partition, the call does not wait for an open transaction that has acknowledged or cancelled a message,

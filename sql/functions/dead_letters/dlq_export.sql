@@ -1,5 +1,4 @@
 -- Older function (use dlq_export_v2): exports dead letters, but cannot select one key.
---
 -- Unlike its successor, it works on a router. There, the lines come shard by shard, and the export fails if a shard is down.
 --
 -- Arguments: The same as in queen.dlq_export_v2, without partition.

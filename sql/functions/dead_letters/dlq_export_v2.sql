@@ -1,12 +1,11 @@
 -- Exports the dead letters that match a filter as JSON Lines, newest failure first.
+-- On a router, use queen.dlq_export.
 --
 -- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
 -- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
 --
 -- If the export has payloads that viewers see redacted, the audit log gets the event payload_revealed. So on a standby,
 -- operators pass `redacted => true`.
---
--- On a router, use queen.dlq_export.
 --
 -- Arguments:
 --   queue           Export only dead letters of this queue.

@@ -1,5 +1,4 @@
 -- Older function (use dlq_failures_v2): lists and counts failures, but cannot select one key.
---
 -- Unlike its successor, it works on a router.
 --
 -- Arguments: The same as in queen.dlq_failures_v2, without partition.

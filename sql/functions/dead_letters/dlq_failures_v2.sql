@@ -1,10 +1,9 @@
 -- Lists the failures that dead letters have in common, with their number, times and newest error.
+-- On a router, use queen.dlq_failures.
 --
 -- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
 -- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
 -- With partition, it reads all dead letters of that key. total_messages is the number of those that match.
---
--- On a router, use queen.dlq_failures.
 --
 -- Arguments:
 --   queue           Select only dead letters of this queue.

@@ -1,5 +1,4 @@
 -- Older function (use dlq_list_v2): lists dead letters, but cannot select one key.
---
 -- Unlike its successor, it works on a router.
 --
 -- Arguments: The same as in queen.dlq_list_v2, without partition.

@@ -1,9 +1,8 @@
 -- Lists the dead letters that match a filter, newest failure first, page by page.
+-- On a router, use queen.dlq_list.
 --
 -- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
 -- letters.
---
--- On a router, use queen.dlq_list.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.

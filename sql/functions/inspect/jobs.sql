@@ -1,8 +1,8 @@
--- Lists scheduled, running or retrying messages, with job type, attempt, last error and worker.
+-- Older function (use list_jobs): lists scheduled, running or retrying messages as rows.
 --
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
--- or the retries in a partition. The list misses a pop whose transaction is still open. list_jobs has more filters.
+-- or the retries in a partition. The list misses a pop whose transaction is still open.
 -- The error of a job that was given back and has not failed is the reason for its wait.
 --
 -- Arguments:

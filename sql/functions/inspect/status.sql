@@ -50,8 +50,8 @@
 -- - approval: a replay plan that another person than `by` must approve; also planId and expiresAt.
 -- - canary_done: a replay plan that has replayed its canary, and that a person must continue; also planId, `by` and
 --   expiresAt.
--- - redelivered (critical): messages that were delivered 5 times without an answer. In an
---   ordered partition, a retry without a pause counts too. Also partitionId, offset and deliveries of the worst one;
+-- - redelivered (critical): messages that were delivered 5 times without an answer. Before the defaults 0.7, the status
+--   retry in an ordered partition counts too. Also partitionId, offset and deliveries of the worst one;
 --   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
 --   retries or partitions.
 -- - behind: a consumer group for which a message has been due for more than 5 minutes, and is not taken; count is the

@@ -41,7 +41,7 @@ BEGIN
     (SELECT 'warning', 0, 10, min(w.at), json_build_object(
                 'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),
                 'text', format('A consumer has waited for group %s of queue %s, which has never popped. If the name was a '
-                               'mistake, call queen.drop_consumer_group.', w.consumer_group, w.queue))
+                               'mistake, call queen.drop_consumer_group with both names.', w.consumer_group, w.queue))
        FROM queen.first_wait w WHERE w.tenant = me AND isfinite(w.at)
       GROUP BY w.queue, w.consumer_group HAVING max(w.at) < now - interval '25 hours' ORDER BY min(w.at) LIMIT 10);
 END

@@ -1,7 +1,7 @@
 -- Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
 --
 -- It works on all queues of the session's tenant, and also merges counters. queen does the same by itself in small
--- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work at once.
+-- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work immediately.
 -- Only those steps remove empty partitions. Each call searches the next 64 partitions of each group for unused rows.
 -- Like each automatic round, it also checks the next 1,000 partitions of all tenants for lost delivery hints.
 --

@@ -9,7 +9,7 @@
 --   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
 --   consumer_group  As in queen.job_result.
 --   state           Only returns the result; the value that you pass is ignored.
--- Result: state is that of queen.job_result. The call returns at once if that is ended or unknown.
+-- Result: state is that of queen.job_result. The call returns immediately if that is ended or unknown.
 -- Errors: Those of job_result; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative).
 -- Example: CALL queen.wait_job('exports', '00000000-0000-0000-0000-000000000000', 5000);
 -- Tables: Those of job_result.

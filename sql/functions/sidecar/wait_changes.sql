@@ -11,7 +11,7 @@
 --
 -- Arguments:
 --   since       The position that the previous call has returned. For NULL or an invalid position, the call returns the
---               current position at once.
+--               current position immediately.
 --   timeout_ms  Sleep at most this many milliseconds. 0 checks once and returns.
 --   changes     Only returns the result; the value that you pass is ignored.
 -- Result: changes is a JSON object with position, for the next call, and either queues or all. queues lists the tenant

@@ -79,6 +79,7 @@ async fn the_help_of_an_older_function_names_its_successor() {
     let bare = db.rows("SELECT queen.help()").await;
     for (older, successor) in [
         ("job_state", "job_result"),
+        ("jobs", "list_jobs"),
         ("dlq_list", "dlq_list_v2"),
         ("dlq_failures", "dlq_failures_v2"),
         ("dlq_export", "dlq_export_v2"),
@@ -86,5 +87,9 @@ async fn the_help_of_an_older_function_names_its_successor() {
         let text = db.rows(&format!("SELECT queen.help('{older}')")).await;
         assert!(text.contains(&format!("\nOlder function (use {successor})")), "{text}");
         assert!(bare.contains(&format!("\n    {successor} ")), "{successor}");
+        if successor.ends_with("_v2") {
+            let text = db.rows(&format!("SELECT queen.help('{successor}')")).await;
+            assert!(text.replace('\n', " ").contains(&format!("On a router, use queen.{older}.")), "{text}");
+        }
     }
 }

@@ -177,14 +177,14 @@ queue_options! {
     "parallel" => parallel: Parallel = Parallel::None, Word(&["none", "default", "all"]), Delivery, for_groups: true,
         other_default: Some("`default` unless HTTP creates the queue");
 
-    /// [How many messages](options.md#concurrency) a group processes at once in all parallel partitions. 0 means no limit.
+    /// [How many messages](options.md#concurrency) a group processes concurrently in all parallel partitions. 0 means no limit.
     "concurrency" => concurrency: i32 = 0, NOT_NEGATIVE, Limits, for_groups: true,
         effect: Effect::Unless(
             |options, _| options.parallel == Parallel::None,
             "it limits only parallel partitions, and the option parallel is none",
         );
 
-    /// How many messages a group processes at once in each parallel partition. 0 means no limit.
+    /// How many messages a group processes concurrently in each parallel partition. 0 means no limit.
     "partitionConcurrency" => partition_concurrency: i32 = 0, NOT_NEGATIVE, Limits, for_groups: true,
         effect: Effect::Unless(
             |options, _| options.parallel != Parallel::All,
