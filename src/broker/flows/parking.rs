@@ -69,9 +69,14 @@ fn park(tables: &Tables, flow: &Counting) -> (i64, WakeUps) {
     let members = watched_job::of_watcher(tables, flow.flow_id, 0..=u128::MAX, 2);
     // The seal wakes it, or a replay. The discard of a stopped flow's dead letter does not.
     let Some((_, first)) = members.first() else { return (i64::MAX, WakeUps::Usual) };
+    // The member's own message has ended, so the flow waits for a replay, which does not wake it.
+    if first.outcome.is_some() {
+        return (0, WakeUps::Usual);
+    }
     // Only the first member wakes it. But a producer may wait for the counts, and any member's failure stops a flow.
     let others_matter = !flow.is_sealed || (flow.options.stops_on_failure && members.len() > 1);
-    let wake_ups = if others_matter { WakeUps::Usual } else { WakeUps::All };
+    // An open transaction may have ended a duplicate's original before the flow began to watch it.
+    let wake_ups = if others_matter || first.is_duplicate { WakeUps::Usual } else { WakeUps::All };
     let stored = Lookouts::new(tables).visit(first, |partition, place, readers| {
         if !have_reached(readers, place.offset) {
             Line { pid: partition.pid, group: first.group.clone().unwrap_or_default() }.join(
@@ -86,7 +91,7 @@ fn park(tables: &Tables, flow: &Counting) -> (i64, WakeUps) {
         Some((rest_of_pause(readers, place.offset), wake_ups))
     });
     // A scheduled member wakes it when it is stored or cancelled.
-    stored.unwrap_or((if first.outcome.is_none() { i64::MAX } else { 0 }, wake_ups))
+    stored.unwrap_or((i64::MAX, wake_ups))
 }
 
 fn have_reached(readers: &[Consumer<'_>], offset: i64) -> bool {

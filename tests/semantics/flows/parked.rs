@@ -120,6 +120,38 @@ async fn a_flow_ends_promptly_however_its_retrying_member_ends() {
 }
 
 #[tokio::test]
+async fn a_flow_keeps_its_frequent_checks_while_it_waits_for_a_replay_whose_original_has_no_group() {
+    let db = Db::with_crowd().await;
+    let flow = db.open_flow("").await;
+    db.run(&format!("SELECT queen.configure_flow({flow}, stop_on_failure => true)")).await;
+    db.add_member(&flow, "").await;
+    db.settle_next("dlq").await;
+    db.last_jobs().await;
+    db.run("SELECT queen.dlq_move_v1(id, 'other') FROM queen.dlq('q')").await;
+    db.last_jobs().await;
+    db.run("SELECT queen.drop_consumer_group('g', 'q')").await;
+    assert_eq!(db.park(&flow).await, "10");
+    db.run("SELECT queen.ack_lease(lease_id) FROM queen.pop('other', 'g', subscription_mode => 'all')").await;
+    db.run("SELECT pg_sleep(10)").await;
+    assert!(db.ends_soon(&flow).await);
+}
+
+#[tokio::test]
+async fn a_flow_notices_a_cancel_that_was_open_while_it_added_a_duplicate() {
+    let db = Db::with_crowd().await;
+    let job = "transaction_id => 'a', delay => '30 min'";
+    let original = db.rows(&format!("SELECT message_id FROM queen.push('q', '1', {job})")).await;
+    let canceller = db.session().await;
+    canceller.run(&format!("BEGIN; SELECT queen.cancel('q', '{original}')")).await;
+    let flow = db.open_flow("").await;
+    db.add_member(&flow, &format!(", {job}")).await;
+    db.park(&flow).await;
+    canceller.run("COMMIT").await;
+    db.run("SELECT pg_sleep(10)").await;
+    assert!(db.ends_soon(&flow).await);
+}
+
+#[tokio::test]
 async fn a_restored_flow_that_has_waited_in_a_backlog_ends_promptly() {
     let (db, restored) = (Db::with_crowd().await, Db::new().await);
     db.pop(POP).await;
