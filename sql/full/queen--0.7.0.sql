@@ -3216,7 +3216,7 @@ REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 -- Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
 --
 -- It never shortens a lease. For messages that another transaction has locked, see queen.renew_leases. After 100 quick
--- renewals in one transaction, a parallel partition adds up to a second, which saves writes.
+-- renewals of it in one transaction, a parallel partition adds up to a second, which saves writes.
 --
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.

@@ -312,12 +312,12 @@ pub(super) fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Resul
 /// Extends a lease until at least `end`, and returns its deliveries. Does not wait for a transaction that has locked one,
 /// because that may stay open for long. Until it ends, no other consumer gets these messages.
 pub(super) fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) -> Result<Vec<Delivery>> {
+    let repeats = LazyCell::new(|| transaction::count_repeated_renewal(lease));
     let renewed = change_lease(tables, tenant, lease, IfLocked::Skip, |consumer, delivery| {
         if end > delivery.due_at {
             delivery::delete(tables, delivery);
-            let is_heartbeat = delivery.is_own
-                && end - delivery.due_at < RENEWAL_SLACK
-                && transaction::count_repeated_renewal() > MAX_EXACT_RENEWALS;
+            let is_heartbeat =
+                delivery.is_own && end - delivery.due_at < RENEWAL_SLACK && *repeats > MAX_EXACT_RENEWALS;
             delivery.due_at = if is_heartbeat { end + RENEWAL_SLACK } else { end };
             delivery_hints::store_delivery(consumer, delivery);
         }

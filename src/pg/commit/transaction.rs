@@ -17,6 +17,7 @@ use crate::pg::process::{clock, error, out_of_memory};
 use crate::pg::shared::{bell, change_log, waiters, worker_times};
 use pgrx::pg_sys;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ffi::c_void;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -57,8 +58,8 @@ struct State {
     must_be_durable: bool,
     /// The number of locks that this transaction has taken to keep queues from being dropped.
     queue_locks: usize,
-    /// How often this transaction has renewed a lease whose row it had written itself.
-    repeated_renewals: usize,
+    /// For each lease, how often this transaction has renewed rows that it had written itself.
+    repeated_renewals: BTreeMap<u128, usize>,
     /// Whether a call has answered that something is done already, perhaps without writing.
     has_confirmed: bool,
     /// Whether a trigger on a table of queen has been fired or deferred since [`fire_deferred_triggers`].
@@ -228,12 +229,9 @@ pub fn count_queue_lock() -> usize {
     })
 }
 
-/// Increments and returns the number of renewals of rows that this transaction had written itself.
-pub fn count_repeated_renewal() -> usize {
-    with(|s| {
-        s.repeated_renewals += 1;
-        s.repeated_renewals
-    })
+/// Increments and returns how often this transaction has renewed rows of a lease that it had written itself.
+pub fn count_repeated_renewal(lease: u128) -> usize {
+    with(|s| *s.repeated_renewals.entry(lease).and_modify(|count| *count += 1).or_insert(1))
 }
 
 /// Records that other sessions probably wait for a partition that this transaction locks.

@@ -107,3 +107,16 @@ async fn a_transaction_that_renews_for_each_row_writes_few_versions_of_its_lease
     db.run("COMMIT").await;
     assert_eq!(complete(&db, &batch).await, "2");
 }
+
+#[queen_tests::on_parallel_engine]
+async fn a_transaction_that_renews_many_leases_once_extends_each_exactly() {
+    let db = Db::new().await;
+    db.run(r#"SELECT queen.configure('q', '{"leaseTime": 3600}')"#).await;
+    db.run("SELECT queen.push('q', '1') FROM generate_series(1, 120)").await;
+    db.run("BEGIN").await;
+    let pop = "queen.pop('q', 'g', least(n, 1), subscription_mode => 'all')";
+    db.run(&format!("CREATE TABLE taken AS SELECT lease_id FROM generate_series(1, 120) n, {pop}")).await;
+    db.run("SELECT pg_sleep(0.1)").await;
+    let extra = "extract(epoch FROM queen.renew_lease(lease_id, 3600) - clock_timestamp()) - 3600";
+    assert_eq!(db.rows(&format!("SELECT count(*), round(max({extra}), 1) FROM taken")).await, "120|0.0");
+}
