@@ -10,9 +10,8 @@ mod quoted_data;
 mod traceback;
 
 use crate::names::{MAX_ERROR_TEXT_BYTES, clean_error_text};
-use pattern::Pattern;
+use pattern::{Pattern, Searched};
 pub use quoted_data::{parameters, refused_values};
-use regex::Captures;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 pub(crate) use traceback::end_of;
@@ -120,10 +119,9 @@ pub fn mask(text: &str) -> Cow<'_, str> {
 fn try_mask(text: &str) -> Option<Cow<'_, str>> {
     let masked = mask_patterns(text)?;
     let mut decoded = to_ascii(&masked);
-    let escaped = ESCAPED.for_text(&decoded)?;
     // Repeat the replacement, because a character can be escaped several times. The loop ends, because each replacement
     // makes the text shorter.
-    while let Cow::Owned(shorter) = escaped.replace_all(&decoded, unescaped) {
+    while let Cow::Owned(shorter) = ESCAPED.replace_all(&decoded, unescaped)? {
         decoded = Cow::Owned(shorter);
     }
     if let Cow::Owned(decoded) = &decoded
@@ -161,20 +159,20 @@ fn ascii_of(c: char) -> char {
     }
 }
 
-fn unescaped(captures: &Captures<'_>) -> String {
-    u8::from_str_radix(&captures[1], 16).map(|n| char::from(n).to_string()).unwrap_or_default()
+fn unescaped(groups: &[&str]) -> String {
+    u8::from_str_radix(groups[1], 16).map(|n| char::from(n).to_string()).unwrap_or_default()
 }
 
 fn mask_patterns(text: &str) -> Option<Cow<'_, str>> {
     let mut masked = Cow::Borrowed(text);
     for pattern in PATTERNS.iter() {
-        replace(&mut masked, pattern, |captures| {
-            let name = captures.get(1).map_or("", |name| name.as_str());
-            if is_no_credential(name, &captures[0][name.len()..]) {
-                return captures[0].to_owned();
+        replace(&mut masked, pattern, |groups| {
+            let name = groups.get(1).copied().unwrap_or_default();
+            if is_no_credential(name, &groups[0][name.len()..]) {
+                return groups[0].to_owned();
             }
             let separator = if name.is_empty() || name.ends_with(|c: char| !c.is_alphanumeric()) { "" } else { ": " };
-            let quote = (2..captures.len()).find_map(|n| captures.get(n)).map_or("", |quote| quote.as_str());
+            let quote = groups.iter().skip(2).copied().find(|quote| !quote.is_empty()).unwrap_or_default();
             format!("{name}{separator}{quote}{REDACTED}{quote}")
         })?;
     }
@@ -182,9 +180,9 @@ fn mask_patterns(text: &str) -> Option<Cow<'_, str>> {
     replace(
         &mut masked,
         &LONG_WORDS,
-        |found| if is_key(&found[0]) { paths::mask(&found[0]) } else { found[0].to_owned() },
+        |found| if is_key(found[0]) { paths::mask(found[0]) } else { found[0].to_owned() },
     )?;
-    replace(&mut masked, &DIGITS, |found| mask_if(has_card_number(&found[0]), &found[0]))?;
+    replace(&mut masked, &DIGITS, |found| mask_if(has_card_number(found[0]), found[0]))?;
     // Mask secrets in sentences after card numbers, because this step would mask only the first group of digits in a
     // card number with spaces.
     if let Cow::Owned(changed) = prose::mask(&masked)? {
@@ -213,10 +211,8 @@ pub fn error_text(text: &str) -> String {
     clean_error_text(&masked)
 }
 
-fn replace(text: &mut Cow<'_, str>, pattern: &Pattern, with: impl Fn(&Captures<'_>) -> String) -> Option<()> {
-    if pattern.may_match(text)
-        && let Cow::Owned(changed) = pattern.for_text(text)?.replace_all(text, with)
-    {
+fn replace(text: &mut Cow<'_, str>, pattern: &Pattern, with: impl Fn(&[&str]) -> String) -> Option<()> {
+    if let Cow::Owned(changed) = pattern.replace_all(text, with)? {
         *text = Cow::Owned(changed);
     }
     Some(())

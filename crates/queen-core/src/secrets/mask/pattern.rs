@@ -1,22 +1,32 @@
 //! A regular expression that is compiled on first use.
 //!
-//! Unicode's classes of letters make compiling the patterns of masking slow. So an ASCII text is searched with a second
-//! expression, whose classes have only their ASCII members. On such a text, both find the same.
+//! Unicode's class of word characters is so large that compiling the patterns of masking would exceed a short
+//! `statement_timeout`. So `\w` has only ASCII and a few stand-ins here, and a search reads a copy of the text in which
+//! each other word character is replaced by the stand-in of its length. That finds the same, at the same offsets.
 
-use regex::Regex;
-use std::sync::OnceLock;
+use regex::{Captures, Regex};
+use std::borrow::Cow;
+use std::sync::{LazyLock, OnceLock};
 
+/// Word characters of 2, 3 and 4 bytes that have no case.
+const STAND_INS: [char; 3] = ['\u{aa}', '\u{3042}', '\u{20000}'];
+/// The long s and the Kelvin sign are not replaced, because `(?i)` finds them for s and k.
+const KEPT: &str = "\u{17f}\u{212a}";
+
+static REPLACED: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(&format!(r"[\w--[\x00-\x7f{KEPT}]]+")).expect("a valid pattern"));
+
+/// The source must name no word character outside of ASCII.
 pub struct Pattern {
     source: String,
     /// A small pattern that matches wherever this one does.
     required: Option<Box<Pattern>>,
-    unicode: OnceLock<Option<Regex>>,
-    ascii: OnceLock<Option<Regex>>,
+    regex: OnceLock<Option<Regex>>,
 }
 
 impl Pattern {
     pub fn new(source: impl Into<String>) -> Self {
-        Self { source: source.into(), required: None, unicode: OnceLock::new(), ascii: OnceLock::new() }
+        Self { source: source.into(), required: None, regex: OnceLock::new() }
     }
 
     /// Names a part of every match, so that only a text with that part compiles a large pattern.
@@ -24,26 +34,57 @@ impl Pattern {
         Self { required: Some(Box::new(Self::new(part))), ..self }
     }
 
-    pub fn may_match(&self, text: &str) -> bool {
-        self.required.as_ref().and_then(|part| part.for_text(text)).is_none_or(|part| part.is_match(text))
+    pub fn may_match(&self, text: &Searched<'_>) -> bool {
+        self.required.as_ref().and_then(|part| part.regex()).is_none_or(|part| part.is_match(&text.0))
     }
 
-    /// Returns the expression with which to search `text`, or `None` if it does not compile.
-    pub fn for_text(&self, text: &str) -> Option<&Regex> {
-        match text.is_ascii() {
-            true => self.ascii.get_or_init(|| Regex::new(&narrow(&self.source)).ok()).as_ref(),
-            false => self.unicode.get_or_init(|| Regex::new(&self.source).ok()).as_ref(),
+    /// Returns the expression with which to search a [`Searched`], or `None` if it does not compile.
+    pub fn regex(&self) -> Option<&Regex> {
+        self.regex.get_or_init(|| Regex::new(&narrow(&self.source)).ok()).as_ref()
+    }
+
+    /// Replaces each match. `with` gets the match and its groups, of which unused ones are empty. Returns the borrowed
+    /// text if nothing matches, and `None` if the pattern does not compile.
+    pub fn replace_all<'t>(&self, text: &'t str, with: impl Fn(&[&str]) -> String) -> Option<Cow<'t, str>> {
+        let searched = Searched::new(text);
+        if !self.may_match(&searched) {
+            return Some(Cow::Borrowed(text));
         }
+        let (mut changed, mut copied) = (None::<String>, 0);
+        for found in self.regex()?.captures_iter(&searched.0) {
+            let groups: Vec<&str> = found.iter().map(|group| group.map_or("", |group| &text[group.range()])).collect();
+            changed.get_or_insert_default().extend([&text[copied..found.get_match().start()], &with(&groups)]);
+            copied = found.get_match().end();
+        }
+        Some(changed.map_or(Cow::Borrowed(text), |changed| Cow::Owned(changed + &text[copied..])))
+    }
+
+    #[cfg(test)]
+    pub fn source(&self) -> &str {
+        &self.source
     }
 }
 
-/// Replaces `\w` and `\b` by their forms for ASCII.
+/// A text with stand-ins. Take only offsets from it.
+pub struct Searched<'t>(pub Cow<'t, str>);
+
+impl<'t> Searched<'t> {
+    pub fn new(text: &'t str) -> Self {
+        if text.is_ascii() {
+            return Self(Cow::Borrowed(text));
+        }
+        Self(REPLACED.replace_all(text, |word: &Captures<'_>| {
+            word[0].chars().map(|c| STAND_INS[c.len_utf8() - 2]).collect::<String>()
+        }))
+    }
+}
+
+/// Replaces `\w` by the word characters that a [`Searched`] can have.
 fn narrow(source: &str) -> String {
     let (mut narrowed, mut chars) = (String::new(), source.chars());
     while let Some(c) = chars.next() {
         match (c == '\\').then(|| chars.next()).flatten() {
-            Some('w') => narrowed += "[0-9A-Za-z_]",
-            Some('b') => narrowed += r"(?-u:\b)",
+            Some('w') => narrowed += &format!("[0-9A-Za-z_{KEPT}{}]", String::from_iter(STAND_INS)),
             escaped => narrowed.extend([c].into_iter().chain(escaped)),
         }
     }

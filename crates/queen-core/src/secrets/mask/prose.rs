@@ -3,7 +3,7 @@
 //! The word after a keyword such as `password` or `token` is masked, unless it is in a list of ordinary words, as in
 //! "password expired".
 
-use super::{Pattern, REDACTED};
+use super::{Pattern, REDACTED, Searched};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
@@ -66,12 +66,13 @@ const MIN_SECRET_CHARS: usize = 3;
 
 /// Masks secrets in sentences.
 pub fn mask(text: &str) -> Option<Cow<'_, str>> {
-    if !PROSE.may_match(text) {
+    let searched = Searched::new(text);
+    if !PROSE.may_match(&searched) {
         return Some(Cow::Borrowed(text));
     }
-    let regex = PROSE.for_text(text)?;
+    let regex = PROSE.regex()?;
     let (mut out, mut copied, mut at) = (String::new(), 0, 0);
-    while let Some(found) = regex.captures_at(text, at) {
+    while let Some(found) = regex.captures_at(&searched.0, at) {
         let (Some(between), Some(value)) = (found.name("between"), found.name("value")) else { break };
         let (start, end) = without_punctuation(text, value.range());
         let keyword = if found.name("short").is_some() {
@@ -158,7 +159,7 @@ mod tests {
     #[test]
     fn ordinary_words_are_sorted_and_the_pattern_compiles() {
         assert!(ORDINARY.is_sorted());
-        assert!(PROSE.for_text("a").is_some() && PROSE.for_text("\u{e4}").is_some());
+        assert!(PROSE.regex().is_some());
     }
 
     #[test]

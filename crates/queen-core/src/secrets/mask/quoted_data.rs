@@ -56,7 +56,7 @@ pub fn refused_values(text: &str) -> Cow<'_, str> {
 fn between<'t>(text: &'t str, patterns: &[Pattern]) -> Cow<'t, str> {
     let mut masked = Cow::Borrowed(text);
     for pattern in patterns {
-        if replace(&mut masked, pattern, |found| format!("{}{REDACTED}{}", &found[1], &found[2])).is_none() {
+        if replace(&mut masked, pattern, |found| format!("{}{REDACTED}{}", found[1], found[2])).is_none() {
             return Cow::Borrowed(REDACTED);
         }
     }

@@ -90,17 +90,45 @@ fn all_patterns() -> impl Iterator<Item = &'static Pattern> {
 }
 
 #[test]
-fn the_forms_of_a_pattern_for_ascii_and_for_unicode_find_the_same() {
-    let places = "File \"/app/a_b.py\", line 7, in run\n at x.y (/a/b.js:1:2)\n 3: a::b::c";
-    let texts = TEXTS_WITH_SECRETS.iter().map(|(text, _)| *text).chain([places]).filter(|text| text.is_ascii());
-    for (text, pattern) in texts.flat_map(|text| all_patterns().map(move |pattern| (text, pattern))) {
-        let [narrow, wide] = ["a", "\u{e4}"].map(|kind| {
-            let found = pattern.for_text(kind).expect("it compiles").captures_iter(text);
-            found
-                .map(|groups| groups.iter().map(|group| group.map(|g| g.range())).collect::<Vec<_>>())
-                .collect::<Vec<_>>()
-        });
-        assert_eq!(narrow, wide, "{text}");
+fn a_pattern_finds_among_stand_ins_what_its_source_finds_in_the_text() {
+    let others = [
+        "File \"/app/a_b.py\", line 7, in run\n at x.y (/a/b.js:1:2)\n 3: a::b::c",
+        "malformed array literal: \"a\"\nLINE 1: a\ntoken: Some(a)\ngithub_pat_0123456789abcdef",
+    ];
+    // Letters of each length, a mark, a digit and a connector; the two that fold to ASCII; and four of no word.
+    let inserted = "\u{fc}\u{4e2d}\u{1d400}\u{301}\u{664}\u{203f}\u{17f}\u{212a}\u{a0}\u{2013}\u{20ac}\u{1f600}";
+    let mut texts = Vec::new();
+    for text in TEXTS_WITH_SECRETS.iter().map(|(text, _)| *text).chain(others) {
+        texts.extend([text.to_owned(), text.replace('s', "\u{17f}").replace('k', "\u{212a}")]);
+        let places = text.char_indices().map(|(at, _)| at).zip(inserted.chars().cycle().skip(texts.len() / 2));
+        texts.extend(places.step_by(11).map(|(at, c)| format!("{}{c}{}", &text[..at], &text[at..])));
+    }
+    let offsets = |regex: &regex::Regex, text: &str| -> Vec<Vec<_>> {
+        regex.captures_iter(text).map(|groups| groups.iter().map(|g| g.map(|g| g.range())).collect()).collect()
+    };
+    for pattern in all_patterns() {
+        assert!(!pattern.source().contains(|c: char| !c.is_ascii() && c.is_alphanumeric()));
+        let (narrow, wide) = (pattern.regex().unwrap(), regex::Regex::new(pattern.source()).unwrap());
+        for text in &texts {
+            assert_eq!(offsets(narrow, &Searched::new(text).0), offsets(&wide, text), "{text}");
+        }
+    }
+}
+
+#[test]
+fn no_stand_in_reaches_a_stored_text() {
+    let place = "  File \"/srv/m\u{fc}ller/\u{4e2d}.py\", line 7, in pr\u{fc}fe";
+    let text = format!("{place}\nM\u{fc}ller: gr\u{f6}\u{df}e_token=\u{e4}1, f\u{fc}r J\u{fc}rgen:pw@h\u{f6}st");
+    let masked = "M\u{fc}ller: gr\u{f6}\u{df}e_token=[REDACTED], f\u{fc}r J\u{fc}rgen:[REDACTED]h\u{f6}st";
+    assert_eq!(traceback(&text), Some(format!("{place}\n{masked}")));
+}
+
+/// A backend compiles these within the statement of its first failure. The time grows with the size.
+#[test]
+fn no_pattern_is_large_for_a_text_that_is_not_ascii() {
+    for pattern in all_patterns() {
+        let source = pattern.regex().unwrap().as_str();
+        assert!(regex::RegexBuilder::new(source).size_limit(3 << 19).build().is_ok(), "{source}");
     }
 }
 
@@ -111,8 +139,9 @@ fn no_pattern_is_skipped_for_a_text_that_it_matches() {
     let endings = ["=a1", " => a1", "\\\":\\\"a1\\\"", "', 'a1'", "\u{a0}: a1", "\n=a1", ":\u{e4}1@host", " is a1"];
     let built = names.iter().flat_map(|name| endings.map(|ending| format!("{name}{ending}")));
     for text in built.chain(TEXTS_WITH_SECRETS.iter().map(|(text, _)| (*text).to_owned())) {
-        for skipped in all_patterns().filter(|pattern| !pattern.may_match(&text)) {
-            assert!(!skipped.for_text(&text).unwrap().is_match(&text), "{text}");
+        let searched = Searched::new(&text);
+        for skipped in all_patterns().filter(|pattern| !pattern.may_match(&searched)) {
+            assert!(!skipped.regex().unwrap().is_match(&searched.0), "{text}");
         }
     }
 }
@@ -120,7 +149,7 @@ fn no_pattern_is_skipped_for_a_text_that_it_matches() {
 #[test]
 fn an_ordinary_error_needs_none_of_the_large_patterns() {
     for text in ["SMTPError: timeout after 3000 ms", "ValueError: M\u{fc}ller has no address"] {
-        assert_eq!(all_patterns().filter(|pattern| !pattern.may_match(text)).count(), 4, "{text}");
+        assert_eq!(all_patterns().filter(|pattern| !pattern.may_match(&Searched::new(text))).count(), 4, "{text}");
     }
 }
 

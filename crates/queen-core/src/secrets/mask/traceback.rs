@@ -1,6 +1,6 @@
 //! Masks the traceback of a failure, and keeps its end, where Python names the place of the error.
 
-use super::pattern::Pattern;
+use super::pattern::{Pattern, Searched};
 use super::{mask, quoted_data};
 use crate::names::clean_text;
 use std::sync::LazyLock;
@@ -24,13 +24,14 @@ pub(super) static PLACES: LazyLock<Pattern> = LazyLock::new(|| {
 pub fn traceback(text: &str) -> Option<String> {
     let text = end_of(&quoted_data::parameters(text), MAX_MASKED_BYTES).replace("\r\n", "\n");
     let (mut masked, mut done) = (String::with_capacity(text.len()), 0);
-    for place in PLACES.for_text(&text).into_iter().flat_map(|places| places.find_iter(&text)) {
+    let searched = Searched::new(&text);
+    for place in PLACES.regex().into_iter().flat_map(|places| places.find_iter(&searched.0)) {
         masked += &mask(&text[done..place.start()]);
         // Some patterns of secrets include the end of their line.
         if !masked.is_empty() && !masked.ends_with('\n') {
             masked.push('\n');
         }
-        masked += place.as_str();
+        masked += &text[place.range()];
         done = place.end();
     }
     masked += &mask(&text[done..]);
