@@ -93,13 +93,24 @@ IF getdatabaseencoding() <> 'UTF8' THEN
           USING HINT = 'Dump it, and restore it into a database with UTF8.';
 END IF;
 
+-- The new objects would belong to the caller, and the older functions, which run as their owner, could not use them.
+FOR item IN SELECT r.rolname FROM pg_extension e JOIN pg_roles r ON r.oid = e.extowner
+             WHERE e.extname = 'queen' AND NOT pg_has_role(r.oid, current_user, 'USAGE')
+               AND r.oid IN (SELECT m.owner FROM @MEMBERS@ m WHERE m.kind = 'ROUTINE') LOOP
+    RAISE EXCEPTION 'queen cannot be updated, because its owner % is not a superuser', quote_ident(item.rolname)
+          USING ERRCODE = 'object_not_in_prerequisite_state',
+                HINT = format('Run ALTER ROLE %I SUPERUSER, then repeat the command.', item.rolname);
+END LOOP;
+
 -- Take all locks at once, and give them back if one is not free. Otherwise a query that reads several of these
 -- relations could deadlock with the update. The short deadlock_timeout cancels autovacuum in time.
 SET LOCAL deadlock_timeout = '50ms';
 SET LOCAL lock_timeout = '200ms';
 FOR attempt IN 1..150 LOOP
     BEGIN
-        EXECUTE (SELECT 'LOCK TABLE ' || string_agg(m.name, ', ' ORDER BY m.kind DESC)
+        -- LOCK TABLE would also lock what a view reads, such as pg_authid, and so stop each login to the server.
+        EXECUTE (SELECT string_agg(CASE m.kind WHEN 'VIEW' THEN format('ALTER VIEW %s OWNER TO %s', m.name, m.owner::regrole)
+                                               ELSE 'LOCK TABLE ' || m.name END, '; ' ORDER BY m.kind DESC)
                    FROM @MEMBERS@ m WHERE m.kind IN ('VIEW', 'TABLE'));
         EXIT;
     EXCEPTION WHEN lock_not_available OR deadlock_detected THEN

@@ -50,6 +50,33 @@ fn new_objects_get_the_owner_of_the_extension() {
 }
 
 #[test]
+fn an_owner_who_could_not_use_the_new_objects_is_named() {
+    let cluster = Cluster::start_plain();
+    for (version, remedy) in [("0.4.0", "GRANT postgres TO installer"), ("0.6.0", "ALTER ROLE installer SUPERUSER")] {
+        let database = cluster.empty_database();
+        let install = format!("SET ROLE installer; CREATE EXTENSION queen VERSION '{version}'; RESET ROLE");
+        cluster
+            .psql(&database, &format!("CREATE ROLE installer SUPERUSER; {install}; ALTER ROLE installer NOSUPERUSER"));
+        assert!(stderr(&cluster.try_psql(&database, UPDATE)).contains("its owner installer is not a superuser"));
+        cluster.psql(&database, &format!("{remedy}; {UPDATE}; ALTER ROLE installer NOSUPERUSER"));
+        assert_eq!(cluster.psql(&database, "SELECT queen.status() IS NOT NULL"), "t");
+        cluster
+            .psql(&database, "REASSIGN OWNED BY installer TO postgres; DROP OWNED BY installer; DROP ROLE installer");
+    }
+}
+
+/// A lock on pg_authid would stop each login to the server.
+#[test]
+fn the_update_locks_all_of_queen_and_no_catalog_of_postgresql() {
+    let cluster = shared_cluster();
+    let locks = "SELECT count(*) FILTER (WHERE is_locked AND relnamespace = 'pg_catalog'::regnamespace),
+                        count(*) FILTER (WHERE NOT is_locked AND relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'v'))
+                   FROM pg_class c, LATERAL (SELECT c.oid IN (
+                       SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock')) l(is_locked)";
+    assert_eq!(cluster.psql(&database_of(cluster, "0.6.0"), &format!("{UPDATE}; {locks}")), "0|0");
+}
+
+#[test]
 fn added_columns_are_named() {
     let cluster = shared_cluster();
     let database = database_of(cluster, "0.0.1");
