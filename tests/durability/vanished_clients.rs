@@ -120,6 +120,29 @@ async fn problems_names_the_transaction_that_holds_overdue_messages() {
 }
 
 #[tokio::test]
+async fn problems_names_the_transaction_of_a_first_pop() {
+    let cluster = shared_cluster();
+    for (preparation, partition) in [
+        ("", "NULL"),
+        ("SELECT queen.configure_group('q', 'g')", "NULL"),
+        ("SELECT queen.pop('q', 'g', partition => 'other')", "'k'"),
+        ("SELECT queen.ack_lease(lease_id) FROM queen.pop('q', 'g', batch => 1)", "NULL"),
+    ] {
+        let database = cluster.fresh_database().await;
+        let clock = Clock::stop(cluster, &database);
+        let (operator, worker) = (Session::open(cluster, &database).await, Session::open(cluster, &database).await);
+        operator.run("SELECT queen.push('q', '1', 'other'), queen.push('q', '2', 'k')").await;
+        operator.run(preparation).await;
+        worker.run("BEGIN").await;
+        assert_eq!(worker.pop(&format!("'q', 'g', partition => {partition}, lease_seconds => 100")).await.len(), 1);
+        clock.advance(Duration::from_secs(90));
+        assert_eq!(problems(&operator).await, 0, "the lease lasts");
+        clock.advance(Duration::from_secs(30));
+        assert_eq!(operator.rows(&format!("SELECT queue {PROBLEM}")).await.len(), 1, "{preparation}");
+    }
+}
+
+#[tokio::test]
 async fn problems_names_an_old_transaction_only_while_another_waits_for_it() {
     let mark = "SELECT queen.process_once('c', '0190aaaa-0000-7000-8000-00000000000f', 'g')";
     for call in [mark, r#"SELECT queen.push_batch('[{"queue": "q", "payload": 1}]')"#] {

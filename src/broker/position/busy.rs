@@ -14,18 +14,21 @@ pub fn busy_partitions(tables: &Tables, group: &Subscription) -> BTreeSet<i64> {
     let mut pids = match cursor::few_of_group(tables, group.gid, FEW_CURSORS) {
         Some(few) => few.into_iter().collect(),
         None => {
-            // A hint or a sweep leads a registered group to each lease and each pause.
             let mut hinted = delivery_hint::unblocked_partitions(tables, group.gid);
-            let unhinted_after = match group.registered {
-                true => hinted.range(..0).filter_map(|&pid| delivery_hint::swept_after(pid)).min(),
-                false => Some(0),
-            };
-            if let Some(after) = unhinted_after {
-                hinted.extend(cursor::of_group_after(tables, group.gid, after));
-            }
+            hinted.extend(unhinted_partitions(tables, group.gid, group.registered, &hinted));
             hinted
         }
     };
     pids.extend(delivery::partitions(tables, group.gid));
     pids
+}
+
+/// Returns the partitions with a cursor, also an uncommitted one, that can be busy without a hint of their own. A hint or
+/// a sweep leads a registered group to each lease and each pause.
+pub fn unhinted_partitions(tables: &Tables, gid: i64, is_registered: bool, hinted: &BTreeSet<i64>) -> Vec<i64> {
+    let after = match is_registered {
+        true => hinted.range(..0).filter_map(|&pid| delivery_hint::swept_after(pid)).min(),
+        false => Some(0),
+    };
+    after.map_or_else(Vec::new, |after| cursor::of_group_after(tables, gid, after))
 }

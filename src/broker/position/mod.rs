@@ -31,7 +31,7 @@ pub use across::{
     holder_of, lock_all, lock_one, move_all, of_lease, partitions_of, remove_all, remove_outdated,
     remove_with_partition,
 };
-pub use busy::busy_partitions;
+pub use busy::{busy_partitions, unhinted_partitions};
 use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
