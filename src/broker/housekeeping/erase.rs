@@ -139,7 +139,7 @@ impl<'a> Erasure<'a> {
         let (tables, actor) = (&self.tables, settings::actor()?);
         let dead = scope.open_dead_letters();
         for group in subscription::of_queue(tables, queue.qid) {
-            let (mut pids, mut unread) = (Vec::new(), 0);
+            let (mut pids, mut unread, mut unread_dead) = (Vec::new(), 0, 0);
             for partition in partitions {
                 let first_pop = position::lock_one(tables, &group, partition.pid);
                 // A position would make a group that pops by name a reader. The locks of a whole queue may not fit into the lock table.
@@ -148,13 +148,14 @@ impl<'a> Erasure<'a> {
                 if reader.progress(clock::now()).is_read {
                     pids.push(partition.pid);
                     unread += count_unread(&reader)?;
+                    unread_dead += if dead.contains_key(&group.name) { losses::unread_dead(&reader) } else { 0 };
                 }
             }
             seek::move_to(tables, queue, &group, &pids, Target::End, (Outcome::Cancelled, &actor));
             self.warnings.extend(moves::of_erasure(
                 queue,
                 &group,
-                unread + dead.get(&group.name).copied().unwrap_or(0),
+                unread + dead.get(&group.name).copied().unwrap_or(0) - unread_dead,
             ));
             if unread > 0 {
                 missed_count::add(tables, group.gid, Cause::Erased, unread);

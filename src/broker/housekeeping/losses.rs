@@ -3,11 +3,11 @@
 use crate::broker::groups::holders;
 use crate::broker::position::Consumer;
 use crate::broker::position::blocked::ReplayState;
-use crate::broker::position::progress::{Progress, Readers, State};
+use crate::broker::position::progress::{Progress, Readers, State, StoredRange};
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
-use crate::tables::dead_letters::replay_item;
+use crate::tables::dead_letters::{dead_letter_state, replay_item};
 use crate::tables::groups::early_loss;
 use crate::tables::groups::missed_count::{self, Cause};
 use crate::tables::outcomes::outcome;
@@ -109,4 +109,14 @@ pub fn unread(reader: &Consumer<'_>, segments: &[Head]) -> i64 {
         return between((cursor.committed + 1, i64::MAX)) + replay - dead;
     }
     unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]).map(between).sum::<i64>() - dead
+}
+
+/// Returns how many of a group's [`unread`] messages have an open dead letter, as after a seek back.
+pub fn unread_dead(reader: &Consumer<'_>) -> i64 {
+    let Progress { upto, unsettled, .. } = reader.progress(clock::now());
+    let (first, ahead) = (StoredRange::read(reader.tables, reader.partition.pid).first, reader.dead_ahead(upto));
+    let is_unsettled = |offset| offset > upto || unsettled.iter().any(|one| (one.first..=one.last).contains(&offset));
+    dead_letter_state::count_open(reader.tables, reader.partition.id, &reader.group.name, |offset| {
+        offset >= first && is_unsettled(offset) && ahead.binary_search(&offset).is_err()
+    })
 }

@@ -245,6 +245,19 @@ async fn erased_events_are_no_gap() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.trimmed").await, "0");
 }
 
+#[queen_tests::on_both_engines]
+async fn an_erasure_counts_a_dead_letter_once_after_a_seek_back() {
+    let db = Db::new().await;
+    db.run("SELECT queen.push('q', to_jsonb(n), 'k') FROM generate_series(1, 3) n").await;
+    db.run("SELECT queen.nack(lease_id, transaction_id, status => 'dlq') FROM queen.pop('q', 'g', batch => 1)").await;
+    let erase = "SELECT queen.erase('q', 'k', 'request')";
+    assert_warns(&db, erase, "loses 3 message(s)");
+    db.run("SELECT queen.seek('q', 'g', to_timestamp => '-infinity')").await;
+    assert_warns(&db, erase, "loses 3 message(s)");
+    db.run("SELECT queen.pop('q', 'g')").await;
+    assert_warns(&db, erase, "loses 3 message(s)");
+}
+
 #[tokio::test]
 async fn a_dead_letter_without_followers_counts_as_unhandled() {
     let db = Db::new().await;
