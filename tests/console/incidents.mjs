@@ -41,10 +41,11 @@ export function incidentScenarios({ address, assert, person, until }) {
 
             await ada.page.reload()
             await ada.see("5 things need attention")
+            await ada.see("This error is the most common one, and comes from jobs of type “sync_contact”.")
             const shown = await ada.page.locator(".attention li").evaluateAll(items =>
                 items.map(item => `${item.querySelector(".tag").textContent}: ${[...item.querySelectorAll("h2, code")].map(line => line.textContent).join(" | ")}`))
             assert(shown.join() === [
-                "critical: 500 jobs of type “sync_contact” are failing in queue “crm” | ConnectionError: 503 Server Error for contact …",
+                "critical: 500 jobs are failing in queue “crm” | ConnectionError: 503 Server Error for contact …",
                 "critical: Queue “invoices” is behind",
                 "critical: The last run of schedule “nightly” in queue “reports” has failed",
                 "critical: A job in queue “images” may be killing its workers",

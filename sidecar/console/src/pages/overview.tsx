@@ -77,7 +77,7 @@ function Announcements({ items }: { items: Attention[] }) {
 }
 
 /** Returns the error without the libraries' preamble. The server writes # for numbers that differ between the messages. */
-const errorOf = (text: string) => text.replace(/^max attempts \([\d#]+\) exhausted after attempt [\d#]+: /, "").replaceAll("#", "…")
+const errorOf = (text: string) => text.replace(/^max attempts \([\d#]+\) exhausted after attempt [\d#]+: /, "").replace(/#(?![\d#])/g, "…")
 
 function describe(item: Attention): { title: string; error?: string; detail: ComponentChildren; action?: ComponentChildren } {
     const queue = item.queue ? placePhrase(item.queue) : ""
@@ -105,9 +105,9 @@ function describe(item: Attention): { title: string; error?: string; detail: Com
             action: <BlockedKeysActions {...place} keys={item.count ?? 0} />,
         }
         case "failing": return {
-            title: `${count(item.count ?? 0, "job")}${ofType} are failing in ${where}`,
+            title: `${count(item.count ?? 0, "job")} are failing in ${where}`,
             error: errorOf(text),
-            detail: <>For {since}. They will be retried.</>,
+            detail: <>For {since}. They will be retried.{text && ` This error is the most common one${ofType && `, and comes from jobs${ofType}`}.`}</>,
             action: <Link class="button" to={{ page: "jobs", params: { ...place, show: "retrying" } }}>Look</Link>,
         }
         case "redelivered": return {
@@ -177,7 +177,14 @@ function describe(item: Attention): { title: string; error?: string; detail: Com
         case "unprotected": return { title: `Dead letters${queue && ` of ${queue}`} are less protected than wanted`, detail: text }
         case "invalid_keys": return { title: "The encryption keys cannot be used", detail: text }
         case "shard_unreachable": return { title: `Shard ${item.shard} cannot be reached`, detail: "Its queues take and deliver no messages." }
-        case "similar_names": return { title: "Names look alike", detail: text, action: look }
+        case "similar_names": return { title: `${item.group ? `Groups of ${queue}` : "Queues"} have names that look alike`, detail: text, action: look }
+        case "abandoned_wait": return { title: `${capitalized(groupPhrase(item.group ?? ""))} has waited for ${queue}, but has never popped`, detail: text }
+        case "commits_queue_up": return { title: `Pushes to ${queue} wait for each other`, detail: text, action: look }
+        case "retention_behind": return { title: "Old messages are deleted too late", detail: text }
+        case "held_back": return { title: "Background work is suspended", detail: text }
+        case "no_worker_slot": return { title: "The background worker cannot start", detail: text }
+        case "lost_hints": return { title: "A fault has delayed messages", detail: text }
+        case "added_column": return { title: "A table of queen has an added column", detail: text }
         case "database": return { title: "The database does not answer", detail: <>For {since}. The figures below are older.</> }
         default: return { title: text || item.kind, detail: queue }
     }

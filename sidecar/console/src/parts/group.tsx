@@ -35,7 +35,7 @@ export function PauseButton({ queue, group, short, paused = isPaused(queue, grou
         {asking && <Confirm title={`${verb} ${groupPhrase(group)} of queue ${quoted(queue)}`} button={`${verb} ${groupName(group)}`}
             action={change} close={() => setAsking(false)}>
             {paused
-                ? <p>The group gets messages again{waiting ? `. ${count(waiting, "message")} wait for it` : ""}.</p>
+                ? <p>The group gets messages again{waiting ? `. ${count(waiting, "message")} ${waiting === 1 ? "waits" : "wait"} for it` : ""}.</p>
                 : <>
                     <p>The group gets no more messages of this queue until a person resumes it. No message is lost. Other groups continue.</p>
                     <label>Reason, for other people and the audit log
