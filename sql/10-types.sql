@@ -146,7 +146,7 @@ COMMENT ON COLUMN queen.dead_letter.traceparent IS 'The header traceparent (W3C 
 COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
 COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or discarded.';
 COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been replayed before it failed.';
-COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list as after to get the next page.';
+COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list_v2 as after to get the next page.';
 COMMENT ON COLUMN queen.dead_letter.job IS 'The name of the job, if the consumer has reported one.';
 COMMENT ON COLUMN queen.dead_letter.traceback IS 'The last 16 KiB of the traceback, masked, if the consumer has reported one. With the reason max_deliveries or expired, the last reported failure: job, error and traceback.';
 COMMENT ON COLUMN queen.dead_letter.stored_encrypted IS 'Whether the payload is stored encrypted.';
@@ -233,7 +233,7 @@ COMMENT ON COLUMN queen.dlq_failure.owner IS 'The queue option owner.';
 COMMENT ON COLUMN queen.dlq_failure.runbook IS 'The queue option runbook.';
 COMMENT ON COLUMN queen.dlq_failure.total_failures IS 'Number of failures on all pages.';
 COMMENT ON COLUMN queen.dlq_failure.total_messages IS 'Number of selected dead letters on all pages.';
-COMMENT ON COLUMN queen.dlq_failure.page_cursor IS 'Position of this failure. Pass it to dlq_failures as after to get the next page.';
+COMMENT ON COLUMN queen.dlq_failure.page_cursor IS 'Position of this failure. Pass it to dlq_failures_v2 as after to get the next page.';
 COMMENT ON COLUMN queen.dlq_failure.note IS 'The newest note about the failure, from dlq_note. This and the next two columns are NULL if there is none.';
 COMMENT ON COLUMN queen.dlq_failure.noted_by IS 'Who wrote the note.';
 COMMENT ON COLUMN queen.dlq_failure.noted_at IS 'When the note was written.';
@@ -273,7 +273,7 @@ COMMENT ON COLUMN queen.stored_message.headers IS 'The headers from the producer
 COMMENT ON COLUMN queen.stored_message.trace_id IS 'The trace id from the producer, or NULL.';
 COMMENT ON COLUMN queen.stored_message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
 COMMENT ON COLUMN queen.stored_message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
-COMMENT ON COLUMN queen.stored_message.status IS 'pending, processing, completed or dead_letter.';
+COMMENT ON COLUMN queen.stored_message.status IS 'pending, processing, completed or dead_letter. A cancelled message counts as completed; job_result tells them apart.';
 COMMENT ON COLUMN queen.stored_message.is_encrypted IS 'Whether the payload is returned encrypted, because no key decrypts it. False for a decrypted payload.';
 COMMENT ON COLUMN queen.stored_message.segment_offset IS 'Offset of the first message that was stored together with this one.';
 COMMENT ON COLUMN queen.stored_message.payload_bytes IS 'Length of payload_text in bytes, even if payload_text is NULL because the payloads would be too long together.';

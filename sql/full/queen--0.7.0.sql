@@ -330,7 +330,7 @@ COMMENT ON COLUMN queen.dead_letter.traceparent IS 'The header traceparent (W3C 
 COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
 COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or discarded.';
 COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been replayed before it failed.';
-COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list as after to get the next page.';
+COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list_v2 as after to get the next page.';
 COMMENT ON COLUMN queen.dead_letter.job IS 'The name of the job, if the consumer has reported one.';
 COMMENT ON COLUMN queen.dead_letter.traceback IS 'The last 16 KiB of the traceback, masked, if the consumer has reported one. With the reason max_deliveries or expired, the last reported failure: job, error and traceback.';
 COMMENT ON COLUMN queen.dead_letter.stored_encrypted IS 'Whether the payload is stored encrypted.';
@@ -417,7 +417,7 @@ COMMENT ON COLUMN queen.dlq_failure.owner IS 'The queue option owner.';
 COMMENT ON COLUMN queen.dlq_failure.runbook IS 'The queue option runbook.';
 COMMENT ON COLUMN queen.dlq_failure.total_failures IS 'Number of failures on all pages.';
 COMMENT ON COLUMN queen.dlq_failure.total_messages IS 'Number of selected dead letters on all pages.';
-COMMENT ON COLUMN queen.dlq_failure.page_cursor IS 'Position of this failure. Pass it to dlq_failures as after to get the next page.';
+COMMENT ON COLUMN queen.dlq_failure.page_cursor IS 'Position of this failure. Pass it to dlq_failures_v2 as after to get the next page.';
 COMMENT ON COLUMN queen.dlq_failure.note IS 'The newest note about the failure, from dlq_note. This and the next two columns are NULL if there is none.';
 COMMENT ON COLUMN queen.dlq_failure.noted_by IS 'Who wrote the note.';
 COMMENT ON COLUMN queen.dlq_failure.noted_at IS 'When the note was written.';
@@ -457,7 +457,7 @@ COMMENT ON COLUMN queen.stored_message.headers IS 'The headers from the producer
 COMMENT ON COLUMN queen.stored_message.trace_id IS 'The trace id from the producer, or NULL.';
 COMMENT ON COLUMN queen.stored_message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
 COMMENT ON COLUMN queen.stored_message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
-COMMENT ON COLUMN queen.stored_message.status IS 'pending, processing, completed or dead_letter.';
+COMMENT ON COLUMN queen.stored_message.status IS 'pending, processing, completed or dead_letter. A cancelled message counts as completed; job_result tells them apart.';
 COMMENT ON COLUMN queen.stored_message.is_encrypted IS 'Whether the payload is returned encrypted, because no key decrypts it. False for a decrypted payload.';
 COMMENT ON COLUMN queen.stored_message.segment_offset IS 'Offset of the first message that was stored together with this one.';
 COMMENT ON COLUMN queen.stored_message.payload_bytes IS 'Length of payload_text in bytes, even if payload_text is NULL because the payloads would be too long together.';
@@ -2119,6 +2119,7 @@ END $$;
 --         - done: the group has completed it, or it is a dead letter without a replay.
 --         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
 --           first wait.
+--         A second call returns done, or unknown for a scheduled message. queen.job_result says cancelled for both.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
 --         or consumer_group is NULL, and only named groups read the queue).
 -- Example: SELECT queen.cancel('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
@@ -2237,7 +2238,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- functions/produce/push.sql
 
 -- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
--- Use it to enqueue a job or to publish an event. The first push creates the queue and the partition.
+-- Use it to enqueue a job or to publish an event. It needs no setup: the first push creates the queue and the partition.
 --
 -- The session keeps its pushes until the commit, so other sessions do not wait for it. All pushes of a
 -- transaction to one partition are stored together and in order. To read the result, write
@@ -2266,7 +2267,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- The commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
 -- that commit fail with 40001, like the update of a row.
 -- The status tells whether the key had a timer at the time of the call; that timer can still fire before the
--- commit. queen.timer, job_state and job_result find the new timer immediately, but views, lists and queen.job do not. These
+-- commit. queen.timer and job_result find the new timer immediately, but views, lists and queen.job do not. These
 -- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels any timer,
 -- one that stores messages immediately (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
 -- drop_queue.
@@ -2328,7 +2329,7 @@ CREATE FUNCTION queen.push(
 
 COMMENT ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) IS
 'Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
-Use it to enqueue a job or to publish an event. The first push creates the queue and the partition.
+Use it to enqueue a job or to publish an event. It needs no setup: the first push creates the queue and the partition.
 Example: SELECT * FROM queen.push(''orders'', ''{"id": 1}'', partition => ''customer-7'', transaction_id => ''order-1'');
 Example: SELECT * FROM queen.push(''reminders'', ''{"invoice": 7}'', delay => ''14 days'', timer_key => ''invoice-7'');';
 REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) FROM PUBLIC;
@@ -2819,7 +2820,7 @@ REVOKE ALL ON FUNCTION queen.ack_leases(uuid[]) FROM PUBLIC;
 --   lease_id        The lease_id that queen.pop returned.
 --   transaction_id  Transaction id of the message that failed.
 --   error           Text of the error, which the dead letter will contain. Cut at 4 KiB. With the status retry or release,
---                   queen.jobs shows it as the reason of the wait.
+--                   queen.list_jobs shows it as the reason of the wait.
 --   status          failed, retry, release or dlq, as in queen.ack.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until the message is delivered again, whatever retryLimit is. With the status retry, no
@@ -3987,7 +3988,7 @@ REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 
 -- functions/inspect/job.sql
 
--- Returns one scheduled or stored message by its id, with its payload and its entries in queen.jobs.
+-- Returns one scheduled or stored message by its id, with its payload and its state in each group.
 --
 -- Arguments:
 --   queue       Queue name.
@@ -3996,10 +3997,10 @@ REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 -- Result: {"queue", "partition", "partitionId", "offset", "messageId", "transactionId", "jobType", "payloadText",
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
 --         - payloadText: at most the first 256000 characters of the payload.
---         - jobs: its rows of queen.jobs, as queen.job_json writes them. Empty if it waits for its first delivery, or is
+--         - jobs: an entry for each group, as queen.job_json writes it. Empty if it waits for its first delivery, or is
 --           settled. An entry can have "waitReason", as in queen.list_jobs.
 -- Errors: 22023 (queue or message_id is NULL); QN011 (damaged segment); QN012 (unknown segment format).
--- Example: SELECT queen.job(queue, message_id) FROM queen.jobs('scheduled', max_rows => 1);
+-- Example: SELECT queen.job('orders', message_id) FROM queen.messages('orders', max_rows => 1);
 -- Tables: Those of jobs; queen.transaction_id (read).
 -- Locks: None.
 -- Read-only: yes
@@ -4042,13 +4043,15 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.job(text, uuid, boolean) IS
-'Returns one scheduled or stored message by its id, with its payload and its entries in queen.jobs.
-Example: SELECT queen.job(queue, message_id) FROM queen.jobs(''scheduled'', max_rows => 1);';
+'Returns one scheduled or stored message by its id, with its payload and its state in each group.
+Example: SELECT queen.job(''orders'', message_id) FROM queen.messages(''orders'', max_rows => 1);';
 REVOKE ALL ON FUNCTION queen.job(text, uuid, boolean) FROM PUBLIC;
 
 -- functions/inspect/job_counts.sql
 
--- Counts the messages that queen.jobs lists in each state. It stops at 10000 scheduled ones.
+-- Counts the scheduled, running and retrying messages quickly. It stops at 10000 scheduled ones.
+--
+-- For a filter, or to count waiting jobs too, use queen.count_jobs.
 --
 -- Arguments:
 --   queue           Only this queue.
@@ -4076,13 +4079,15 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.job_counts(text, text) IS
-'Counts the messages that queen.jobs lists in each state. It stops at 10000 scheduled ones.
+'Counts the scheduled, running and retrying messages quickly. It stops at 10000 scheduled ones.
 Example: SELECT * FROM queen.job_counts(''orders'');';
 REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
 
 -- functions/inspect/jobs.sql
 
--- Older function (use list_jobs): lists scheduled, running or retrying messages as rows.
+-- Older function (use list_jobs): lists scheduled, running or retrying messages as rows, with their workers.
+--
+-- Unlike its successor, it can list all queues through a router.
 --
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,
@@ -4143,13 +4148,14 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.jobs(text, text, text, text, int, boolean) IS
-'Older function (use list_jobs): lists scheduled, running or retrying messages as rows.
+'Older function (use list_jobs): lists scheduled, running or retrying messages as rows, with their workers.
 Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs(''retrying'', ''orders'');';
 REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUBLIC;
 
 -- functions/inspect/list_jobs.sql
 
 -- Lists the running, retrying, waiting and scheduled jobs that match a filter, in this order.
+-- A running job names its worker. On a router, the filter must name a queue.
 --
 -- A stored message is one job for each group that has not settled it, or one without a group if none reads its partition.
 -- A job whose pop is not committed has its previous state. A page can be short or empty although next is set.
@@ -4194,6 +4200,7 @@ CREATE FUNCTION queen.list_jobs(
 
 COMMENT ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) IS
 'Lists the running, retrying, waiting and scheduled jobs that match a filter, in this order.
+A running job names its worker. On a router, the filter must name a queue.
 Example: SELECT queen.list_jobs(''{"queue": "emails", "text": "ada@example.com"}'');';
 REVOKE ALL ON FUNCTION queen.list_jobs(jsonb, text, int, int, boolean) FROM PUBLIC;
 
@@ -4384,6 +4391,8 @@ REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, u
 -- functions/inspect/problems.sql
 
 -- Lists what needs attention, the most harmful first. Returns one row for each problem of queen.status.
+--
+-- Most kinds are limited to their 10 worst rows. The manual's page "Monitoring" says what to do about each kind.
 --
 -- Result: severity is critical, warning or info; a check for monitoring leaves out info. queen.status explains the kinds.
 --         description is the error, the reason or the remedy, if there is one. details has the item's other keys.
@@ -11892,7 +11901,7 @@ BEGIN
     (SELECT 'critical', 1, 5, r.run_at, json_build_object(
                 'kind', 'schedule_failed', 'queue', s.queue, 'name', s.name, 'since', r.run_at, 'outcome', r.outcome,
                 'messageId', r.message_id, 'lastCompletedAt', s.last_completed_run_at,
-                'text', format('The last run of schedule %s has %s.', s.name, CASE r.outcome WHEN 'dead' THEN 'died' ELSE 'expired' END))
+                'text', format('The last run of schedule %s has %s.', s.name, CASE r.outcome WHEN 'dead' THEN 'failed' ELSE 'expired' END))
        FROM (SELECT f.queue, f.name, f.failed_message_id, f.last_completed_run_at
                FROM queen.schedules f WHERE f.failed_message_id IS NOT NULL OFFSET 0) s,
             LATERAL (SELECT n.run_at, n.message_id, (queen.run_state(n.queue, n.message_id)).outcome FROM queen.schedule_run n
@@ -14627,7 +14636,7 @@ COMMENT ON COLUMN queen.schedules.partition IS 'Partition name.';
 COMMENT ON COLUMN queen.schedules.job_type IS 'The text in the field job_type of the payload. NULL if there is none, or the payload is encrypted.';
 COMMENT ON COLUMN queen.schedules.next_run_at IS 'When the next message will be stored. If this time has passed, see last_error.';
 COMMENT ON COLUMN queen.schedules.last_run_at IS 'When the last message was stored, or a time was skipped. NULL before the first run.';
-COMMENT ON COLUMN queen.schedules.last_message_id IS 'Id of that message, for job_state.';
+COMMENT ON COLUMN queen.schedules.last_message_id IS 'Id of that message, for job_result.';
 COMMENT ON COLUMN queen.schedules.runs_left IS 'After how many runs the schedule ends, unless it is declared again. NULL means never.';
 COMMENT ON COLUMN queen.schedules.last_error IS 'Why the due run is not stored yet. queen tries again every few seconds. NULL if no attempt has failed.';
 COMMENT ON COLUMN queen.schedules.created_at IS 'When the schedule was created.';

@@ -69,7 +69,7 @@ COMMENT ON COLUMN queen.schedules.partition IS 'Partition name.';
 COMMENT ON COLUMN queen.schedules.job_type IS 'The text in the field job_type of the payload. NULL if there is none, or the payload is encrypted.';
 COMMENT ON COLUMN queen.schedules.next_run_at IS 'When the next message will be stored. If this time has passed, see last_error.';
 COMMENT ON COLUMN queen.schedules.last_run_at IS 'When the last message was stored, or a time was skipped. NULL before the first run.';
-COMMENT ON COLUMN queen.schedules.last_message_id IS 'Id of that message, for job_state.';
+COMMENT ON COLUMN queen.schedules.last_message_id IS 'Id of that message, for job_result.';
 COMMENT ON COLUMN queen.schedules.runs_left IS 'After how many runs the schedule ends, unless it is declared again. NULL means never.';
 COMMENT ON COLUMN queen.schedules.last_error IS 'Why the due run is not stored yet. queen tries again every few seconds. NULL if no attempt has failed.';
 COMMENT ON COLUMN queen.schedules.created_at IS 'When the schedule was created.';

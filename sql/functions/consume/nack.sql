@@ -9,7 +9,7 @@
 --   lease_id        The lease_id that queen.pop returned.
 --   transaction_id  Transaction id of the message that failed.
 --   error           Text of the error, which the dead letter will contain. Cut at 4 KiB. With the status retry or release,
---                   queen.jobs shows it as the reason of the wait.
+--                   queen.list_jobs shows it as the reason of the wait.
 --   status          failed, retry, release or dlq, as in queen.ack.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until the message is delivered again, whatever retryLimit is. With the status retry, no

@@ -1,4 +1,4 @@
--- Returns one scheduled or stored message by its id, with its payload and its entries in queen.jobs.
+-- Returns one scheduled or stored message by its id, with its payload and its state in each group.
 --
 -- Arguments:
 --   queue       Queue name.
@@ -7,10 +7,10 @@
 -- Result: {"queue", "partition", "partitionId", "offset", "messageId", "transactionId", "jobType", "payloadText",
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
 --         - payloadText: at most the first 256000 characters of the payload.
---         - jobs: its rows of queen.jobs, as queen.job_json writes them. Empty if it waits for its first delivery, or is
+--         - jobs: an entry for each group, as queen.job_json writes it. Empty if it waits for its first delivery, or is
 --           settled. An entry can have "waitReason", as in queen.list_jobs.
 -- Errors: 22023 (queue or message_id is NULL); QN011 (damaged segment); QN012 (unknown segment format).
--- Example: SELECT queen.job(queue, message_id) FROM queen.jobs('scheduled', max_rows => 1);
+-- Example: SELECT queen.job('orders', message_id) FROM queen.messages('orders', max_rows => 1);
 -- Tables: Those of jobs; queen.transaction_id (read).
 -- Locks: None.
 -- Read-only: yes

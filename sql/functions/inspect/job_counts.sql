@@ -1,4 +1,6 @@
--- Counts the messages that queen.jobs lists in each state. It stops at 10000 scheduled ones.
+-- Counts the scheduled, running and retrying messages quickly. It stops at 10000 scheduled ones.
+--
+-- For a filter, or to count waiting jobs too, use queen.count_jobs.
 --
 -- Arguments:
 --   queue           Only this queue.

@@ -1,4 +1,6 @@
--- Older function (use list_jobs): lists scheduled, running or retrying messages as rows.
+-- Older function (use list_jobs): lists scheduled, running or retrying messages as rows, with their workers.
+--
+-- Unlike its successor, it can list all queues through a router.
 --
 -- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
 -- partition, that is only the first message. The cost of a page does not grow with idle partitions, scheduled messages,

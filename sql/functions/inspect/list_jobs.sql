@@ -1,4 +1,5 @@
 -- Lists the running, retrying, waiting and scheduled jobs that match a filter, in this order.
+-- A running job names its worker. On a router, the filter must name a queue.
 --
 -- A stored message is one job for each group that has not settled it, or one without a group if none reads its partition.
 -- A job whose pop is not committed has its previous state. A page can be short or empty although next is set.

@@ -1,5 +1,7 @@
 -- Lists what needs attention, the most harmful first. Returns one row for each problem of queen.status.
 --
+-- Most kinds are limited to their 10 worst rows. The manual's page "Monitoring" says what to do about each kind.
+--
 -- Result: severity is critical, warning or info; a check for monitoring leaves out info. queen.status explains the kinds.
 --         description is the error, the reason or the remedy, if there is one. details has the item's other keys.
 -- Errors: None.

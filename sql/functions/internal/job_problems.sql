@@ -31,7 +31,7 @@ BEGIN
     (SELECT 'critical', 1, 5, r.run_at, json_build_object(
                 'kind', 'schedule_failed', 'queue', s.queue, 'name', s.name, 'since', r.run_at, 'outcome', r.outcome,
                 'messageId', r.message_id, 'lastCompletedAt', s.last_completed_run_at,
-                'text', format('The last run of schedule %s has %s.', s.name, CASE r.outcome WHEN 'dead' THEN 'died' ELSE 'expired' END))
+                'text', format('The last run of schedule %s has %s.', s.name, CASE r.outcome WHEN 'dead' THEN 'failed' ELSE 'expired' END))
        FROM (SELECT f.queue, f.name, f.failed_message_id, f.last_completed_run_at
                FROM queen.schedules f WHERE f.failed_message_id IS NOT NULL OFFSET 0) s,
             LATERAL (SELECT n.run_at, n.message_id, (queen.run_state(n.queue, n.message_id)).outcome FROM queen.schedule_run n

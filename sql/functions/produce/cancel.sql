@@ -21,6 +21,7 @@
 --         - done: the group has completed it, or it is a dead letter without a replay.
 --         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
 --           first wait.
+--         A second call returns done, or unknown for a scheduled message. queen.job_result says cancelled for both.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
 --         or consumer_group is NULL, and only named groups read the queue).
 -- Example: SELECT queen.cancel('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');

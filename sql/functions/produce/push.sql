@@ -1,5 +1,5 @@
 -- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
--- Use it to enqueue a job or to publish an event. The first push creates the queue and the partition.
+-- Use it to enqueue a job or to publish an event. It needs no setup: the first push creates the queue and the partition.
 --
 -- The session keeps its pushes until the commit, so other sessions do not wait for it. All pushes of a
 -- transaction to one partition are stored together and in order. To read the result, write
@@ -28,7 +28,7 @@
 -- The commit writes a timer that has a timer_key, and the last commit wins. Only in SERIALIZABLE can
 -- that commit fail with 40001, like the update of a row.
 -- The status tells whether the key had a timer at the time of the call; that timer can still fire before the
--- commit. queen.timer, job_state and job_result find the new timer immediately, but views, lists and queen.job do not. These
+-- commit. queen.timer and job_result find the new timer immediately, but views, lists and queen.job do not. These
 -- calls write all such timers of the transaction earlier, and so lock them: one that changes or cancels any timer,
 -- one that stores messages immediately (such as flush and push_batch), cancel_jobs, run_jobs_now, cancel_flow, erase and
 -- drop_queue.
