@@ -179,6 +179,23 @@ def test_busy_queues_get_equal_shares_although_places_come_free_unevenly() -> No
     assert 100 < empty_pops < 1000
 
 
+@pytest.mark.parametrize("burst", [[16, 0], [15]])
+def test_a_queue_does_not_pay_for_its_jobs_from_before_an_idle_time(burst: list[int], monkeypatch) -> None:
+    time = 0
+    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: time)
+    turns = QueueOrder(["a", "b", "mail"], [], turn=16)
+    for got in burst:
+        turns.record("mail", asked=16, got=got)
+    for queue in "ab":
+        turns.record(queue, asked=16, got=0)
+    time += 3600
+    served = []
+    for _ in range(3):
+        served.append(turns.order()[0])
+        turns.record(served[-1], asked=1, got=1)
+    assert sorted(served) == ["a", "b", "mail"]
+
+
 @pytest.mark.parametrize(("quiet", "pop_time"), [(1, 0.001), (9, 0.001), (9, 0.009), (99, 0.009)])
 def test_empty_queues_cost_one_pop_a_turn_and_save_up_none(quiet: int, pop_time: float, monkeypatch) -> None:
     pops: list[str] = []

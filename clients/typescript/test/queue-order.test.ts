@@ -52,3 +52,20 @@ test("slow first pops delay no queue", (t) => {
   time += 200;
   assert.deepEqual(turns.order(), ["quiet", "busy"]);
 });
+
+for (const burst of [[16, 0], [15]]) {
+  test(`a queue does not pay for its ${burst[0]} jobs from before an idle time`, (t) => {
+    let time = 0;
+    t.mock.method(performance, "now", () => time);
+    const turns = new QueueOrder(["a", "b", "mail"], [], 16);
+    for (const got of burst) turns.record("mail", 16, got);
+    for (const queue of "ab") turns.record(queue, 16, 0);
+    time += 3_600_000;
+    const served = [1, 2, 3].map(() => {
+      const [queue = ""] = turns.order();
+      turns.record(queue, 1, 1);
+      return queue;
+    });
+    assert.deepEqual(served.sort(), ["a", "b", "mail"]);
+  });
+}

@@ -46,6 +46,8 @@ export class QueueOrder {
     }
     this.#emptied.delete(queue);
     if (got < asked) this.#emptied.set(queue, { level: this.#level, clock: this.#clock, emptyQueues: this.#emptied.size + 1 });
+    // If all are empty, none has had to wait for another, so none pays later for the jobs that it has started.
+    if (this.#emptied.size === this.#started.size) for (const one of this.#started.keys()) this.#started.set(one, this.#level);
   }
 
   #isEmpty(queue: string): boolean {

@@ -55,6 +55,9 @@ class QueueOrder:
         self._emptied.pop(queue, None)
         if got < asked:
             self._emptied[queue] = (self._level, self._clock, len(self._emptied) + 1)
+        if len(self._emptied) == len(self._started):
+            # No queue has had to wait for another, so none pays later for the jobs that it has started.
+            self._started = dict.fromkeys(self._started, self._level)
 
     def _take_elapsed(self) -> float:
         before = self._noted_at
