@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 const STEP: Duration = Duration::from_millis(10);
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A running worker on a [`MemoryBackend`], also that of a [`Subscriber`](crate::Subscriber).
 ///
@@ -59,23 +60,26 @@ impl Harness {
         Self { log: AttemptLog(backend.clone()), backend, worker }
     }
 
-    /// Waits until the condition is true. `what` describes the condition for the error text.
+    /// Waits until the condition is true, which it checks every 10 ms. `what` describes the condition for the error text.
+    ///
+    /// With a paused clock, these steps cover about an hour in 10 real seconds. After that, they grow while no job runs.
+    /// To skip a long time quickly, call `tokio::time::sleep` first.
     ///
     /// # Panics
-    /// Panics if the condition is not true after 10 seconds. With a paused clock, a day between attempts can pass meanwhile.
+    /// Panics if the condition is not true after 10 real seconds, or 20 with a paused clock.
     pub async fn wait_for(&self, what: &str, condition: impl Fn() -> bool) {
         let started = Instant::now();
         let started_for_tokio = tokio::time::Instant::now();
         let mut last_change = started_for_tokio;
         while !condition() {
             assert!(!self.worker.is_finished(), "the worker has ended while the test waited for {what}");
-            assert!(started.elapsed() < Duration::from_secs(10), "the test has waited for {what} in vain");
-            // Steps grow with the time that a paused clock has skipped. They are short during and just after an attempt,
-            // so that the condition does not miss a brief state.
-            if self.backend.has_running_jobs() {
+            let skipped = started_for_tokio.elapsed().saturating_sub(started.elapsed());
+            let limit = if skipped > PATIENCE { 2 * PATIENCE } else { PATIENCE };
+            assert!(started.elapsed() < limit, "the test has waited for {what} in vain");
+            // Steps are short at first, and during and just after an attempt, so that the condition misses no brief state.
+            if started.elapsed() < PATIENCE || self.backend.has_running_jobs() {
                 last_change = tokio::time::Instant::now();
             }
-            let skipped = started_for_tokio.elapsed().saturating_sub(started.elapsed());
             let step = (skipped / 1000).min(last_change.elapsed() / 10).max(STEP);
             let shortest_step = tokio::time::sleep(STEP);
             if tokio::time::timeout(step, self.backend.changed()).await.is_ok() {

@@ -136,20 +136,25 @@ async fn a_subscriber_gets_batches_and_keeps_the_order_of_a_key_after_a_failure(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_paused_hour_takes_few_steps_and_a_short_attempt_after_it_is_seen() {
+async fn a_paused_night_is_awaited_and_a_short_attempt_after_it_is_seen() {
     let h = Harness::start(Worker::new().handle(async |_: SendEmail| {
         tokio::time::sleep(Duration::from_millis(30)).await;
         Ok(())
     }));
-    let later = queen_jobs::Options::default().after(Duration::from_secs(3600));
+    let later = queen_jobs::Options::default().after(Duration::from_secs(8 * 3600));
     queen_jobs::enqueue_with(&h.backend, &email("ada@example.com"), later).await.unwrap();
-    let steps = std::cell::Cell::new(0);
-    let has_started = || {
-        assert!(steps.replace(steps.get() + 1) < 20_000);
-        h.backend.attempts(EMAILS).len() == 1
-    };
-    h.wait_for("the start", has_started).await;
+    h.wait_for("the start", || h.backend.attempts(EMAILS).len() == 1).await;
     assert!(h.backend.acked(EMAILS).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_without_jobs_ends_within_10_ms_of_its_condition() {
+    let h = Harness::start(Worker::new().handle(async |_: SendEmail| Ok(())));
+    for seconds in [60, 61, 62] {
+        let due = tokio::time::Instant::now() + Duration::from_secs(seconds);
+        h.wait_for("the time", || tokio::time::Instant::now() >= due).await;
+        assert!(due.elapsed() <= Duration::from_millis(10), "{:?}", due.elapsed());
+    }
 }
 
 #[tokio::test(start_paused = true)]
