@@ -27,6 +27,9 @@ struct Required {
 #[derive(Serialize, Deserialize)]
 struct Optional(Option<Required>);
 
+#[derive(Serialize, Deserialize)]
+struct Wrapped(Grown);
+
 macro_rules! jobs {
     ($($job:ty),*) => {$(
         impl Job for $job {
@@ -36,7 +39,7 @@ macro_rules! jobs {
     )*};
 }
 
-jobs!(Unit, Grown, Flattened, Required, Optional);
+jobs!(Unit, Grown, Flattened, Required, Optional, Wrapped);
 
 /// Returns the payloads that a worker for `J` runs.
 async fn accepted<J: Job>() -> Vec<String> {
@@ -59,6 +62,17 @@ async fn a_unit_struct_takes_an_empty_object_but_no_arguments() {
 async fn a_unit_struct_can_get_fields_with_defaults() {
     assert_eq!(accepted::<Grown>().await, ["null", "{}", "{ }", r#"{"days":1}"#]);
     assert_eq!(accepted::<Flattened>().await, accepted::<Grown>().await);
+    assert_eq!(accepted::<Wrapped>().await, accepted::<Grown>().await);
+}
+
+/// A hook for dead letters can tell job types apart by trying to decode them.
+#[tokio::test(start_paused = true)]
+async fn a_unit_struct_is_not_taken_for_a_job_of_another_type() {
+    let backend = MemoryBackend::new();
+    backend.publish_raw("tasks", r#"{"job_type": "other", "payload": null}"#).unwrap();
+    let worker = Worker::new().handle(|_: Unit| async { Ok(()) }).unknown_jobs_wait(std::time::Duration::ZERO);
+    worker.until_empty().run_until(backend.clone(), pending::<()>()).await.unwrap();
+    assert!(backend.dead_letters("tasks")[0].0.decode::<Grown>().is_err());
 }
 
 #[tokio::test(start_paused = true)]

@@ -105,3 +105,13 @@ async fn computed_floats_arrive_unchanged() {
     run_all(&db.pool, Subscriber::new("shop", "g").on("*", handler).worker()).await.unwrap();
     assert_eq!(received.try_recv().unwrap(), sent);
 }
+
+#[tokio::test]
+async fn a_number_beyond_an_f32_arrives_as_infinity() {
+    let db = Database::new().await;
+    publish(&db.pool, "shop", &[1e39, 0.1], "k").await.unwrap();
+    let (sender, received) = channel();
+    let handler = move |event: Vec<f32>| std::future::ready(sender.send(event).map_err(JobError::from));
+    run_all(&db.pool, Subscriber::new("shop", "g").on("*", handler).worker()).await.unwrap();
+    assert_eq!(received.try_recv().unwrap(), [f32::INFINITY, 0.1]);
+}

@@ -23,8 +23,16 @@ const WITHOUT_VALUE: [&str; 5] =
 const WITH_VALUE: [&str; 3] = ["invalid type: ", "invalid value: ", "unknown variant "];
 const KINDS: [&str; 8] = ["string", "integer", "floating point", "boolean", "character", "null", "map", "sequence"];
 
+/// With the feature `float_roundtrip`, serde_json refuses a number that is too large for an `f32`. This reads it as infinity.
+pub(crate) fn parse<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    serde_json::from_str(json).or_else(|error| match error.to_string().starts_with("number out of range") {
+        true => serde_json::from_str(json).and_then(serde_json::from_value).map_err(|_| error),
+        false => Err(error),
+    })
+}
+
 pub(crate) fn from_json<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
-    serde_json::from_str(json).map_err(|error| {
+    parse(json).map_err(|error| {
         let problem = if error.is_data() { without_value(&error.to_string()) } else { error.to_string() };
         match failing_field::<T>(json).trim_start_matches('.') {
             "" => serde_json::Error::custom(problem),

@@ -1,5 +1,7 @@
 //! The JSON of a job in a stored message. The crate `queuey` writes the same JSON.
 
+use super::decode::parse;
+use super::no_arguments::without_arguments;
 use crate::job::Job;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -94,7 +96,8 @@ impl Envelope {
     /// Returns an error if the payload does not have the form of `J`.
     pub fn decode<J: Job>(&self) -> Result<J, serde_json::Error> {
         let json = self.payload.get();
-        serde_json::from_str(json).or_else(|error| super::no_arguments::without_arguments(json).ok_or(error))
+        // A caller may tell job types apart by whether they decode.
+        parse(json).or_else(|error| without_arguments(json).filter(|_| self.job_type == J::NAME).ok_or(error))
     }
 }
 
