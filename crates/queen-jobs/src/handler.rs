@@ -21,7 +21,7 @@ use std::time::Duration;
     note = "return `Result<_, JobError>`, not `anyhow::Result`; `?` converts anyhow's errors with the feature `anyhow` of queen-jobs",
     note = "after the job, take up to three of `Context` and `State<T>`: write `State<PgPool>`, not `PgPool`",
     note = "use `queen_jobs::State`, not axum's `State`",
-    note = "the future must be `Send`: hold no `Rc` or `std::sync::MutexGuard` across an `await`",
+    note = "the future must be `Send`: hold no `Rc` or `std::sync::MutexGuard` across an `await`; to see where, pass a call of the handler to `tokio::spawn`",
     note = "wrap a handler that takes a connection: `once(&pool, handler)`",
     note = "under `once`, the second argument is `&mut PgConnection` (sqlx) or `&Client` (tokio-postgres), not a `Transaction`"
 )]

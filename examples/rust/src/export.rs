@@ -30,7 +30,8 @@ async fn export(
     let query = sqlx::query_as("SELECT name, cents FROM account ORDER BY name");
     let balances = query.fetch_all(&pool).await.context("cannot read the balances")?;
     // On a thread of the runtime, this work would delay requests, and the renewal of the workers' leases.
-    tokio::task::spawn_blocking(move || write_file(&balances, &folder, &context)).await?
+    let span = tracing::Span::current();
+    tokio::task::spawn_blocking(move || span.in_scope(|| write_file(&balances, &folder, &context))).await?
 }
 
 fn write_file(balances: &[(String, i64)], folder: &Path, context: &Context) -> Result<(), JobError> {

@@ -274,8 +274,8 @@ impl Shared {
             Settlement::Deferred { after, reason } => {
                 log_text!(info, job, key, ?after, "job deferred: {}", Escaped(reason))
             }
-            Settlement::LeftToOthers { after, reason, .. } => {
-                log_text!(info, job, key, ?after, "job waits for another worker: {reason}")
+            Settlement::LeftToOthers { after, reason, detail } => {
+                log_text!(info, job, key, ?after, "job waits for another worker: {reason}: {}", Escaped(detail))
             }
             Settlement::Split { error } => {
                 log_text!(warn, job, "the batch has failed, and its events come again one by one: {}", explain(error))
