@@ -1,35 +1,51 @@
 use super::*;
 
+fn name_and_value(&Setting { scope, name, value, .. }: &Setting) -> String {
+    let name = match scope {
+        Behaviour | Database => name.to_owned(),
+        Copies => format!("`{name}` of `*.dead`"),
+        Queue | Worker => format!("`{name}`"),
+    };
+    format!("{name}: **{}**", value.trim_matches('"'))
+}
+
 /// `UPDATE_EXPECT=1` writes the table.
-#[test]
-fn the_manual_has_the_table_of_the_defaults() {
-    let mut table = String::new();
-    let sections: [(&str, &[Scope]); 3] =
-        [("New queues", &[Queue, Copies, Behaviour]), ("The database", &[Database]), ("Workers", &[Worker])];
-    for (title, scopes) in sections {
-        table += &format!("\n### {title}\n\n| setting | effect | older value |\n| --- | --- | --- |\n");
-        for &(defaults, settings) in VERSIONS {
-            let chosen = settings.iter().filter(|setting| scopes.contains(&setting.scope));
-            for &Setting { scope, name, value, before, effect, .. } in chosen {
-                let name = match scope {
-                    Behaviour | Database => name.to_owned(),
-                    Copies => format!("`{name}` of `*.dead`"),
-                    Queue | Worker => format!("`{name}`"),
-                };
-                let effect = effect.replace("DELETES", "**deletes**");
-                let value = value.trim_matches('"');
-                table += &format!("| {name}: **{value}** | {effect} | before `{}`: {before} |\n", defaults.version());
-            }
-        }
-    }
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/defaults.md");
-    let page = std::fs::read_to_string(file).unwrap();
+fn assert_page_has(page: &str, table: &str) {
+    let file = format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"));
+    let page = std::fs::read_to_string(&file).unwrap();
     let (before, rest) = page.split_once("<!-- defaults: begin -->\n").unwrap();
     let (stored, after) = rest.split_at(rest.find("<!-- defaults: end -->").unwrap());
     if std::env::var_os("UPDATE_EXPECT").is_some() {
         return std::fs::write(file, format!("{before}<!-- defaults: begin -->\n{table}{after}")).unwrap();
     }
     assert_eq!(stored, table);
+}
+
+#[test]
+fn the_manual_has_the_table_of_the_defaults() {
+    let mut table = String::new();
+    let sections: [(&str, &[Scope]); 3] =
+        [("New queues", &[Queue, Copies, Behaviour]), ("The database", &[Database]), ("Workers", &[Worker])];
+    for (title, scopes) in sections {
+        table += &format!("\n### {title}\n\n| setting | effect |\n| --- | --- |\n");
+        let all = VERSIONS.iter().flat_map(|(_, settings)| settings.iter());
+        for setting in all.filter(|setting| scopes.contains(&setting.scope)) {
+            table +=
+                &format!("| {} | {} |\n", name_and_value(setting), setting.effect.replace("DELETES", "**deletes**"));
+        }
+    }
+    assert_page_has("reference/defaults.md", &table);
+}
+
+#[test]
+fn the_manual_has_the_table_of_the_older_values() {
+    let mut table = String::from("\n| since | setting | before |\n| --- | --- | --- |\n");
+    for &(defaults, settings) in VERSIONS.iter().rev() {
+        for setting in settings {
+            table += &format!("| `{}` | {} | {} |\n", defaults.version(), name_and_value(setting), setting.before);
+        }
+    }
+    assert_page_has("older-versions/older-defaults.md", &table);
 }
 
 /// No command rewrites these values: a better default belongs in the newest version.
