@@ -89,7 +89,7 @@ pub(crate) fn time<'de, D: Deserializer<'de>>(json: D) -> Result<Option<SystemTi
 impl<T: DeserializeOwned> JobResult<T> {
     pub(crate) fn parse(json: &str) -> Result<Self, Error> {
         let mut job: Self = serde_json::from_str(json).map_err(broken)?;
-        match job.result_text.take().map(|text| crate::values::decode::parse(&text)).transpose() {
+        match job.result_text.take().map(|text| crate::values::floats::parse(&text)).transpose() {
             Ok(result) => job.value = result,
             // serde's text would quote the value.
             Err(_) => job.result_error = Some(format!("the result is no {}", std::any::type_name::<T>())),

@@ -2,6 +2,7 @@
 //! also where payloads are encrypted.
 
 use super::envelope::Envelope;
+use super::floats::parse;
 use super::no_arguments::without_arguments;
 use crate::common::log::{Escaped, Warned};
 use crate::job::Job;
@@ -22,14 +23,6 @@ const WITHOUT_VALUE: [&str; 5] =
 /// Those that go on with a value, and then say what was expected.
 const WITH_VALUE: [&str; 3] = ["invalid type: ", "invalid value: ", "unknown variant "];
 const KINDS: [&str; 8] = ["string", "integer", "floating point", "boolean", "character", "null", "map", "sequence"];
-
-/// With the feature `float_roundtrip`, serde_json refuses a number that is too large for an `f32`. This reads it as infinity.
-pub(crate) fn parse<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
-    serde_json::from_str(json).or_else(|error| match error.to_string().starts_with("number out of range") {
-        true => serde_json::from_str(json).and_then(serde_json::from_value).map_err(|_| error),
-        false => Err(error),
-    })
-}
 
 pub(crate) fn from_json<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
     parse(json).map_err(|error| {

@@ -1,6 +1,6 @@
 //! The JSON of a job in a stored message. The crate `queuey` writes the same JSON.
 
-use super::decode::parse;
+use super::floats::parse;
 use super::no_arguments::without_arguments;
 use crate::job::Job;
 use serde::Deserialize;

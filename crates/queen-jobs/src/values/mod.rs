@@ -2,6 +2,7 @@
 
 pub(crate) mod decode;
 pub(crate) mod envelope;
+pub(crate) mod floats;
 pub(crate) mod headers;
 mod no_arguments;
 pub(crate) mod outcomes;
