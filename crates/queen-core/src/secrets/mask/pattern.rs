@@ -13,6 +13,7 @@ const STAND_INS: [char; 3] = ['\u{aa}', '\u{3042}', '\u{20000}'];
 /// The long s and the Kelvin sign are not replaced, because `(?i)` finds them for s and k.
 const KEPT: &str = "\u{17f}\u{212a}";
 
+#[allow(clippy::expect_used, reason = "the pattern is a constant, and a test compiles it")]
 static REPLACED: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&format!(r"[\w--[\x00-\x7f{KEPT}]]+")).expect("a valid pattern"));
 
