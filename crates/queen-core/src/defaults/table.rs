@@ -146,7 +146,7 @@ pub(super) const V0_5: &[Setting] = &[
         "it does not matter whether you configure a queue before or after its first worker starts")
         .with(Rule::ChosenOptionsWin),
     setting(Behaviour, "a worker shortens retention", "only if the queue has no other group",
-        "also beside [some other groups](jobs.md#a-queue-that-other-groups-read)",
+        "also beside [some other groups](../reference/jobs.md#a-queue-that-other-groups-read)",
         "a worker that joins a queue cannot delete the history of its readers")
         .with(Rule::WorkersKeepSharedHistory),
     setting(Behaviour, "groupIdleSeconds applies to", "every group that retention waits for",
