@@ -10,7 +10,7 @@ mod quoted_data;
 mod traceback;
 
 use crate::names::{MAX_ERROR_TEXT_BYTES, clean_error_text};
-use pattern::{Pattern, Searched};
+use pattern::{Edited, Pattern, Searched};
 pub use quoted_data::{parameters, refused_values};
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -164,9 +164,9 @@ fn unescaped(groups: &[&str]) -> String {
 }
 
 fn mask_patterns(text: &str) -> Option<Cow<'_, str>> {
-    let mut masked = Cow::Borrowed(text);
+    let mut masked = Edited::new(text);
     for pattern in PATTERNS.iter() {
-        replace(&mut masked, pattern, |groups| {
+        masked.replace(pattern, |groups| {
             let name = groups.get(1).copied().unwrap_or_default();
             if is_no_credential(name, &groups[0][name.len()..]) {
                 return groups[0].to_owned();
@@ -177,12 +177,9 @@ fn mask_patterns(text: &str) -> Option<Cow<'_, str>> {
         })?;
     }
     let mask_if = |is_secret: bool, found: &str| if is_secret { REDACTED.to_owned() } else { found.to_owned() };
-    replace(
-        &mut masked,
-        &LONG_WORDS,
-        |found| if is_key(found[0]) { paths::mask(found[0]) } else { found[0].to_owned() },
-    )?;
-    replace(&mut masked, &DIGITS, |found| mask_if(has_card_number(found[0]), found[0]))?;
+    masked.replace(&LONG_WORDS, |found| if is_key(found[0]) { paths::mask(found[0]) } else { found[0].to_owned() })?;
+    masked.replace(&DIGITS, |found| mask_if(has_card_number(found[0]), found[0]))?;
+    let mut masked = masked.text;
     // Mask secrets in sentences after card numbers, because this step would mask only the first group of digits in a
     // card number with spaces.
     if let Cow::Owned(changed) = prose::mask(&masked)? {
@@ -209,13 +206,6 @@ pub fn error_text(text: &str) -> String {
         masked.truncate(at);
     }
     clean_error_text(&masked)
-}
-
-fn replace(text: &mut Cow<'_, str>, pattern: &Pattern, with: impl Fn(&[&str]) -> String) -> Option<()> {
-    if let Cow::Owned(changed) = pattern.replace_all(text, with)? {
-        *text = Cow::Owned(changed);
-    }
-    Some(())
 }
 
 /// Returns whether a match is ordinary text: `Basic validation`, or `password_reset: SMTPServerDisconnected:`.

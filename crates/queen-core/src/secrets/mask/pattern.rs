@@ -47,8 +47,16 @@ impl Pattern {
     /// Replaces each match. `with` gets the match and its groups, of which unused ones are empty. Returns the borrowed
     /// text if nothing matches, and `None` if the pattern does not compile.
     pub fn replace_all<'t>(&self, text: &'t str, with: impl Fn(&[&str]) -> String) -> Option<Cow<'t, str>> {
-        let searched = Searched::new(text);
-        if !self.may_match(&searched) {
+        self.replace_in(text, &Searched::new(text), with)
+    }
+
+    fn replace_in<'t>(
+        &self,
+        text: &'t str,
+        searched: &Searched<'_>,
+        with: impl Fn(&[&str]) -> String,
+    ) -> Option<Cow<'t, str>> {
+        if !self.may_match(searched) {
             return Some(Cow::Borrowed(text));
         }
         let (mut changed, mut copied) = (None::<String>, 0);
@@ -77,6 +85,27 @@ impl<'t> Searched<'t> {
         Self(REPLACED.replace_all(text, |word: &Captures<'_>| {
             word[0].chars().map(|c| STAND_INS[c.len_utf8() - 2]).collect::<String>()
         }))
+    }
+}
+
+/// A text to which many patterns are applied. It gets new stand-ins only when it has changed.
+pub struct Edited<'t> {
+    pub text: Cow<'t, str>,
+    searched: Searched<'t>,
+}
+
+impl<'t> Edited<'t> {
+    pub fn new(text: &'t str) -> Self {
+        Self { text: Cow::Borrowed(text), searched: Searched::new(text) }
+    }
+
+    /// As [`Pattern::replace_all`].
+    pub fn replace(&mut self, pattern: &Pattern, with: impl Fn(&[&str]) -> String) -> Option<()> {
+        if let Cow::Owned(changed) = pattern.replace_in(&self.text, &self.searched, with)? {
+            self.searched = Searched(Cow::Owned(Searched::new(&changed).0.into_owned()));
+            self.text = Cow::Owned(changed);
+        }
+        Some(())
     }
 }
 

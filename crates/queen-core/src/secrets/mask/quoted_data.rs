@@ -3,8 +3,8 @@
 //! In each pattern, the two groups stay, and the text between them is masked. A text may have been cut anywhere, so the
 //! second group also matches its end.
 
-use super::pattern::Pattern;
-use super::{REDACTED, replace};
+use super::REDACTED;
+use super::pattern::{Edited, Pattern};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
@@ -54,13 +54,13 @@ pub fn refused_values(text: &str) -> Cow<'_, str> {
 }
 
 fn between<'t>(text: &'t str, patterns: &[Pattern]) -> Cow<'t, str> {
-    let mut masked = Cow::Borrowed(text);
+    let mut masked = Edited::new(text);
     for pattern in patterns {
-        if replace(&mut masked, pattern, |found| format!("{}{REDACTED}{}", found[1], found[2])).is_none() {
+        if masked.replace(pattern, |found| format!("{}{REDACTED}{}", found[1], found[2])).is_none() {
             return Cow::Borrowed(REDACTED);
         }
     }
-    masked
+    masked.text
 }
 
 #[cfg(test)]
