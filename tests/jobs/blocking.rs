@@ -2,7 +2,7 @@
 
 use crate::support::{Database, Running, Task};
 use queen_jobs::testing::Harness;
-use queen_jobs::{Client, Context, JobError, State, Worker, enqueue, once};
+use queen_jobs::{AttemptResult, Client, Context, JobError, Pool, State, Worker, enqueue, once};
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -36,6 +36,28 @@ async fn a_timeout_cancels_the_context_before_the_next_attempt_and_counts_as_a_f
         let expected = "max attempts (3) exhausted after attempt 3: the attempt took longer than 20ms";
         assert_eq!(db.session.one(&reason).await, expected);
     }
+}
+
+/// No retry would finish its spawned work.
+#[tokio::test]
+async fn a_timeout_after_the_handler_has_completed_its_job_cancels_nothing() {
+    async fn complete(_: Task, pool: State<Pool>, contexts: State<Contexts>, context: Context) -> Result<(), JobError> {
+        context.complete(&pool.0).await?;
+        contexts.0.lock().unwrap().push(context);
+        pending().await
+    }
+    let (db, contexts) = (Database::new().await, Contexts::default());
+    let worker = Worker::new().state(db.pool.clone()).state(contexts.clone()).timeout(Duration::from_secs(1));
+    let stats = worker.stats();
+    let _worker = Running::start(worker.handle(complete), db.pool.clone());
+    // On a busy machine, the timeout can come before the completion.
+    while contexts.lock().unwrap().is_empty() {
+        let ended = stats.ended(AttemptResult::Retried);
+        enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+        crate::support::wait_for("the timeout", async || stats.ended(AttemptResult::Retried) > ended).await;
+    }
+    crate::support::wait_for("the attempt's end", async || stats.running() == 0).await;
+    assert!(!contexts.lock().unwrap()[0].is_cancelled());
 }
 
 #[tokio::test(start_paused = true)]

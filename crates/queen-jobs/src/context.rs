@@ -195,7 +195,8 @@ impl Context {
     ///
     /// Also returns when the job's lease has ended, when the job was cancelled, and after the handler was dropped, as at its
     /// [`timeout`](crate::Worker::timeout). The worker cannot drop a thread or a task that the handler has started, so give
-    /// these a clone of the context. The context of a [hook](crate::hooks) does not report a dropped handler.
+    /// these a clone of the context. A dropped handler is not reported if it or a [hook](crate::hooks) has completed the
+    /// job, nor by the context of a hook.
     ///
     /// To stop early, return [`JobError::deferred`](crate::JobError::deferred) with no pause. `Ok` would complete the job.
     pub async fn cancelled(&self) {

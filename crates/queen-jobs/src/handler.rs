@@ -58,13 +58,13 @@ pub(crate) async fn within<T>(
     result
 }
 
-/// Tells the threads and tasks of a handler that it was dropped. This must not happen earlier: a handler that still runs
-/// could return `Ok` after half of its work.
+/// Records that a handler was dropped, which can cancel its threads and tasks. This must not happen earlier: a handler
+/// that still runs could return `Ok` after half of its work.
 struct Unfinished<'a>(&'a Progress);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        self.0.cancel();
+        self.0.record_drop();
     }
 }
 

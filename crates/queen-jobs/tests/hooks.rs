@@ -112,4 +112,28 @@ async fn hooks_see_each_enqueue_and_each_attempt() {
     Worker::new().handle(act).run_until(backend.clone(), tokio::time::sleep(Duration::from_secs(1))).await.unwrap();
     let calls = CALLS.lock().unwrap().join(", ");
     assert!(calls.contains("excused") && calls.ends_with("cancelled: true"), "{calls}");
+
+    // No retry would finish the spawned work of a job that a hook has completed.
+    hooks::around_attempt(|context: Context, next| async move {
+        match tokio::time::timeout(Duration::from_secs(1), next).await {
+            Err(_) if context.queue() == "detached" => Ok(()),
+            result => result?,
+        }
+    });
+    for (queue, is_cancelled) in [("detached", false), ("acts", true)] {
+        let (sender, contexts) = std::sync::mpsc::channel();
+        let hang = move |_: Act, context: Context| {
+            sender.send(context).unwrap();
+            pending::<Result<(), JobError>>()
+        };
+        enqueue_with(&backend, &Act(String::new()), Options::default().queue(queue)).await.unwrap();
+        let (stop, stopped) = tokio::sync::oneshot::channel();
+        let check = async {
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            assert_eq!(contexts.try_recv().unwrap().is_cancelled(), is_cancelled, "{queue}");
+            stop.send(()).unwrap();
+        };
+        let worker = Worker::new().queue(queue).handle(hang);
+        tokio::join!(worker.run_until(backend.clone(), async { stopped.await.unwrap() }), check).0.unwrap();
+    }
 }

@@ -150,8 +150,8 @@ pub(crate) enum AttemptState {
 pub(crate) struct Progress {
     state: Mutex<AttemptState>,
     is_lost: AtomicBool,
-    /// Tells the handler and what it has spawned to stop, in any state.
-    is_cancelled: AtomicBool,
+    was_dropped: AtomicBool,
+    has_failed: AtomicBool,
     has_returned: AtomicBool,
     /// How often the settlement has given up waiting for a lock.
     pub lock_timeouts: AtomicU32,
@@ -240,23 +240,32 @@ impl Progress {
     pub fn lose(&self) {
         self.is_lost.store(true, SeqCst);
         self.enter(AttemptState::Interrupted);
-        self.cancel();
+        self.cancelled.notify_waiters();
     }
 
     pub fn is_lost(&self) -> bool {
         self.is_lost.load(SeqCst)
     }
 
-    pub fn cancel(&self) {
-        self.is_cancelled.store(true, SeqCst);
+    /// Records that the handler was dropped before it returned.
+    pub fn record_drop(&self) {
+        self.was_dropped.store(true, SeqCst);
         self.cancelled.notify_waiters();
     }
 
-    pub fn is_cancelled(&self) -> bool {
-        self.is_cancelled.load(SeqCst)
+    /// Records that the attempt has ended without completing its job.
+    pub fn record_failure(&self) {
+        self.has_failed.store(true, SeqCst);
+        self.cancelled.notify_waiters();
     }
 
-    /// Checks the condition now, and after each [`Self::cancel`].
+    /// Returns whether the handler and what it has spawned should stop. A drop alone is no reason: if the handler or a
+    /// hook has completed the job, no retry would finish that work.
+    pub fn is_cancelled(&self) -> bool {
+        self.is_lost() || (self.was_dropped.load(SeqCst) && self.has_failed.load(SeqCst))
+    }
+
+    /// Checks the condition now, and whenever [`Self::is_cancelled`] may have changed.
     pub async fn wait_until(&self, condition: impl Fn() -> bool) {
         loop {
             let cancelled = self.cancelled.notified();

@@ -62,6 +62,9 @@ impl<'a> Report<'a> {
 
 impl Drop for Report<'_> {
     fn drop(&mut self) {
+        if self.attempt.result != AttemptResult::Done && !self.context.delivery().is_completed() {
+            self.context.delivery().record_failure();
+        }
         self.attempt.duration = self.started.elapsed();
         self.worker.stats.0.0.fetch_sub(1, Relaxed);
         self.worker.stats.0.1[self.attempt.result as usize].fetch_add(1, Relaxed);
