@@ -142,7 +142,10 @@ class _Child:
 
     def _greet(self, greeting: Greeting) -> None:
         if (worker := identify(self._workers).get(greeting.identity)) is None:
-            logger.error("the modules have other subscribers than at the worker's start; restart the worker")
+            logger.error(
+                "the modules have other subscribers than at the worker's start; restart the worker. If the files have"
+                " not changed, check that no name of a queue or group differs between processes, as a process id does"
+            )
             self._fail()
             return
         self._worker = worker
