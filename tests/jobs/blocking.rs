@@ -3,7 +3,7 @@
 use crate::support::{Database, Running, Task};
 use queen_jobs::testing::Harness;
 use queen_jobs::{AttemptResult, Client, Context, JobError, Pool, State, Worker, enqueue, once};
-use std::future::pending;
+use std::future::{Ready, pending};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -58,6 +58,36 @@ async fn a_timeout_after_the_handler_has_completed_its_job_cancels_nothing() {
     }
     crate::support::wait_for("the attempt's end", async || stats.running() == 0).await;
     assert!(!contexts.lock().unwrap()[0].is_cancelled());
+}
+
+#[tokio::test]
+async fn a_timeout_that_rolls_back_the_completion_cancels_the_context() {
+    async fn complete(_: Task, pool: State<Pool>, contexts: State<Contexts>, context: Context) -> Result<(), JobError> {
+        let mut client = pool.0.get().await?;
+        let transaction = client.transaction().await?;
+        context.complete(&transaction).await?;
+        contexts.0.lock().unwrap().push(context);
+        pending().await
+    }
+    let (db, contexts) = (Database::new().await, Contexts::default());
+    enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+    let worker = Worker::new().state(db.pool.clone()).state(contexts.clone()).timeout(Duration::from_secs(1));
+    let _worker = Running::start(worker.handle(complete), db.pool.clone());
+    let is_cancelled = async || contexts.lock().unwrap().first().is_some_and(Context::is_cancelled);
+    crate::support::wait_for("the cancellation", is_cancelled).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closure_that_panics_before_it_returns_its_future_cancels_its_context() {
+    let contexts = Contexts::default();
+    let panic = |_: Task, State(contexts): State<Contexts>, context: Context| -> Ready<Result<(), JobError>> {
+        contexts.lock().unwrap().push(context);
+        panic!("on purpose")
+    };
+    let harness = Harness::start(Worker::new().state(contexts.clone()).handle(panic));
+    enqueue(&harness.backend, &Task { n: 1 }).await.unwrap();
+    sleep(MINUTE).await;
+    assert!(contexts.lock().unwrap()[0].is_cancelled());
 }
 
 #[tokio::test(start_paused = true)]

@@ -195,8 +195,8 @@ impl Context {
     ///
     /// Also returns when the job's lease has ended, when the job was cancelled, and after the handler was dropped, as at its
     /// [`timeout`](crate::Worker::timeout). The worker cannot drop a thread or a task that the handler has started, so give
-    /// these a clone of the context. A dropped handler is not reported if it or a [hook](crate::hooks) has completed the
-    /// job, nor by the context of a hook.
+    /// these a clone of the context. A dropped handler is reported after the attempt's [hooks](crate::hooks) have ended,
+    /// and only if neither it nor a hook has completed the job. The context of a hook does not report it.
     ///
     /// To stop early, return [`JobError::deferred`](crate::JobError::deferred) with no pause. `Ok` would complete the job.
     pub async fn cancelled(&self) {

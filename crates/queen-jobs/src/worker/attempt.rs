@@ -221,7 +221,10 @@ impl Shared {
         if context.delivery().is_completed() {
             self.worker.has_own_leases.store(true, Relaxed);
         }
-        result.unwrap_or_else(|panic| settle(Outcome::Returned(Err(Panic::new(panic).into()))))
+        result.unwrap_or_else(|panic| {
+            context.delivery().record_drop();
+            settle(Outcome::Returned(Err(Panic::new(panic).into())))
+        })
     }
 
     fn if_undone(self: &Arc<Self>, job: &Envelope, context: &Context, facts: &Facts, waited: Duration) -> IfUndone {
