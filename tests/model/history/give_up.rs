@@ -85,14 +85,19 @@ impl History {
             self.write_position(place, position.clone());
         }
         ensure!(position.next_batch(partition)[0].offset == offset, "order: offset {offset} of {place} dies too early");
+        // Before 0.7, a batch's count outlasts the message that has failed. It is not that of one which nobody has tried.
+        let was_tried = position.messages.values().any(|one| one.attempts > 0 || one.deferrals > 0)
+            || position.replay.is_some()
+            || position.failures.is_pausing(self.now).is_possible();
         let failures = std::mem::take(&mut position.failures).count;
+        let failures = if was_tried && !state.has_lost_next(place) { failures } else { 0 };
         position.end_ordered_lease();
         position.settle_up_to(offset);
         if state.death_blocks(place) {
             self.block(place, &mut position, offset);
             self.reach("fail_jobs blocks a key", true);
         }
-        self.add_dead_letter(&self.state(), place, offset, if state.has_lost_next(place) { 0 } else { failures });
+        self.add_dead_letter(&self.state(), place, offset, failures);
         self.end_as(place, offset, [Outcome::Dead]);
         self.write_position(place, position);
     }

@@ -8,7 +8,7 @@ use super::work::Hold;
 use super::{History, literal};
 use crate::connection::Json;
 use crate::reference::{Group, Name, Place, Poll, State};
-use crate::time::Moment;
+use crate::time::{Moment, SECOND};
 use serde_json::{Map, Value};
 
 const STEPS_BEFORE_CLOCK: usize = 15;
@@ -170,6 +170,7 @@ impl History {
             let pop = format!(
                 r#"SELECT partition, "offset", queen.ack_lease(lease_id) FROM queen.pop('{queue}', '{group}', 100)"#
             );
+            let (begin, delay) = (self.driver.clock.now(), state.options(queue).delay());
             let rows: Vec<Value> = std::iter::repeat_with(|| self.observer.read_rows(&pop))
                 .take_while(|rows| !rows.is_empty())
                 .flatten()
@@ -179,8 +180,13 @@ impl History {
                     || rows.iter().filter(|row| row["partition"] == place.partition).map(|row| row["offset"].number());
                 let has =
                     |offset: i64| got().any(|one| one == offset || (one > offset && state.group_at(place).conflates));
+                // From a second before the clock reaches a message's date, its delay counts from that date again.
+                let is_delayed = |offset: i64| {
+                    let date = state.partition(place).since(offset)[0].stored_at;
+                    delay > 0 && date - SECOND < self.driver.clock.now() && begin < date + delay
+                };
                 ensure!(
-                    offsets.iter().all(|&offset| has(offset)),
+                    offsets.iter().take_while(|&&offset| !is_delayed(offset)).all(|&offset| has(offset)),
                     "hidden: after the step, {offsets:?} of {place} do not all come"
                 );
             }
