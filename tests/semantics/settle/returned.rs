@@ -1,6 +1,7 @@
 //! A message whose delivery was given back is still the one that lists show, and that `fail_jobs` takes.
 
 use crate::support::{Db, quote};
+use queen_tests::by_engine;
 use queen_tests::defaults::{self, RECOMMENDED};
 use serde_json::json;
 
@@ -8,7 +9,7 @@ use serde_json::json;
 async fn give_back(conflates: bool, status: &str, delay: Option<u32>) -> Db {
     let db = Db::new().await;
     db.push("q", "a b c").await;
-    let batch = db.pop(&format!("'q', 'g', conflation => {conflates}")).await;
+    let batch = db.pop(&format!("'q', 'g', conflation => {conflates}, subscription_mode => 'all'")).await;
     let items = json!([{"transactionId": batch.ids, "partitionId": batch.partition_id, "leaseId": batch.lease,
                         "status": status, "delay": delay}]);
     assert_eq!(db.rows(&format!("SELECT success FROM queen.ack_batch({}, 'g')", quote(&items.to_string()))).await, "t");
@@ -25,10 +26,12 @@ async fn expect_retrying(db: &Db, ids: &str, case: &str) {
 
 #[queen_tests::on_both_engines]
 async fn a_retried_message_is_retrying_until_its_next_delivery_and_a_released_one_only_in_its_pause() {
+    // Before 0.7: "Without a delay, lists show the message as waiting".
+    let without_delay = if defaults::current() == RECOMMENDED { "a" } else { by_engine("", "a") };
     for (status, delay, retrying) in [
         ("retry", Some(3600), "a"),
         ("retry", Some(1), "a"),
-        ("retry", None, "a"),
+        ("retry", None, without_delay),
         ("release", Some(3600), "a"),
         ("release", Some(1), ""),
         ("release", None, ""),

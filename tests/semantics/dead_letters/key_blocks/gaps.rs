@@ -249,7 +249,8 @@ async fn erased_events_are_no_gap() {
 async fn an_erasure_counts_a_dead_letter_once_after_a_seek_back() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', to_jsonb(n), 'k') FROM generate_series(1, 3) n").await;
-    db.run("SELECT queen.nack(lease_id, transaction_id, status => 'dlq') FROM queen.pop('q', 'g', batch => 1)").await;
+    let pop = "queen.pop('q', 'g', batch => 1, subscription_mode => 'all')";
+    db.run(&format!("SELECT queen.nack(lease_id, transaction_id, status => 'dlq') FROM {pop}")).await;
     let erase = "SELECT queen.erase('q', 'k', 'request')";
     assert_warns(&db, erase, "loses 3 message(s)");
     db.run("SELECT queen.seek('q', 'g', to_timestamp => '-infinity')").await;
