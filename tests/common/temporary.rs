@@ -1,13 +1,17 @@
 //! Folders for the files that a test gives to a program.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 /// A temporary folder. Dropping it removes it.
 pub struct Folder(pub PathBuf);
 
 impl Folder {
     pub fn new(name: &str) -> Folder {
-        let path = std::env::temp_dir().join(format!("queen-{name}-{}", std::process::id()));
+        // Tests that run at the same time can pass the same name.
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let path =
+            std::env::temp_dir().join(format!("queen-{name}-{}-{}", std::process::id(), NEXT.fetch_add(1, Relaxed)));
         std::fs::create_dir_all(&path).unwrap();
         Folder(path)
     }
