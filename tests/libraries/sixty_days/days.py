@@ -155,7 +155,8 @@ class Days(Incident):
     def rewind(self) -> None:
         """Go back further than 30 days, which must book nothing twice."""
         seek = "SELECT queen.seek(%s, 'ledger', to_timestamp => '-infinity')"
-        self.expect_warnings([] if self.keeps_all else ["cannot go back that far"], seek, QUEUE)
+        of_retention = [] if self.keeps_all else ["cannot go back that far"]
+        self.expect_warnings(["1 message(s) again that have open dead letters", *of_retention], seek, QUEUE)
 
     def erase(self) -> None:
         """Erase an account that is up to date, and stop at the dry run for the blocked one."""
