@@ -115,7 +115,7 @@ run_layer() {
     elif [ "$2" = model ]; then
         environment+=("QUEEN_MODEL_SECONDS=${QUEEN_MODEL_SECONDS:-600}")
     elif [ "$2" = workers ]; then
-        # The nine cases with random faults fill two cores, so a case beside them would miss its deadlines.
+        # The cases with random faults fill two cores, so a case beside them would miss its deadlines.
         if [ $# = 2 ] && [ -z "${QUEEN_TEST_FILTER:-}" ]; then
             local status=0
             run_layer "$@" --skip random_faults:: || status=$?
