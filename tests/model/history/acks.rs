@@ -271,7 +271,14 @@ impl History {
         if !state.has_lost_next(place) && rows[0].get("settled").is_some() {
             let settled: i64 = rows.iter().map(|row| row["settled"].as_i64().unwrap_or(0)).sum();
             let replays = i64::from(outcome.position.replay != position.replay);
-            ensure_same!(settled, outcome.position.floor - position.floor + replays, "the number of settled messages");
+            let most = outcome.position.floor - position.floor + replays;
+            // A seek may have left the cursor behind a hole, where the model's position is before it.
+            let next = state.partition(place).since(position.floor + 1).first().map(|next| next.offset);
+            let hole = next.filter(|&next| next <= outcome.position.floor).map_or(0, |next| next - position.floor - 1);
+            ensure!(
+                (most - hole..=most).contains(&settled),
+                "the number of settled messages: {settled}, but the model has {most}, with a hole of {hole}"
+            );
         }
         self.coverage.situations.extend(&outcome.situations);
         let mut after = outcome.position.clone();
