@@ -282,3 +282,17 @@ async fn a_hole_before_a_cancelled_message_does_not_hold_retention_back() {
     scene.successor.run(&push("c")).await;
     assert_eq!(scene.drain("g").await, ["c"]);
 }
+
+#[queen_tests::on_ordered_engine]
+async fn a_hole_counts_as_settled_only_if_the_ack_moves_the_group_past_it() {
+    for (has_popped, settled) in [(false, "4"), (true, "1")] {
+        let scene = Scene::new().await;
+        scene.hole_before(3, "s").await;
+        if has_popped {
+            scene.observer.pop("'q', 'g'").await;
+        }
+        let ack = "SELECT a.settled FROM queen.partition p, queen.ack(p.partition_id, 's', consumer_group => 'g') a";
+        assert_eq!(scene.observer.one(ack).await, settled, "popped: {has_popped}");
+        assert!(scene.drain("g").await.is_empty());
+    }
+}
