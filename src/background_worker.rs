@@ -19,7 +19,7 @@ use crate::broker::groups::subscribe;
 use crate::broker::housekeeping::round;
 use crate::pg::calls::worker::{self, Worker};
 use crate::pg::process::lock_timeout::with_lock_timeout;
-use crate::pg::process::{clock, extension_version};
+use crate::pg::process::{clock, extension_version, report};
 use crate::pg::rows::table_size::has_no_page;
 use crate::pg::shared::worker_times;
 use crate::pg::shared::worker_times::Work;
@@ -93,7 +93,7 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
         // A slot that one of queen's workers occupies is free again within seconds.
         let lacks_slot = next.is_err() && running.is_empty();
         if lacks_slot && warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            pgrx::warning!(
+            report::warning!(
                 "queen cannot start a background worker, because all max_worker_processes are in use; raise the setting"
             );
             warned_at = Some(Instant::now());
@@ -163,7 +163,7 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
         worker_times::postpone(database);
         if let Err(error) = BackgroundWorker::transaction(extension_version::require_current) {
             let hint = error.hint.unwrap_or_default();
-            pgrx::warning!("no background work is done in database {}: {}. {hint}", database.to_u32(), error.message);
+            report::warning!("no background work is done in database {}: {}. {hint}", database.to_u32(), error.message);
             return;
         }
         // Each task has a transaction of its own, because it locks partitions until that ends.

@@ -73,7 +73,6 @@ fn forget_transaction() {
     pending::clear();
     pending_timers::clear();
     tables::position::cursor::forget_own_leases();
-    tables::groups::group_activity::forget_transaction();
     pause::clear_failures();
     caller::forget_transaction();
 }

@@ -7,7 +7,7 @@ use crate::broker::settle::lease;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Interval, Json, arguments};
 use crate::pg::calls::function_call::Call;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -41,7 +41,7 @@ fn unknown_status(status: &str) -> Result<Status> {
     }
     // JSON allows NUL characters, but PostgreSQL's messages do not.
     let status = status.replace('\0', "\u{fffd}");
-    pgrx::warning!("unknown status \"{status}\" counts as failed; use completed, failed, retry, release or dlq");
+    report::warning!("unknown status \"{status}\" counts as failed; use completed, failed, retry, release or dlq");
     Ok(Status::Failed)
 }
 

@@ -9,7 +9,7 @@ use crate::broker::rights;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -53,7 +53,7 @@ pub fn read_schedule<'a>(
     };
     let skips = item.headers.and_then(Headers::parse).and_then(|headers| headers.get(SKIP_IF_UNFINISHED));
     if skips.is_some_and(|value| value != "true" && value != "false") {
-        pgrx::warning!("the header {SKIP_IF_UNFINISHED} has no effect, because it is neither true nor false");
+        report::warning!("the header {SKIP_IF_UNFINISHED} has no effect, because it is neither true nor false");
     }
     Ok((checked(tables, settings::tenant()?, item, Interface::Sql)?, times))
 }
@@ -61,7 +61,7 @@ pub fn read_schedule<'a>(
 /// Tells the caller why a schedule may not run as expected.
 pub fn advise(times: &Cron) {
     if let Some(warning) = times.warning() {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
     }
     report_missing_workers();
 }

@@ -8,6 +8,7 @@ use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, arguments};
 use crate::pg::calls::function_call::Call;
+use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -133,7 +134,7 @@ pub fn cancel_flow(call: &Call, args: SealArguments) -> Result<Datum> {
     let tally = cancel::cancel(tenant, &members::find_flow(tenant, args.flow_id)?)?;
     let left = json!(tally.left);
     if !tally.left.is_empty() {
-        pgrx::warning!("some jobs of the flow are not cancelled: {left}");
+        report::warning!("some jobs of the flow are not cancelled: {left}");
     }
     Ok(call.value(Value::Jsonb(&json!({"cancelled": tally.changed, "left": left}).to_string())))
 }

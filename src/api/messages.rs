@@ -9,6 +9,7 @@ use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Timestamp, arguments};
 use crate::pg::calls::function_call::{Call, Rows};
+use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -202,7 +203,7 @@ pub fn messages(
     })?;
     if found > max_rows {
         let all = if compatible_release::read().null_lists_all_messages() { "NULL" } else { "2147483647" };
-        pgrx::notice!(
+        report::notice!(
             "queen.messages returns only the newest {max_rows} matching messages; pass max_rows => {all} to get all"
         );
     }

@@ -13,7 +13,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::groups::subscription::{QUEUE_MODE, Start};
@@ -275,7 +275,7 @@ fn warn_once(warning: String) {
         static LAST: RefCell<String> = RefCell::default();
     }
     if LAST.replace(warning.clone()) != warning {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
     }
 }
 

@@ -8,7 +8,7 @@ use crate::broker::produce::{pending, timer, unique};
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Interval, Json, Jsonb, NoArguments, Timestamp, arguments};
 use crate::pg::calls::function_call::Call;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::worker_times;
 use crate::pg::values::datum::Value;
@@ -140,7 +140,7 @@ pub fn report_missing_workers() {
         static IS_REPORTED: Cell<bool> = const { Cell::new(false) };
     }
     if !worker_times::has_launcher() && !IS_REPORTED.replace(true) {
-        pgrx::notice!(
+        report::notice!(
             "no background worker delivers scheduled messages here: add queen to shared_preload_libraries and restart \
              PostgreSQL, run queen's HTTP server, or let a consumer call queen.wait"
         );
@@ -357,13 +357,13 @@ arguments! {
 pub fn push_batch(call: &Call, args: PushBatchArguments<'_>) -> Result<Datum> {
     let items = request::parse_push_items(args.items.0)?;
     if let Some(key) = request::ignored_options(args.items.0).first() {
-        pgrx::warning!("push_batch ignores the key {key}; use queen.push_items, which obeys it");
+        report::warning!("push_batch ignores the key {key}; use queen.push_items, which obeys it");
     }
     let results = push_now(&Tables::default(), settings::tenant()?, items, Interface::Sql)?;
     let duplicates = results.iter().filter(|(_, pushed)| pushed.duplicate);
     let duplicates = duplicates.filter_map(|(push, _)| push.transaction_id.as_deref());
     if let Some(warning) = request::duplicate_warning(args.items.0, duplicates) {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
     }
     let mut rows = call.rows();
     for (n, (push, pushed)) in results.iter().enumerate() {

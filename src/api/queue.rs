@@ -11,6 +11,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::privilege::may_execute_only_through;
+use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -80,20 +81,20 @@ pub fn configure_group(call: &Call, args: ConfigureGroupArguments<'_>) -> Result
 
 fn name_idle_options(options: &QueueOptions, changes: &str) {
     for (option, reason) in options.without_effect(changes) {
-        pgrx::notice!("option {option} has no effect: {reason}");
+        report::notice!("option {option} has no effect: {reason}");
     }
 }
 
 fn warn_of_delivery_limit(changes: &str) {
     if let Some(warning) = queen_core::delivery::limit::warning(changes) {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
     }
 }
 
 fn with_plain_numbers(changes: &str) -> Cow<'_, str> {
     let Some((replaced, warnings)) = option_numbers::replace_in_json(changes) else { return changes.into() };
     for warning in warnings {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
     }
     replaced.into()
 }
@@ -112,11 +113,11 @@ fn apply(
     let options =
         configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface, governance)?;
     for conflict in options.conflicts(changes) {
-        pgrx::warning!("{conflict}");
+        report::warning!("{conflict}");
     }
     warn_of_delivery_limit(changes);
     if options.encryption_enabled && settings::key_ring().map_or(true, |ring| ring.is_empty()) {
-        pgrx::warning!(
+        report::warning!(
             "queue \"{}\" is encrypted, but no usable key is configured: pushes are refused until queen.encryption_keys \
              or queen.encryption_key_file is set",
             names::cut(queue, 64)

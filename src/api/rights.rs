@@ -7,7 +7,8 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{NoArguments, TypeInput, arguments, null_argument};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::roles::Role;
-use crate::pg::process::client;
+use crate::pg::process::error::fail;
+use crate::pg::process::{client, report};
 use crate::pg::rows::invalidation;
 use crate::pg::values::datum::Value;
 use pgrx::PgSqlErrorCode;
@@ -40,7 +41,7 @@ impl<'a> ChangeArguments<'a> {
 
 fn refuse_missing_role(name: &str) -> ! {
     let problem = format!("role \"{}\" does not exist", names::cut(name, 64));
-    pgrx::ereport!(ERROR, PgSqlErrorCode::ERRCODE_UNDEFINED_OBJECT, problem);
+    fail(PgSqlErrorCode::ERRCODE_UNDEFINED_OBJECT, problem);
 }
 
 pub fn grant(call: &Call, args: ChangeArguments<'_>) -> Result<Datum> {
@@ -125,7 +126,7 @@ pub fn grantee_in(_: &Call, args: GranteeArguments<'_>) -> Result<Datum> {
         if client::is_logical_replication() {
             refuse_missing_role(&name);
         }
-        pgrx::warning!(
+        report::warning!(
             "role \"{}\" does not exist, so its permission for a queue is not restored; see queen.checkup()",
             names::cut(&name, 64)
         );

@@ -3,6 +3,7 @@
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
+use crate::pg::process::report;
 use crate::pg::values::datum::Value;
 use crate::pg::values::timestamp;
 use pgrx::pg_sys::Datum;
@@ -13,7 +14,7 @@ use queen_core::names;
 pub fn read(text: &str, name: &str) -> Result<i64> {
     let (time, warning) = read_quietly(text, name)?;
     if let Some(warning) = warning {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
     }
     Ok(time)
 }

@@ -9,7 +9,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Json, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::privilege;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
@@ -42,7 +42,7 @@ pub fn transaction(call: &Call, args: TransactionArguments<'_>) -> Result<Datum>
     }))?;
     let result = respond(request, None, Interface::Sql)?;
     if let Some(warning) = transaction_warning(args.operations.0, &result) {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
     }
     Ok(call.value(Value::Jsonb(&result)))
 }

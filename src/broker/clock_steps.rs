@@ -9,8 +9,8 @@ use crate::broker::storage::survey::Survey;
 use crate::error::Result;
 use crate::pg::commit::advisory_lock::{Resource, lock};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
 use crate::pg::process::subtransaction::attempt;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::database::hold;
@@ -45,12 +45,12 @@ pub fn notice(seen: Option<i64>) {
         Ok(())
     };
     if let Err(failure) = attempt(adapt) {
-        pgrx::warning!("maintenance could not compare stored times with the clock: {}", failure.into_message());
+        report::warning!("maintenance could not compare stored times with the clock: {}", failure.into_message());
     }
 }
 
 fn adapt_to(tables: &Tables, step: i64, now: i64) {
-    pgrx::log!("queen: the clock has made a step of {:+.1} seconds", step as f64 / 1e6);
+    report::log!("queen: the clock has made a step of {:+.1} seconds", step as f64 / 1e6);
     for qid in std::iter::successors(queue::next_qid(tables, 0), |qid| queue::next_qid(tables, qid + 1)) {
         // After a step forward, every group would seem idle.
         activity::forget_queue(tables, qid);

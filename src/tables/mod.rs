@@ -22,7 +22,6 @@ pub fn rolled_back() {
     database::compatible_release::clear_cache();
     storage::partition_cache::clear();
     groups::group_cache::clear();
-    groups::group_activity::rolled_back();
     consume::lease_count::forget();
     common::scan_starts::forget();
     position::cursor::forget_places();

@@ -9,6 +9,7 @@ mod flows;
 mod groups;
 mod housekeeping;
 mod inspect;
+mod interrupted;
 mod outcomes;
 mod produce;
 mod queues;

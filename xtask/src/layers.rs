@@ -6,6 +6,7 @@
 //!
 //! Tests may use everything.
 
+use crate::guards;
 use crate::rust_paths::{UsedPath, used_paths};
 use eyre::{Result, WrapErr, ensure};
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
@@ -113,12 +114,14 @@ pub fn check(root: &Path) -> Result<()> {
     for rules in &RULES {
         let mut files = Vec::new();
         read_folder(root, Path::new(rules.folder), &mut files)?;
-        for problem in problems(rules, &files) {
+        let of_extension = files.iter().filter(|_| rules.folder == "src");
+        let unguarded = of_extension.flat_map(|(file, text)| guards::problems(file, text));
+        for problem in problems(rules, &files).into_iter().chain(unguarded) {
             eprintln!("{problem}");
             failures += 1;
         }
     }
-    ensure!(failures == 0, "{failures} broken rules; xtask/src/layers.rs has the rules");
+    ensure!(failures == 0, "{failures} broken rules; layers.rs and guards.rs in xtask/src/ have the rules");
     Ok(())
 }
 

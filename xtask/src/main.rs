@@ -3,7 +3,7 @@
 //! ```text
 //! cargo xtask schema                           print the install script
 //! cargo xtask schema --write | --check         write or check sql/full/, the reference in docs/ and the options' schemas
-//! cargo xtask layers                           check which module uses which, see layers.rs
+//! cargo xtask layers                           check which module uses which, and the guards: layers.rs, guards.rs
 //! cargo xtask install [PG_CONFIG] [PROFILE]    build the extension, and install it into a PostgreSQL
 //! cargo xtask package [PG_CONFIG]              make a release build as .tar.gz and .deb in target/package/
 //! cargo xtask tests [--gone]                   list the tests, or those of the last release that are gone
@@ -19,6 +19,7 @@ mod build;
 mod declarations;
 mod documents;
 mod fields;
+mod guards;
 mod install;
 mod layers;
 mod licences;

@@ -4,7 +4,7 @@ use crate::broker::consume::next_delivery;
 use crate::broker::position::{Consumer, ConsumerRows, Position, Redeliveries};
 use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::housekeeping::maintenance_progress::HintCheck;
@@ -120,7 +120,7 @@ fn heal_group(tables: &Tables, qid: i64, group: &Subscription, mut pids: Vec<i64
         Some(caller) if caller != tenant => "another tenant".to_owned(),
         _ => format!("group {:?} of queue {:?}", cut(&group.name, 64), cut(&queue, 64)),
     };
-    pgrx::warning!(
+    report::warning!(
         "replaced a lost delivery hint in {} partition(s) for {whose}; pops find their messages again",
         pids.len()
     );

@@ -3,6 +3,7 @@
 use crate::broker::consume::claim::Batch;
 use crate::broker::storage::encryption::{self, Opener};
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::missed_count::{self, Cause};
 use crate::tables::queues::queue;
@@ -53,7 +54,7 @@ impl Payloads {
     pub fn finish(self) {
         for (gid, (queue, messages)) in self.undecrypted {
             missed_count::add(&Tables::default(), gid, Cause::Undecrypted, messages);
-            pgrx::warning!(
+            report::warning!(
                 "{messages} message(s) of queue \"{}\" are delivered encrypted, because their key is not configured",
                 names::cut(&queue, 64)
             );

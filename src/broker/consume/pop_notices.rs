@@ -4,7 +4,7 @@ use crate::broker::consume::choose_partitions::Search;
 use crate::broker::position::Consumer;
 use crate::broker::rights;
 use crate::error::Result;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription;
@@ -28,7 +28,7 @@ pub fn explain_no_messages(tables: &Tables, search: &Search<'_>, tenant: u128, q
         && waits_for_only_partition(tables, search.group, tenant, queue_name)?
     {
         HAS_REPORTED_LEASED_PARTITION.set(true);
-        pgrx::notice!(
+        report::notice!(
             "queue \"{}\" has more messages, but they are in its only partition, which an earlier pop has leased until its \
              messages are acknowledged; to work in parallel, push to several partitions, or set the queue's option parallel",
             names::cut(queue_name, 64),
@@ -45,7 +45,7 @@ fn report_new_queue(tables: &Tables, tenant: u128, name: &str) {
         others.iter().map(String::as_str).filter(|other| *other != name && rights::may_know(other)),
     );
     let question = similar.map_or(String::new(), |similar| format!("; did you mean \"{}\"?", names::cut(similar, 64)));
-    pgrx::notice!("queue \"{}\" did not exist, so this pop has created it{question}", names::cut(name, 64));
+    report::notice!("queue \"{}\" did not exist, so this pop has created it{question}", names::cut(name, 64));
 }
 
 /// Returns whether messages wait only because another consumer of the group has leased the queue's only partition.

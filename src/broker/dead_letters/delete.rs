@@ -4,7 +4,7 @@ use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::broker::groups::gaps;
 use crate::broker::groups::gaps::decisions::{Decisions, InPlace};
 use crate::error::Result;
-use crate::pg::process::interrupts;
+use crate::pg::process::{interrupts, report};
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter::{self, Deletable, Deleted, Page};
@@ -37,7 +37,7 @@ fn free_keys(deleted: &Deleted) -> i64 {
         }
     }
     if !keys.is_empty() {
-        pgrx::warning!("{} blocked key(s) go on without the messages of the deleted dead letters", keys.len());
+        report::warning!("{} blocked key(s) go on without the messages of the deleted dead letters", keys.len());
     }
     gaps::tell(&decisions.warnings());
     deleted.count

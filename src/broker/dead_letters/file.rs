@@ -13,7 +13,7 @@ use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::broker::storage::{original, segment_cache};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
-use crate::pg::process::interrupts;
+use crate::pg::process::{interrupts, report};
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::database::compatible_release;
@@ -303,7 +303,7 @@ impl<'a> Kept<'a> {
                 None => {
                     // Without an encryption key, redact the payload, because the queue's options forbid plain text in
                     // dead letters.
-                    pgrx::warning!(
+                    report::warning!(
                         "the payload of a dead letter was redacted, because no key is configured to encrypt it"
                     );
                     (redacted(), false, REDACTED)
@@ -359,7 +359,7 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     if target.options.encryption_enabled && !seals {
         // Do not copy the message to an encrypted dead letter queue while no key is configured, because the push would
         // fail and roll back the dead letter.
-        pgrx::warning!(
+        report::warning!(
             "a dead letter was filed but not forwarded, because the queue for dead letters is encrypted and no key is configured"
         );
         return Ok(());

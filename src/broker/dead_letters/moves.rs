@@ -6,6 +6,7 @@ use crate::broker::groups::gaps;
 use crate::broker::groups::gaps::decisions::Decisions;
 use crate::broker::rights::operate;
 use crate::error::Result;
+use crate::pg::process::report;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
 use queen_core::id;
@@ -66,7 +67,7 @@ pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
     }
     if counts.overtaken > 0 {
         let count = counts.overtaken;
-        pgrx::warning!(
+        report::warning!(
             "{count} replay(s) are out of order: their group has already handled newer messages of the same key"
         );
     }

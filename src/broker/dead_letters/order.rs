@@ -7,7 +7,7 @@ use crate::broker::dead_letters::replay::Destination;
 use crate::broker::position::{Consumer, ConsumerRows, Position, blocked};
 use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
-use crate::pg::process::interrupts;
+use crate::pg::process::{interrupts, report};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::database::compatible_release;
@@ -122,7 +122,7 @@ pub fn warning(record: &Record, to: Destination<'_>) -> Result<Option<&'static s
 /// Raises a [`warning`], and adds it to the replay's answer.
 pub fn report(warning: Option<&str>, answer: &mut Value) {
     if let Some(warning) = warning {
-        pgrx::warning!("{warning}");
+        report::warning!("{warning}");
         answer["warning"] = warning.into();
     }
 }

@@ -8,7 +8,7 @@ use crate::broker::dead_letters::view::{PayloadReader, Redaction};
 use crate::broker::groups::gaps;
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::dead_letters::dead_letter_record::NOT_REDACTED;
@@ -128,7 +128,7 @@ pub fn seal(dlq_id: u128, payload: &str, to_queue: Option<&str>) -> Result<Optio
         keys => {
             let sealed = keys.ok().and_then(|keys| keys.encrypt(payload.as_bytes()).ok());
             if sealed.is_none() {
-                pgrx::warning!("the plan keeps only the hash of its payload, because there is no key to encrypt it");
+                report::warning!("the plan keeps only the hash of its payload, because there is no key to encrypt it");
             }
             sealed.map(|text| KeptPayload { bytes: text.into_bytes(), is_encrypted: true })
         }

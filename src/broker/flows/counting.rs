@@ -9,7 +9,7 @@ use crate::broker::inspect::stalls;
 use crate::broker::outcomes::lookout::Lookouts;
 use crate::error::Result;
 use crate::pg::process::subtransaction::attempt;
-use crate::pg::process::{clock, interrupts};
+use crate::pg::process::{clock, interrupts, report};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::Tid;
 use crate::tables::database::hold;
@@ -54,7 +54,7 @@ pub fn take_turn(tenant: Option<u128>) -> Option<Duration> {
     match attempt(|| count_due(tenant, &reached)) {
         Ok(pause) => until_next().map(|wait| if reached.is_empty() { wait.max(pause) } else { pause }),
         Err(failure) => {
-            pgrx::warning!("the members of flows could not be counted: {}", failure.into_message());
+            report::warning!("the members of flows could not be counted: {}", failure.into_message());
             Some(RETRY_INTERVAL)
         }
     }

@@ -4,7 +4,7 @@ use crate::broker::position::blocked;
 use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
-use crate::pg::process::interrupts;
+use crate::pg::process::{interrupts, report};
 use crate::pg::rows::table::Tables;
 use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription::Subscription;
@@ -70,7 +70,7 @@ pub fn check_queue_options(group: &Subscription, old: &QueueOptions, new: &Queue
 
 fn warn_of_new_gap(group: &Subscription, before: Option<&str>, after: Option<&str>) {
     if let Some(gap) = after.filter(|_| after != before) {
-        pgrx::warning!("group \"{}\": {gap}", names::cut(&group.name, 64));
+        report::warning!("group \"{}\": {gap}", names::cut(&group.name, 64));
     }
 }
 
@@ -90,6 +90,6 @@ fn free_keys(tables: &Tables, group: &Subscription) {
     sweeps::review(tables, group);
     transaction::wake_consumers(group.qid);
     if freed > 0 {
-        pgrx::warning!("{freed} blocked key(s) go on; replays of their dead letters will come after newer messages");
+        report::warning!("{freed} blocked key(s) go on; replays of their dead letters will come after newer messages");
     }
 }

@@ -9,6 +9,7 @@ use crate::broker::rights::caller;
 use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::Result;
 use crate::pg::commit::transaction;
+use crate::pg::process::report;
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
@@ -61,7 +62,7 @@ pub fn drop_group(
         && queue::find(tables, tenant, group_name)?.is_some_and(|q| subscription::find(tables, q.qid, named).is_some())
         && caller::service().is_none()
     {
-        pgrx::warning!(
+        report::warning!(
             "there is no queue \"{named}\", so no group is dropped; pass the group first, and then the queue"
         );
     }

@@ -6,6 +6,7 @@ use crate::broker::position::parallel;
 use crate::broker::storage::delivery_hints::sweeps::{self, Reach};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
+use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
 use crate::tables::consume::rate_window;
 use crate::tables::dead_letters::dlq_event;
@@ -104,7 +105,7 @@ pub fn name_exempt_groups(tables: &Tables, queue: &Queue, changes: &str) {
         let mut exempt = groups.iter().filter(|group| group.has_own(option));
         if let Some(first) = exempt.next() {
             let (name, count) = (names::cut(&first.name, 64), 1 + exempt.count());
-            pgrx::notice!(
+            report::notice!(
                 "{count} group(s) keep their own value of {option}, such as \"{name}\"; queen.configure_group changes it"
             );
         }

@@ -6,7 +6,7 @@ use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::calls::worker::Worker;
 use crate::pg::commit::transaction;
-use crate::pg::process::{clock, database};
+use crate::pg::process::{clock, database, report};
 use crate::pg::rows::table::Tables;
 use crate::tables::common::new_name;
 use crate::tables::groups::first_wait;
@@ -208,7 +208,7 @@ fn create_at_end(
     };
     let skipped: i64 = page.iter().map(skipped_in).sum();
     if skipped > 0 {
-        pgrx::notice!(
+        report::notice!(
             "consumer group \"{}\" starts after {}{skipped} messages that queue \"{}\" already holds; to begin with them, \
              subscribe with subscription_mode => 'all', or now: SELECT queen.seek('{}', '{}', to_timestamp => '-infinity')",
             names::cut(name, 64),

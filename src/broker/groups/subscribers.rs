@@ -4,7 +4,7 @@ use crate::broker::groups::gaps::new_group::{self, Line};
 use crate::broker::groups::{blocking, options, rebuild, subscribe};
 use crate::broker::rights;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::process::{clock, guc};
+use crate::pg::process::{clock, guc, report};
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dlq_event;
 use crate::tables::groups::event_type;
@@ -285,7 +285,7 @@ impl<'a> Caller<'a> {
             self.queue,
             list.join(", ")
         );
-        pgrx::log!("{line}");
+        report::log!("{line}");
         Some(line)
     }
 }

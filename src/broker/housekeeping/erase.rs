@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::calls::yielding::yielding;
 use crate::pg::commit::advisory_lock::{Guard, Resource, lock};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
@@ -106,7 +106,7 @@ impl<'a> Erasure<'a> {
                     format!("there is no queue \"{}\"", names::cut(scope.queue, 64)),
                 ));
             }
-            pgrx::notice!("nothing is stored there; the name of a partition must match exactly");
+            report::notice!("nothing is stored there; the name of a partition must match exactly");
         }
         let mut answer = json!({
             "messages": messages, "scheduled": scheduled, "deadLetters": self.dead_letters, "copies": copies, "traces": self.traces,

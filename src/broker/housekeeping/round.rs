@@ -16,8 +16,8 @@ use crate::broker::storage::delivery_hints::sweeps;
 use crate::error::Result;
 use crate::pg::calls::spi;
 use crate::pg::commit::advisory_lock::{Resource, lock};
-use crate::pg::process::clock;
 use crate::pg::process::subtransaction::attempt;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
@@ -149,7 +149,8 @@ pub fn step_of(length: Duration) -> Duration {
 /// Runs all maintenance for a tenant's queues in the caller's transaction, even if it is not due yet. Returns `None` if
 /// another session is running maintenance, or during a [`hold`].
 pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)>> {
-    let Ok(scope) = Scope::begin().inspect_err(|hold| pgrx::warning!("maintenance is skipped, because {hold}")) else {
+    let Ok(scope) = Scope::begin().inspect_err(|hold| report::warning!("maintenance is skipped, because {hold}"))
+    else {
         return Ok(None);
     };
     if !lock(Resource::Housekeeping, IfLocked::Skip) {
@@ -167,7 +168,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
         expiry::apply(tables, &queue, &mut from_start, None, EmptyPartition::Keep, &mut removed);
     }
     if removed.lacked_room {
-        pgrx::warning!(
+        report::warning!(
             "the disk is full, so maintenance has stopped early. It keeps what it has deleted; vacuum, and call it again"
         );
         return Ok(Some((removed, Tidied::default())));
@@ -207,7 +208,7 @@ fn record_findings(before: &Progress, held: &[Held], bookmarks: &Bookmarks) {
         && let Err(failure) = attempt(write)
         && held != before.held
     {
-        pgrx::warning!("maintenance has not recorded which groups hold retention back: {}", failure.into_message());
+        report::warning!("maintenance has not recorded which groups hold retention back: {}", failure.into_message());
     }
 }
 
@@ -229,7 +230,7 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
         let applied = attempt(|| apply_retention_to(qid, &mut progress.bookmarks, until, &mut removed));
         progress.deleting += removed.took;
         if removed.lacked_room {
-            pgrx::warning!("the disk is full, so retention has left some expired messages");
+            report::warning!("the disk is full, so retention has left some expired messages");
         }
         progress.has_left_some |= removed.has_left_some;
         progress.bookmarks.leftovers.removed_partitions += removed.partitions;
@@ -299,7 +300,7 @@ fn apply_retention_to(qid: i64, bookmarks: &mut Bookmarks, until: i64, removed: 
 
 fn warn_of_failure(qid: i64, message: &str) {
     let name = queue::name_of(&Tables::default(), qid).map(|(_, name)| name).unwrap_or_default();
-    pgrx::warning!("retention has deleted no messages of queue {name:?} in this round: {message}");
+    report::warning!("retention has deleted no messages of queue {name:?} in this round: {message}");
 }
 
 #[derive(Default)]

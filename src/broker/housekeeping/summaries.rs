@@ -4,8 +4,8 @@
 use crate::broker::consume::lost_hints::Backlogs;
 use crate::error::Result;
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
 use crate::pg::process::subtransaction::attempt;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::IfLocked;
@@ -87,7 +87,7 @@ fn visit(qid: i64, after: i64, caller: Caller) -> Option<i64> {
         return None;
     }
     attempt(|| summarize_queue(&Tables::default(), qid, after, caller)).unwrap_or_else(|failure| {
-        pgrx::warning!("maintenance could not summarize the idle partitions of a queue: {}", failure.into_message());
+        report::warning!("maintenance could not summarize the idle partitions of a queue: {}", failure.into_message());
         None
     })
 }

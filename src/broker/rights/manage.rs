@@ -4,6 +4,7 @@ use super::caller::{self, Source};
 use super::overlap;
 use crate::error::Result;
 use crate::pg::calls::roles::Role;
+use crate::pg::process::report;
 use crate::settings;
 use crate::tables::dead_letters::setup_event;
 use crate::tables::queues::queue_grant;
@@ -26,17 +27,17 @@ impl Change<'_> {
             queue_grant::insert(tenant, self.role, need.right, self.queue, need.group.unwrap_or(ALL))
         });
         if caller::is_wide(self.role) {
-            pgrx::warning!(
+            report::warning!(
                 "role \"{name}\" also has rights to functions of queen that apply to all queues; grants do not limit those"
             );
         } else if !caller::is_service(self.role) {
-            pgrx::warning!(
+            report::warning!(
                 "role \"{name}\" does not inherit from queen_service, and grants have an effect only for roles that do"
             );
         }
         for pattern in [self.queue].into_iter().chain(self.group) {
             if pattern.strip_suffix('*').unwrap_or(pattern).contains('*') {
-                pgrx::warning!("in \"{pattern}\", a * before the end is an ordinary character, and not a wildcard");
+                report::warning!("in \"{pattern}\", a * before the end is an ordinary character, and not a wildcard");
             }
         }
         let grant_of = |need: Need<'_>| Grant {
@@ -54,14 +55,16 @@ impl Change<'_> {
         let removed =
             self.apply("rights_revoked", |need| queue_grant::delete(tenant, self.role, need.right, queue, need.group));
         if removed == 0 {
-            pgrx::warning!(
+            report::warning!(
                 "role \"{name}\" has no grant with exactly these names; the view queen.grants lists its grants"
             );
         }
         for need in self.needs() {
             if has_privilege(self.role, need)? {
                 let right = need.right.as_str();
-                pgrx::warning!("role \"{name}\" still has the right {right} on \"{queue}\", by another grant or role");
+                report::warning!(
+                    "role \"{name}\" still has the right {right} on \"{queue}\", by another grant or role"
+                );
             }
         }
         Ok(removed)

@@ -2,6 +2,7 @@
 
 use super::caller;
 use crate::pg::calls::roles::Role;
+use crate::pg::process::report;
 use crate::tables::queues::queue_grant;
 use queen_core::rights::{ALL, Grant, Right, matches};
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub fn warn(tenant: u128, role: Role, granted: &[Grant]) {
         } else {
             ("one service can take or skip the messages of the other", "consumer groups")
         };
-        pgrx::warning!(
+        report::warning!(
             "role \"{}\" now has {}, and role \"{other}\" has {}: {harm}. Unless you intend this, call queen.revoke, and \
              give each service its own {remedy}",
             role.name(),
@@ -34,7 +35,7 @@ pub fn warn(tenant: u128, role: Role, granted: &[Grant]) {
         );
     }
     if by_role.len() > MAX_NAMED_ROLES {
-        pgrx::warning!("the grant overlaps those of {} roles in all; see the view queen.grants", by_role.len());
+        report::warning!("the grant overlaps those of {} roles in all; see the view queen.grants", by_role.len());
     }
 }
 

@@ -14,7 +14,7 @@ use crate::broker::rights::{self, Right};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
-use crate::pg::process::{clock, interrupts};
+use crate::pg::process::{clock, interrupts, report};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::settings;
@@ -69,7 +69,7 @@ pub fn cancel(tables: &Tables, asked: &Job) -> Result<CancelResult> {
         && let Some(alias) = job_alias::find(tables, asked.tenant, asked.message_id).filter(|alias| alias.is_replaced())
         && rights::may_know(&alias.queue)
     {
-        pgrx::warning!(
+        report::warning!(
             "nothing was cancelled, because a push with the same timer_key has replaced this message by {}",
             id::format(alias.leads_to)
         );

@@ -13,7 +13,7 @@ use crate::broker::storage::segment_cache::ClaimedSegment;
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::Result;
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::groups::ignored_event;
@@ -323,7 +323,7 @@ pub(super) fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) 
         }
     })?;
     if renewed.iter().any(|delivery| delivery.due_at < end && delivery.messages() > 1) {
-        pgrx::warning!(
+        report::warning!(
             "the lease was not extended for all messages, because an open transaction is settling one of their batch; \
              renew it again when that transaction has ended"
         );

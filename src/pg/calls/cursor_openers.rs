@@ -2,6 +2,8 @@
 #![allow(unsafe_code)]
 
 use super::roles::Role;
+use crate::pg::process::interrupts;
+use crate::pg::process::unbound::standard_ExecutorStart;
 use pgrx::pg_sys::{self, MemoryContext, MemoryContextCallback, QueryDesc};
 use std::collections::BTreeMap;
 use std::ffi::{c_int, c_void};
@@ -29,10 +31,6 @@ pub fn register() {
 }
 
 unsafe extern "C-unwind" fn on_executor_start(query: *mut QueryDesc, flags: c_int) {
-    // Every statement comes here, so avoid the cost of pgrx's wrapper.
-    unsafe extern "C-unwind" {
-        fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
-    }
     // SAFETY: an error may jump over this function, because it has no value with a destructor. Each portal has a name,
     // which is empty for plain statements, and a started query has its state. The portal of `EXECUTE` is invisible.
     unsafe {
@@ -61,5 +59,7 @@ unsafe extern "C-unwind" fn remember(context: MemoryContext) {
 }
 
 unsafe extern "C-unwind" fn forget(context: *mut c_void) {
-    openers().remove(&context.addr());
+    if !interrupts::is_exiting() {
+        openers().remove(&context.addr());
+    }
 }

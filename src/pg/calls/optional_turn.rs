@@ -6,7 +6,7 @@
 
 use crate::pg::calls::spi;
 use crate::pg::commit::advisory_lock::{Guard, QUEEN_LOCK_CLASS, Resource};
-use crate::pg::process::{interrupts, latch};
+use crate::pg::process::{error, interrupts, latch};
 use crate::pg::shared::bell::Wait;
 use crate::pg::values::row::IfLocked;
 use pgrx::PgSqlErrorCode;
@@ -62,11 +62,7 @@ impl OptionalTurn<'_> {
                 search_at_ms = slept_ms + slept_ms.min(MAX_SEARCH_INTERVAL_MS);
             }
             if is_late {
-                pgrx::ereport!(
-                    ERROR,
-                    PgSqlErrorCode::ERRCODE_LOCK_NOT_AVAILABLE,
-                    "canceling statement due to lock timeout"
-                );
+                error::fail(PgSqlErrorCode::ERRCODE_LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout");
             }
             let pause_ms = if place < FRONT_PLACES { FRONT_PAUSE_MS } else { OTHERS_PAUSE_MS };
             latch::wait_as_for_lock(pause_ms);

@@ -4,6 +4,7 @@
 use crate::pg::commit::transaction;
 use crate::pg::process::interrupts;
 use crate::pg::process::latch::wait_latch;
+use crate::pg::process::unbound::die;
 use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BackgroundWorkerStatus, DynamicBackgroundWorker};
 use pgrx::pg_sys::{self, Datum, Oid};
 use std::ffi::{CStr, c_int};
@@ -86,9 +87,6 @@ impl Worker {
 /// Connects this worker to a database as the bootstrap superuser. Also installs a signal handler, so that
 /// `pg_terminate_backend` and `DROP DATABASE … WITH (FORCE)` can interrupt a statement.
 pub fn connect(database: Oid) {
-    unsafe extern "C-unwind" {
-        fn die(signal: c_int);
-    }
     // SAFETY: `die` is PostgreSQL's own handler for SIGTERM, and signals are still blocked when this code installs it.
     unsafe {
         #[cfg(any(feature = "pg15", feature = "pg16", feature = "pg17"))]

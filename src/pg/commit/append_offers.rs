@@ -26,8 +26,8 @@
 use crate::pg::commit::commit_durability::{last_commit, level, wait_durable};
 use crate::pg::commit::offered_messages::Messages;
 use crate::pg::commit::turn;
-use crate::pg::process::database;
 use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
+use crate::pg::process::{database, interrupts};
 use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::bell::{self, Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::Lock;
@@ -167,7 +167,8 @@ pub fn offer(pid: i64, messages: &Messages, wait: &Wait, bell: Bell, mut try_loc
     wait.listen(bell, OFFER_TIMEOUT_MS, || {
         let is_waiting = published.state() == WAITING;
         if is_waiting {
-            lock = try_lock();
+            // Another session can take the offer at any moment, and a terminated one would leave it behind.
+            lock = interrupts::held(&mut try_lock);
         }
         (!is_waiting || lock != Lock::Busy).then_some(())
     });

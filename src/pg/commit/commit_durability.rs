@@ -9,6 +9,7 @@
 //!   nor on the standby. The answering transaction gets a commit record of its own, which follows the other in the WAL.
 #![allow(unsafe_code)]
 
+use crate::pg::process::interrupts;
 use pgrx::pg_sys;
 use pgrx::pg_sys::SyncCommitLevel::{SYNCHRONOUS_COMMIT_LOCAL_FLUSH, SYNCHRONOUS_COMMIT_OFF};
 
@@ -64,13 +65,11 @@ pub(in crate::pg) fn last_commit() -> u64 {
 
 /// Waits until the WAL up to position `lsn` is as durable as this session's `synchronous_commit` demands.
 pub fn wait_durable(lsn: u64) {
-    // SAFETY: `XLogFlush` and `SyncRepWaitForLSN` run with interrupts held off, as they do in PostgreSQL's own commit.
-    unsafe {
-        if is_synchronous() {
-            pg_sys::InterruptHoldoffCount += 1;
+    if is_synchronous() {
+        // SAFETY: `XLogFlush` and `SyncRepWaitForLSN` run with interrupts held off, as they do in PostgreSQL's own commit.
+        interrupts::held(|| unsafe {
             pg_sys::XLogFlush(lsn);
             pg_sys::SyncRepWaitForLSN(lsn, true);
-            pg_sys::InterruptHoldoffCount -= 1;
-        }
+        });
     }
 }

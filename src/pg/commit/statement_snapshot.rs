@@ -2,6 +2,7 @@
 //! a state of the database that lacks the data which was committed with it.
 #![allow(unsafe_code)]
 
+use crate::pg::process::unbound::standard_ExecutorEnd;
 use crate::pg::process::xact;
 use crate::pg::values::row::Origin;
 use pgrx::pg_sys;
@@ -90,10 +91,6 @@ pub fn register() {
 }
 
 unsafe extern "C-unwind" fn on_executor_end(query: *mut pg_sys::QueryDesc) {
-    // Every statement comes here, so avoid the cost of pgrx's wrapper.
-    unsafe extern "C-unwind" {
-        fn standard_ExecutorEnd(query: *mut pg_sys::QueryDesc);
-    }
     HAS_EARLIER_STATEMENT.store(true, Relaxed);
     // SAFETY: an error may jump over this function, because it has no value with a destructor.
     unsafe { NEXT_HOOK.unwrap_or(standard_ExecutorEnd)(query) }

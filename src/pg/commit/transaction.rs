@@ -13,8 +13,8 @@ use crate::error::{Error, Result};
 use crate::pg::commit::{append_offers, commit_durability, early_release, statement_snapshot, turn};
 pub(in crate::pg) use crate::pg::process::xact::wait_for;
 pub use crate::pg::process::xact::{nest_level, old_snapshot};
-use crate::pg::process::{clock, error, out_of_memory};
-use crate::pg::shared::{bell, change_log, waiters, worker_times};
+use crate::pg::process::{clock, error, interrupts, report, unbound};
+use crate::pg::shared::{bell, change_log, rollback_times, waiters, worker_times};
 use pgrx::pg_sys;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -154,7 +154,7 @@ pub fn has_timeout() -> bool {
 /// Raises PostgreSQL's error 40001, after which a client repeats its transaction.
 pub fn fail_to_serialize(cause: &str) {
     let code = pgrx::PgSqlErrorCode::ERRCODE_T_R_SERIALIZATION_FAILURE;
-    pgrx::ereport!(pgrx::PgLogLevel::ERROR, code, format!("could not serialize access, because {cause}"));
+    error::fail(code, format!("could not serialize access, because {cause}"));
 }
 
 /// Returns whether the transaction can do maintenance, such as compacting the dead letter statistics. Cleaning up
@@ -192,20 +192,12 @@ fn is_preloaded_first() -> bool {
 /// callback, three steps of a commit can still fail: callbacks of libraries that were loaded before queen, pending
 /// NOTIFY and LISTEN, and cleaning up temporary tables.
 pub fn may_still_fail() -> bool {
-    unsafe extern "C-unwind" {
-        fn AtPrepare_Notify();
-    }
     // SAFETY: `MyXactFlags` is a global C variable, and a backend has only one thread. `AtPrepare_Notify` does nothing,
     // or raises an error if a notification is pending.
     unsafe {
         !CALLED_LAST.load(Relaxed)
             || pg_sys::MyXactFlags & pg_sys::XACT_FLAGS_ACCESSEDTEMPNAMESPACE as i32 != 0
-            || pgrx::PgTryBuilder::new(|| {
-                pg_sys::ffi::pg_guard_ffi_boundary(|| AtPrepare_Notify());
-                false
-            })
-            .catch_others(|_| true)
-            .execute()
+            || error::catch(|| unbound::AtPrepare_Notify()).is_none()
     }
 }
 
@@ -294,7 +286,7 @@ pub fn register(callbacks: &'static Callbacks) {
     // SAFETY: `process_shared_preload_libraries_in_progress` is a global variable of this process, which has only one
     // thread.
     if unsafe { pg_sys::process_shared_preload_libraries_in_progress } && !CALLED_LAST.load(Relaxed) {
-        pgrx::log!(
+        report::log!(
             "queen is not the first of shared_preload_libraries: single pushes to one partition take turns instead of sharing \
              a commit; put queen first"
         );
@@ -320,7 +312,9 @@ fn guarded(work: impl FnOnce() -> Result<()>) {
 }
 
 unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callbacks: *mut c_void) {
-    use pg_sys::XactEvent::*;
+    use pg_sys::XactEvent::{
+        XACT_EVENT_ABORT, XACT_EVENT_COMMIT, XACT_EVENT_PRE_COMMIT, XACT_EVENT_PRE_PREPARE, XACT_EVENT_PREPARE,
+    };
     // SAFETY: `callbacks` is the pointer that `register` has passed to PostgreSQL.
     let callbacks = unsafe { &*callbacks.cast::<Callbacks>() };
     match event {
@@ -329,9 +323,12 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
                 statement_snapshot::end_transaction();
             }
         }
-        _ if out_of_memory::has_happened() => {
+        // This skips a commit, too. An exiting process commits the drop of its temporary tables, and must not store the
+        // pushes of the transaction that it has just aborted.
+        _ if interrupts::is_exiting() => {
             append_offers::finish(false);
             early_release::end();
+            rollback_times::record();
         }
         XACT_EVENT_PRE_COMMIT => guarded(|| {
             (callbacks.before_commit)()?;
@@ -359,6 +356,7 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
         }
         XACT_EVENT_ABORT | XACT_EVENT_PREPARE => {
             (callbacks.rolled_back)();
+            rollback_times::record();
             append_offers::finish(false);
             early_release::end();
             turn::end_transaction(false);
@@ -384,6 +382,7 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
 /// commit record.
 fn end(callbacks: &Callbacks) {
     (callbacks.ended)();
+    rollback_times::end_transaction();
     statement_snapshot::end_transaction();
     with(|s| *s = State { flush_later: s.flush_later, wake: std::mem::take(&mut s.wake), ..State::default() });
 }
@@ -494,7 +493,7 @@ unsafe extern "C-unwind" fn on_release(
     if !is_top_level
         || phase != pg_sys::ResourceReleasePhase::RESOURCE_RELEASE_AFTER_LOCKS
         || !IS_USED.load(Relaxed)
-        || out_of_memory::has_happened()
+        || interrupts::is_exiting()
     {
         return;
     }
@@ -529,13 +528,14 @@ unsafe extern "C-unwind" fn on_subtransaction(
     // SAFETY: `callbacks` is the pointer that `register` has passed to PostgreSQL.
     let callbacks = unsafe { &*callbacks.cast::<Callbacks>() };
     match event {
-        _ if !IS_USED.load(Relaxed) || out_of_memory::has_happened() => {}
+        _ if !IS_USED.load(Relaxed) || interrupts::is_exiting() => {}
         pg_sys::SubXactEvent::SUBXACT_EVENT_COMMIT_SUB => {
             turn::savepoint_released(nest_level());
             (callbacks.savepoint_released)(nest_level());
         }
         pg_sys::SubXactEvent::SUBXACT_EVENT_ABORT_SUB => {
             turn::savepoint_rolled_back(nest_level());
+            rollback_times::record();
             (callbacks.savepoint_rolled_back)(nest_level());
         }
         _ => {}

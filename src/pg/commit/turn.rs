@@ -7,7 +7,7 @@
 
 use crate::pg::commit::advisory_lock::{self, Resource};
 use crate::pg::process::latch::{is_interrupted, wait_latch};
-use crate::pg::process::xact;
+use crate::pg::process::{report, xact};
 use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::{IfLocked, Lock, Tid, block_of};
 use pgrx::pg_sys;
@@ -152,7 +152,7 @@ pub(in crate::pg) fn wait_after_commit() {
         let has_ended = || unsafe { pg_sys::VirtualXactLock(other, false) }.then_some(());
         while has_ended().or_else(|| wait.listen(Bell::End(backend_of(other)), SILENCE_MS, has_ended)).is_none() {
             if take_cancel() || wait.left_ms().is_some_and(|left| left <= 0) {
-                pgrx::warning!(
+                report::warning!(
                     "the transaction has committed, but consumers get its messages only when an earlier push to the \
                      same partition has ended"
                 );

@@ -2,16 +2,11 @@
 
 #![allow(unsafe_code)]
 
-use pgrx::pg_sys::{self, ffi::pg_guard_ffi_boundary};
+use crate::pg::process::unbound::{RegisterTimeout, disable_timeout, enable_timeout_after};
+use pgrx::pg_sys;
 use std::cell::OnceCell;
-use std::ffi::{c_int, c_uint};
+use std::ffi::c_uint;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-
-unsafe extern "C-unwind" {
-    fn RegisterTimeout(id: c_uint, handler: extern "C" fn()) -> c_uint;
-    fn enable_timeout_after(id: c_uint, milliseconds: c_int);
-    fn disable_timeout(id: c_uint, keeps_indicator: bool);
-}
 
 /// `RegisterTimeout` chooses a free id for any from `USER_TIMEOUT` on, whose value depends on the version.
 const ANY_USER_TIMEOUT: c_uint = 16;
@@ -32,20 +27,18 @@ pub fn set(seconds: i32) -> bool {
     thread_local! {
         static ID: OnceCell<c_uint> = const { OnceCell::new() };
     }
-    // SAFETY: a backend has initialized its timeouts, and the closure owns nothing that an error would have to drop.
+    // SAFETY: a backend has initialized its timeouts.
     unsafe {
-        pg_guard_ffi_boundary(|| {
-            let id = ID.with(|id| *id.get_or_init(|| RegisterTimeout(ANY_USER_TIMEOUT, run_out)));
-            disable_timeout(id, false);
-            let has_run_out = HAS_RUN_OUT.swap(false, SeqCst);
-            if has_run_out {
-                // The work may have ended just before it would have noticed.
-                (&raw mut pg_sys::QueryCancelPending).write_volatile(0);
-            }
-            if seconds > 0 {
-                enable_timeout_after(id, seconds.saturating_mul(1000));
-            }
-            has_run_out
-        })
+        let id = ID.with(|id| *id.get_or_init(|| RegisterTimeout(ANY_USER_TIMEOUT, run_out)));
+        disable_timeout(id, false);
+        let has_run_out = HAS_RUN_OUT.swap(false, SeqCst);
+        if has_run_out {
+            // The work may have ended just before it would have noticed.
+            (&raw mut pg_sys::QueryCancelPending).write_volatile(0);
+        }
+        if seconds > 0 {
+            enable_timeout_after(id, seconds.saturating_mul(1000));
+        }
+        has_run_out
     }
 }

@@ -1,12 +1,9 @@
 //! The client of this backend.
 #![allow(unsafe_code)]
 
+use crate::pg::process::unbound;
 use pgrx::pg_sys;
 use std::ffi::CStr;
-
-unsafe extern "C-unwind" {
-    fn pq_check_connection() -> bool;
-}
 
 /// The client that gets the result of the running procedure.
 #[derive(Clone, Copy)]
@@ -23,7 +20,7 @@ impl Client {
     /// Returns whether the client has closed its connection. Resets the latch, so nobody may be about to sleep on that.
     pub fn has_left(self) -> bool {
         // SAFETY: this backend has a connection.
-        unsafe { !pg_sys::ffi::pg_guard_ffi_boundary(|| pq_check_connection()) }
+        unsafe { !unbound::pq_check_connection() }
     }
 }
 

@@ -13,6 +13,8 @@ pub(super) mod latch;
 pub mod lock_timeout;
 pub mod memory_context;
 pub mod out_of_memory;
+pub mod report;
 pub mod subtransaction;
 pub mod temp_file;
+pub(super) mod unbound;
 pub mod xact;

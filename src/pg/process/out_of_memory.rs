@@ -4,7 +4,7 @@
 #![allow(unsafe_code)]
 
 use crate::pg::process::error;
-use pgrx::{PgLogLevel, PgSqlErrorCode};
+use pgrx::PgSqlErrorCode;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::collections::TryReserveError;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 static ALLOCATOR: EndingTheSession = EndingTheSession;
 
 static MAY_FAIL: AtomicBool = AtomicBool::new(false);
-static HAS_HAPPENED: AtomicBool = AtomicBool::new(false);
 
 /// Calls a method such as `Vec::try_reserve`, and raises the error 53200 if it fails.
 pub fn reserve(attempt: impl FnOnce() -> Result<(), TryReserveError>) {
@@ -21,13 +20,8 @@ pub fn reserve(attempt: impl FnOnce() -> Result<(), TryReserveError>) {
     let outcome = attempt();
     MAY_FAIL.store(false, Relaxed);
     if outcome.is_err() {
-        pgrx::ereport!(PgLogLevel::ERROR, PgSqlErrorCode::ERRCODE_OUT_OF_MEMORY, "out of memory");
+        error::fail(PgSqlErrorCode::ERRCODE_OUT_OF_MEMORY, "out of memory");
     }
-}
-
-/// Returns whether the session is ending in the middle of an allocation. Any of its Rust state may then be borrowed.
-pub(in crate::pg) fn has_happened() -> bool {
-    HAS_HAPPENED.load(Relaxed)
 }
 
 struct EndingTheSession;
@@ -65,7 +59,6 @@ fn checked(memory: *mut u8) -> *mut u8 {
 
 #[cold]
 fn end_session() {
-    HAS_HAPPENED.store(true, Relaxed);
     let hint = c"Pass fewer or smaller messages to one call of queen.";
     error::end_session(PgSqlErrorCode::ERRCODE_OUT_OF_MEMORY, c"out of memory", Some(hint));
 }

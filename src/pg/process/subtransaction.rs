@@ -2,6 +2,7 @@
 //! transaction continues.
 #![allow(unsafe_code)]
 
+use crate::pg::process::interrupts;
 use pgrx::pg_sys;
 use pgrx::pg_sys::panic::CaughtError;
 use std::ffi::CStr;
@@ -55,14 +56,11 @@ fn attempt_boxed(work: Box<dyn FnOnce() -> Result<(), ()> + '_>) -> Result<(), F
             pg_sys::RollbackAndReleaseCurrentSubTransaction();
             back();
         };
-        let caught = pgrx::PgTryBuilder::new(AssertUnwindSafe(|| work().map_err(Failure::Returned)))
+        // The release can fail, too, and then leaves the subtransaction open.
+        let work_and_release = || work().map(|()| pg_sys::ReleaseCurrentSubTransaction()).map_err(Failure::Returned);
+        let caught = pgrx::PgTryBuilder::new(AssertUnwindSafe(work_and_release))
             .catch_others(|cause| match &cause {
-                CaughtError::PostgresError(e) | CaughtError::ErrorReport(e)
-                    if !matches!(
-                        e.sql_error_code(),
-                        pgrx::PgSqlErrorCode::ERRCODE_QUERY_CANCELED | pgrx::PgSqlErrorCode::ERRCODE_ADMIN_SHUTDOWN
-                    ) =>
-                {
+                CaughtError::PostgresError(e) | CaughtError::ErrorReport(e) if !interrupts::have_caused(&cause) => {
                     let sqlstate = CStr::from_ptr(pg_sys::unpack_sql_state(e.sql_error_code() as i32));
                     let (sqlstate, message) = (sqlstate.to_string_lossy().into_owned(), e.message().to_owned());
                     Err(Failure::Raised { sqlstate, message, cause: Box::new(cause) })
@@ -75,16 +73,11 @@ fn attempt_boxed(work: Box<dyn FnOnce() -> Result<(), ()> + '_>) -> Result<(), F
                 }
             })
             .execute();
-        match caught {
-            Ok(value) => {
-                pg_sys::ReleaseCurrentSubTransaction();
-                back();
-                Ok(value)
-            }
-            Err(failure) => {
-                undo();
-                Err(failure)
-            }
+        if caught.is_ok() {
+            back();
+        } else {
+            undo();
         }
+        caught
     }
 }

@@ -422,9 +422,7 @@ impl Drop for Scan<'_> {
             // SAFETY: the tuple slot and the scan descriptor are valid until their `ScanState` is dropped. Clearing the
             // tuple slot and restarting the index scan releases their buffer pins.
             unsafe {
-                if let Some(clear) = (*(*state.slot).tts_ops).clear {
-                    clear(state.slot);
-                }
+                pg_sys::ExecClearTuple(state.slot);
                 pg_sys::index_rescan(state.desc, std::ptr::null_mut(), state.keys as i32, std::ptr::null_mut(), 0);
             }
             self.table.keep_scan(state);

@@ -3,11 +3,11 @@
 #![allow(unsafe_code)]
 
 use crate::pg::calls::spi;
+use crate::pg::process::unbound;
 use crate::pg::rows::table_layout::find_oid;
 use crate::pg::rows::table_size::with_relation;
-use pgrx::pg_sys::{self, BlockNumber, Oid, Relation};
+use pgrx::pg_sys::{self, BlockNumber, Oid};
 use queen_core::disk_space::DiskSpace;
-use std::ffi::c_char;
 
 /// The size of the reserve in the install script.
 const PAGES: BlockNumber = 256;
@@ -20,11 +20,6 @@ const ROOM: u64 = 24;
 const PLENTY: u64 = 4 * PAGES as u64;
 /// Vacuum finds no free page in a smaller index, which thus needs no map.
 const SMALL_INDEX: BlockNumber = 4;
-
-unsafe extern "C-unwind" {
-    fn GetDatabasePath(database: Oid, tablespace: Oid) -> *mut c_char;
-    fn RelationTruncate(relation: Relation, blocks: BlockNumber);
-}
 
 /// If the disk is full, frees room for the caller's rows. Also adds the pages that vacuum will need, before pushes can take
 /// the room. Nothing of this is undone by a rollback.
@@ -137,7 +132,7 @@ fn disk_of(relation: Oid) -> Option<DiskSpace> {
     unsafe {
         let own = pg_sys::get_rel_tablespace(relation);
         let tablespace = if own == Oid::INVALID { pg_sys::MyDatabaseTableSpace } else { own };
-        let path = pg_sys::ffi::pg_guard_ffi_boundary(|| GetDatabasePath(pg_sys::MyDatabaseId, tablespace));
+        let path = unbound::GetDatabasePath(pg_sys::MyDatabaseId, tablespace);
         let mut disk: libc::statvfs = std::mem::zeroed();
         let is_known = libc::statvfs(path, &mut disk) == 0 && disk.f_blocks > 0;
         pg_sys::pfree(path.cast());
@@ -159,7 +154,7 @@ fn shorten(reserve: Oid, by: BlockNumber, keep: BlockNumber) {
     // SAFETY: the relation is open, and has the lock that a truncation needs. No row of it is ever read.
     with_relation(reserve, pg_sys::AccessExclusiveLock, |table, pages| unsafe {
         if pages > keep {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| RelationTruncate(table, pages.saturating_sub(by).max(keep)));
+            unbound::RelationTruncate(table, pages.saturating_sub(by).max(keep));
         }
     });
 }

@@ -1,6 +1,7 @@
 //! Names and oids of the broker's tables and indexes.
 #![allow(unsafe_code)]
 
+use crate::pg::process::unbound;
 use pgrx::pg_sys::{self, Datum, Oid};
 use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8, OIDOID as OID};
 use pgrx::pg_sys::{REGROLEOID as ROLE, TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
@@ -233,10 +234,7 @@ fn oid_of(name: &CStr) -> Oid {
 
 /// Returns the next value of one of the extension's sequences, without checking the current user's privileges.
 pub fn next_value(sequence: &CStr) -> i64 {
-    unsafe extern "C-unwind" {
-        fn nextval_internal(relid: Oid, check_permissions: bool) -> i64;
-    }
     let oid = oid_of(sequence);
-    // SAFETY: the oid belongs to a sequence, and `pg_guard_ffi_boundary` turns a PostgreSQL error into a Rust panic.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| nextval_internal(oid, false)) }
+    // SAFETY: the oid belongs to a sequence.
+    unsafe { unbound::nextval_internal(oid, false) }
 }

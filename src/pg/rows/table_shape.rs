@@ -1,9 +1,9 @@
 //! Checks that a table and its indexes have the shape in which the library reads them. Anything else could crash it.
 #![allow(unsafe_code)]
 
+use crate::pg::process::error;
 use crate::pg::rows::table_layout::{self, LAYOUTS, Layout, TABLE_DEFINITIONS};
-use pgrx::pg_sys::panic::ErrorReport;
-use pgrx::{PgLogLevel, PgSqlErrorCode, pg_sys};
+use pgrx::{PgSqlErrorCode, pg_sys};
 use std::ffi::{CStr, CString};
 
 /// What is wrong, and what to do about it.
@@ -15,10 +15,7 @@ pub struct Problem {
 impl Problem {
     /// Raises the error 55000.
     pub(in crate::pg) fn raise(self) -> ! {
-        ErrorReport::new(PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, self.text, "queen")
-            .set_hint(self.remedy)
-            .report(PgLogLevel::ERROR);
-        unreachable!("an ERROR does not return")
+        error::fail_with_hint(PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, self.text, self.remedy)
     }
 }
 

@@ -3,6 +3,8 @@
 
 use crate::pg::process::clock;
 use crate::pg::shared::area::{self, Shared};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
 
 #[derive(Default)]
@@ -14,12 +16,31 @@ pub(in crate::pg) struct Slot {
 
 pub(in crate::pg) static SLOTS: Shared<Slot> = Shared::new(c"queen rollbacks", || 1024);
 
+thread_local! {
+    /// The groups that the running transaction has used.
+    static USED: RefCell<BTreeSet<i64>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+pub fn note_use(gid: i64) {
+    USED.with_borrow_mut(|used| used.insert(gid));
+}
+
+/// Records a rollback for each group that the transaction has used. An exiting process calls this too, because a consumer
+/// that has lost its connection was active until then. So it cannot panic, and allocates nothing.
+pub(in crate::pg) fn record() {
+    _ = USED.try_with(|used| used.try_borrow().map(|used| used.iter().copied().for_each(set)));
+}
+
+pub(in crate::pg) fn end_transaction() {
+    USED.with_borrow_mut(BTreeSet::clear);
+}
+
 fn slot(gid: i64) -> Option<(&'static Slot, u64)> {
     let key = area::hash(gid);
     Some((SLOTS.by_hash(key)?, key))
 }
 
-pub fn set(gid: i64) {
+fn set(gid: i64) {
     if let Some((slot, key)) = slot(gid) {
         slot.at.store(clock::now(), SeqCst);
         slot.key.store(key, SeqCst);

@@ -2,6 +2,7 @@
 //! The install script ensures the UTF8 database that the former assumes.
 #![allow(unsafe_code)]
 
+use crate::pg::process::error;
 use crate::pg::values::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
 use queen_core::jsonb;
@@ -52,21 +53,7 @@ pub(in crate::pg) fn parse(text: &str) -> Option<Datum> {
     }
     SLOW_CONVERSIONS.set(SLOW_CONVERSIONS.get() + 1);
     let c = CString::new(text).ok()?;
-    pgrx::PgTryBuilder::new(|| {
-        // SAFETY: `jsonb_in` reads a C string and allocates its result. `jsonb_in` changes no data, so its errors can
-        // be caught without a subtransaction.
-        unsafe { pgrx::direct_function_call_as_datum(pg_sys::jsonb_in, &[Some(Datum::from(c.as_ptr()))]) }
-    })
-    .catch_others(|cause| match &cause {
-        pgrx::pg_sys::panic::CaughtError::PostgresError(e)
-            if matches!(
-                e.sql_error_code(),
-                pgrx::PgSqlErrorCode::ERRCODE_QUERY_CANCELED | pgrx::PgSqlErrorCode::ERRCODE_ADMIN_SHUTDOWN
-            ) =>
-        {
-            cause.rethrow()
-        }
-        _ => None,
-    })
-    .execute()
+    // SAFETY: `jsonb_in` reads a C string and allocates its result. `jsonb_in` changes no data, so its errors can
+    // be caught without a subtransaction.
+    error::catch(|| unsafe { pgrx::direct_function_call_as_datum(pg_sys::jsonb_in, &[Some(Datum::from(c.as_ptr()))]) })?
 }

@@ -1,7 +1,7 @@
 //! Reads and writes timestamps as text.
 #![allow(unsafe_code)]
 
-use crate::pg::process::clock;
+use crate::pg::process::{clock, error};
 use crate::pg::values::datum::Value;
 use pgrx::pg_sys::{self, Datum};
 use queen_core::input::time::DateOrder;
@@ -19,14 +19,12 @@ pub fn date_order() -> DateOrder {
 /// Reads any text that PostgreSQL accepts as a `timestamptz`. Returns `None` if `text` is not a valid timestamp.
 pub fn parse(text: &str) -> Option<i64> {
     let c = std::ffi::CString::new(text).ok()?;
-    pgrx::PgTryBuilder::new(|| {
+    error::catch(|| {
         // SAFETY: `timestamptz_in` gets a valid C string and changes no data, so its errors can be caught without a
         // subtransaction.
         let arguments = [Some(Datum::from(c.as_ptr())), Some(Datum::from(0usize)), Some(Datum::from(-1i32))];
         unsafe { pgrx::direct_function_call_as_datum(pg_sys::timestamptz_in, &arguments) }.map(|d| d.value() as i64)
-    })
-    .catch_others(|_| None)
-    .execute()
+    })?
 }
 
 /// Returns the start of the day that contains the timestamp `micros`, in the session's time zone.
@@ -39,13 +37,18 @@ pub fn midnight(micros: i64) -> i64 {
 
 /// Formats a timestamp as ISO 8601 in UTC with six fractional digits, for compatibility with the broker Queen MQ.
 pub fn iso(micros: i64) -> String {
-    use pgrx::datum::{TimestampWithTimeZone, ToIsoString};
     // Pops format a time for each segment, and PostgreSQL would look up the zone each time.
     if let Some(text) = queen_core::iso_time::format(micros.saturating_add(clock::EPOCH_SHIFT)) {
         return text;
     }
-    let text = TimestampWithTimeZone::try_from(micros).ok().and_then(|t| t.to_iso_string_with_timezone("UTC").ok());
-    let Some(text) = text else { return String::new() };
+    if pgrx::datum::TimestampWithTimeZone::try_from(micros).is_err() {
+        return String::new();
+    }
+    // SAFETY: the time is valid, and the function allocates its result. The last argument is the zone's offset.
+    let text = unsafe {
+        let text = pg_sys::JsonEncodeDateTime(std::ptr::null_mut(), micros.into(), pg_sys::TIMESTAMPTZOID, &0);
+        std::ffi::CStr::from_ptr(text).to_string_lossy()
+    };
     let text = text.trim_end_matches("+00:00").trim_end_matches("+00");
     // Pad the fractional seconds to six digits, because PostgreSQL omits trailing zeros.
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));

@@ -1,5 +1,6 @@
 //! Tells the client that it has created a name that people will mistake for another.
 
+use crate::pg::process::report;
 use queen_core::similar_names;
 use std::cell::Cell;
 
@@ -23,5 +24,5 @@ pub fn of_partition(name: &str) {
 }
 
 fn report(what: &str, name: &str) -> bool {
-    similar_names::warning(what, name).inspect(|warning| pgrx::notice!("{warning}")).is_some()
+    similar_names::warning(what, name).inspect(|warning| report::notice!("{warning}")).is_some()
 }

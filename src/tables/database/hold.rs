@@ -10,6 +10,7 @@
 use crate::pg::calls::spi;
 use crate::pg::commit::advisory_lock::{self, Resource};
 use crate::pg::commit::transaction;
+use crate::pg::process::error;
 use crate::pg::values::row::IfLocked;
 use crate::tables::database::restored_table;
 use std::fmt;
@@ -99,10 +100,9 @@ pub fn begin_load(table: &str) {
 /// either still writes.
 pub fn finish_restore() {
     if let Err(hold @ (Hold::Loading | Hold::Subscription(_))) = begin_work() {
-        pgrx::ereport!(
-            ERROR,
+        error::fail(
             pgrx::PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
-            format!("{hold}: call queen.finish_restore() after that has ended")
+            format!("{hold}: call queen.finish_restore() after that has ended"),
         );
     }
     restored_table::clear();

@@ -7,13 +7,6 @@ use crate::pg::rows::table::Tables;
 use crate::pg::shared::rollback_times;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Tid};
-use std::cell::RefCell;
-use std::collections::BTreeSet;
-
-thread_local! {
-    /// The groups that the running transaction has used.
-    static USED: RefCell<BTreeSet<i64>> = const { RefCell::new(BTreeSet::new()) };
-}
 
 /// Returns the group's last activity. Transactions that are open or have rolled back count, too.
 pub fn last(tables: &Tables, gid: i64) -> Option<i64> {
@@ -24,7 +17,7 @@ pub fn last(tables: &Tables, gid: i64) -> Option<i64> {
 }
 
 pub fn insert(tables: &Tables, gid: i64, at: i64) {
-    USED.with_borrow_mut(|used| used.insert(gid));
+    rollback_times::note_use(gid);
     tables.group_activity().borrow().insert(&[Value::Int8(gid), Value::Time(at)]);
 }
 
@@ -40,16 +33,8 @@ pub fn last_excuse(tables: &Tables, gid: i64) -> Option<i64> {
 
 /// Shows until the transaction ends that it uses the group. Never waits.
 pub fn mark_in_use(gid: i64) {
-    USED.with_borrow_mut(|used| used.insert(gid));
+    rollback_times::note_use(gid);
     share(Resource::GroupInUse(gid), IfLocked::Skip);
-}
-
-pub(in crate::tables) fn rolled_back() {
-    USED.with_borrow(|used| used.iter().copied().for_each(rollback_times::set));
-}
-
-pub fn forget_transaction() {
-    USED.with_borrow_mut(BTreeSet::clear);
 }
 
 /// Deletes the group's activity and excuses, except the `kept` newest rows of each.

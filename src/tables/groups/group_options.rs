@@ -1,5 +1,6 @@
 //! Keeps the parsed options of groups, because each push and pop reads them.
 
+use crate::pg::process::report;
 use foldhash::HashMap;
 use queen_core::options::{GroupOptions, QueueOptions};
 use std::cell::RefCell;
@@ -27,7 +28,7 @@ impl Parsed {
                 known.clear();
             }
             let own = GroupOptions::from_stored(text).unwrap_or_else(|| {
-                pgrx::warning!(
+                report::warning!(
                     "the options of the consumer group with the key {gid} are damaged, so those of its queue apply"
                 );
                 GroupOptions::default()

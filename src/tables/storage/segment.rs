@@ -2,6 +2,7 @@
 //! frame.
 
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::process::report;
 use crate::pg::rows::index_scan::{Compare, Scan, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
@@ -36,7 +37,7 @@ impl Stored {
     fn parse_to_decompress(&self, most_bytes: usize) -> Result<Segment<'_>> {
         let segment = self.parse()?;
         if segment.raw_len() > self.data.len() {
-            pgrx::debug2!("queen decompresses {} bytes", segment.raw_len().min(most_bytes));
+            report::debug!("queen decompresses {} bytes", segment.raw_len().min(most_bytes));
         }
         Ok(segment)
     }

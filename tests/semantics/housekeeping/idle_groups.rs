@@ -110,6 +110,23 @@ async fn pop_keeps_a_group_while_its_transaction_is_open_and_after_its_rollback(
 }
 
 #[tokio::test]
+async fn pop_keeps_a_group_after_its_session_was_terminated() {
+    with_backlog(async |db| {
+        let consumer = db.session().await;
+        let pid = consumer.rows("SELECT pg_backend_pid()").await;
+        consumer.run("BEGIN; SELECT queen.pop('q', 'g', auto_ack => true)").await;
+        pass_two_hours(&db).await;
+        db.run(&format!("SELECT pg_terminate_backend({pid})")).await;
+        let mut pauses = queen_tests::session::Pauses::default();
+        while db.rows(&format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}")).await != "0" {
+            assert!(pauses.sleep().await, "the session does not end");
+        }
+        assert!(survives(&db).await);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn idle_time_starts_when_the_option_is_turned_on() {
     with_backlog(async |db| {
         db.configure("q", r#"{"groupIdleSeconds": 0}"#).await;

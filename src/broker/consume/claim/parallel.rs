@@ -8,7 +8,7 @@ use crate::broker::settle::last_lease::{self, LeasedFrom};
 use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
 use crate::error::{Error, ErrorKind, Result};
 use crate::pg::commit::transaction;
-use crate::pg::process::{clock, interrupts};
+use crate::pg::process::{clock, interrupts, report};
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::database::compatible_release;
@@ -274,7 +274,10 @@ impl Pop<'_, '_> {
             Ok(Deliverable::Later(_) | Deliverable::Uncommitted(_) | Deliverable::Left(_)) => {}
             Err(e) if e.kind == ErrorKind::InvalidKey => self.key_error = Some(e),
             Err(e) => {
-                pgrx::warning!("messages could not be delivered again, the next attempt is in a minute: {}", e.message);
+                report::warning!(
+                    "messages could not be delivered again, the next attempt is in a minute: {}",
+                    e.message
+                );
                 rest.due_at = self.now + DAMAGED_RETRY_INTERVAL;
             }
         }

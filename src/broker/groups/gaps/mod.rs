@@ -8,14 +8,14 @@ mod marks;
 pub mod moves;
 pub mod new_group;
 
-use crate::pg::process::error;
+use crate::pg::process::report;
 use queen_core::events::GAP_WARNING;
 use queen_core::names::cut;
 use serde_json::Value;
 
 /// Sends the warnings to the client.
 pub fn tell(warnings: &[String]) {
-    warnings.iter().for_each(|warning| error::warn(GAP_WARNING, warning));
+    warnings.iter().for_each(|warning| report::warning_with_state(GAP_WARNING, warning));
 }
 
 /// Also adds them to a call's answer, because most drivers hide warnings.

@@ -8,7 +8,7 @@ use super::received::{self, Span};
 use crate::broker::position::{Consumer, busy_partitions};
 use crate::broker::storage::encryption::Opener;
 use crate::error::Result;
-use crate::pg::process::{clock, interrupts};
+use crate::pg::process::{clock, interrupts, report};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::produce::timer;
@@ -215,7 +215,7 @@ impl<'a> Search<'a> {
             let page = timer_selection::page(filter.queue.as_deref(), after, limit);
             let Some(last) = page.last() else { break };
             if self.hides_timers {
-                pgrx::warning!(
+                report::warning!(
                     "scheduled jobs are left out, because they need the permission push; name other states in the filter"
                 );
                 break;
@@ -264,7 +264,7 @@ impl<'a> Search<'a> {
     ) -> Result<bool> {
         let visible = self.visible(queue, stored, is_encrypted)?;
         if visible.is_none() && !self.has_warned.replace(true) {
-            pgrx::warning!("some jobs were not searched, because their encryption key is not configured");
+            report::warning!("some jobs were not searched, because their encryption key is not configured");
         }
         Ok(visible.is_some_and(|payload| self.filter.matches_payload(&payload, failed_as)))
     }

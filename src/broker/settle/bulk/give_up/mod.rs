@@ -11,7 +11,7 @@ use crate::broker::position::blocked::Followers;
 use crate::broker::position::{Consumer, Locked, Position};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
+use crate::pg::process::{clock, report};
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::position::cursor::Cursor;
 use crate::tables::position::delivery;
@@ -36,7 +36,7 @@ pub(super) fn check(search: &Search<'_>, groups: &[Subscription]) -> Result<()> 
             .with_hint("Turn the option deadLetterQueue on with queen.configure."));
     }
     if queue.options.dead_letter_payload == DeadLetterPayload::Redact {
-        pgrx::warning!(
+        report::warning!(
             "the queue redacts dead letters, so they can be replayed only until retention deletes their messages"
         );
     }
