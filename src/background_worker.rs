@@ -9,7 +9,7 @@
 //! waits for its slot. When a database without a worker has work again, the launcher starts another worker there.
 //!
 //! If the launcher was terminated or has crashed, PostgreSQL restarts it. If a worker was terminated or has crashed,
-//! the launcher starts another one.
+//! the launcher starts another one after a second, and after twice as long each time that this repeats.
 #![allow(unsafe_code)]
 
 use crate::broker::consume::claim::split;
@@ -87,7 +87,9 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
                 worker_times::bring_forward(database, Duration::ZERO, Work::Housekeeping);
             }
         }
-        running.retain(|(_, worker)| worker.is_running());
+        for (database, _) in running.extract_if(.., |(_, worker)| !worker.is_running()) {
+            worker_times::note_end(database);
+        }
         let next =
             if settings::background_worker() { start_due_workers(&mut running) } else { Ok(worker_times::LONGEST) };
         // A slot that one of queen's workers occupies is free again within seconds.
@@ -135,8 +137,7 @@ fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Result<Duration, NoSlo
         }
         match Worker::start("queen_worker", database, "") {
             Some(worker) => {
-                // Postpone the database's next worker, so that a failing worker is not restarted in a tight loop.
-                worker_times::postpone(database);
+                worker_times::note_start(database);
                 running.push((database, worker));
             }
             None => {
@@ -158,25 +159,7 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     worker_times::announce_worker(database);
     let started = Instant::now();
     loop {
-        // Schedule the database's next worker before doing any work, because scheduling it afterwards could overwrite
-        // an earlier start time that a session has requested meanwhile.
-        worker_times::postpone(database);
-        if let Err(error) = BackgroundWorker::transaction(extension_version::require_current) {
-            let hint = error.hint.unwrap_or_default();
-            report::warning!("no background work is done in database {}: {}. {hint}", database.to_u32(), error.message);
-            return;
-        }
-        // Each task has a transaction of its own, because it locks partitions until that ends.
-        let mut next = Instant::now() + worker_times::LONGEST;
-        for (task, work) in TASKS {
-            let Some(wait) = BackgroundWorker::transaction(|| worker::keep_extension().then(task)) else {
-                return worker_times::postpone_without_extension(database);
-            };
-            if wait < worker_times::LONGEST {
-                worker_times::bring_forward(database, wait, work);
-                next = next.min(Instant::now() + wait);
-            }
-        }
+        let Some(next) = worker_times::in_round(database, || run_tasks(database)) else { return };
         let wait = next.saturating_duration_since(Instant::now());
         let has_had_turn = !wait.is_zero() || started.elapsed() > TURN;
         if wait > IDLE || started.elapsed() > WORKER_LIFE || (has_had_turn && worker_times::gives_up_slot()) {
@@ -187,6 +170,28 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
             return;
         }
     }
+}
+
+/// Returns when the next task is due, or `None` if the database lacks this version of the extension.
+fn run_tasks(database: Oid) -> Option<Instant> {
+    if let Err(error) = BackgroundWorker::transaction(extension_version::require_current) {
+        let hint = error.hint.unwrap_or_default();
+        report::warning!("no background work is done in database {}: {}. {hint}", database.to_u32(), error.message);
+        return None;
+    }
+    // Each task has a transaction of its own, because it locks partitions until that ends.
+    let mut next = Instant::now() + worker_times::LONGEST;
+    for (task, work) in TASKS {
+        let Some(wait) = BackgroundWorker::transaction(|| worker::keep_extension().then(task)) else {
+            worker_times::postpone_without_extension(database);
+            return None;
+        };
+        if wait < worker_times::LONGEST {
+            worker_times::bring_forward(database, wait, work);
+            next = next.min(Instant::now() + wait);
+        }
+    }
+    Some(next)
 }
 
 /// Runs the background worker that subscribes a pop's consumer group in a separate transaction while the pop waits. A

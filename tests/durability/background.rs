@@ -185,3 +185,27 @@ async fn drop_extension_waits_for_a_worker_before_it_locks_a_table() {
     dropping.result().await;
     assert!(!cluster.log().contains("deadlock detected"));
 }
+
+/// A database without work gets its next worker after 30 seconds.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_is_ended_is_replaced_after_a_second_and_then_ever_later() {
+    let cluster = start_cluster();
+    let db = cluster.fresh_database().await;
+    let session = Session::open(&cluster, &db).await;
+    session
+        .run(
+            "CREATE SEQUENCE tries;
+             CREATE FUNCTION interrupt() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                 CASE nextval('public.tries') WHEN 1 THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(60);
+                                              WHEN 2 THEN PERFORM pg_cancel_backend(pg_backend_pid()), pg_sleep(60);
+                                              ELSE NULL; END CASE;
+                 RETURN NULL;
+             END $$;
+             CREATE TRIGGER interrupt AFTER INSERT ON queen.segment FOR EACH ROW EXECUTE FUNCTION interrupt()",
+        )
+        .await;
+    let begun = Instant::now();
+    session.run("SELECT queen.push('later', '1', delay => '0')").await;
+    session.wait_for("SELECT count(*) = 1 FROM queen.segment").await;
+    assert!((3..25).contains(&begun.elapsed().as_secs()), "{:?}", begun.elapsed());
+}

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// Maximum time until the next background worker starts in a database that has the extension.
 pub const LONGEST: Duration = Duration::from_secs(30);
+/// Time until a database gets another worker after one was ended or has failed. It doubles up to [`LONGEST`].
+const FIRST_RETRY: Duration = Duration::from_secs(1);
 /// Interval at which a background worker checks a database in which queen is not installed. In a database without the
 /// extension, a background worker only checks whether the extension was installed.
 const WITHOUT_EXTENSION: Duration = Duration::from_secs(3600);
@@ -32,6 +34,8 @@ pub(in crate::pg) struct Entry {
     urgent_at: AtomicI64,
     /// 1 + the index of the database's latest worker in PostgreSQL's array of processes, or 0 if no worker has run yet.
     worker: AtomicU32,
+    /// How many workers have started since one has finished a round, and at least 1 during a round.
+    unfinished: AtomicU32,
 }
 
 #[derive(Default)]
@@ -55,7 +59,13 @@ thread_local! {
 
 impl Default for Entry {
     fn default() -> Self {
-        Self { database: 0.into(), due_at: NEVER.into(), urgent_at: NEVER.into(), worker: 0.into() }
+        Self {
+            database: 0.into(),
+            due_at: NEVER.into(),
+            urgent_at: NEVER.into(),
+            worker: 0.into(),
+            unfinished: 0.into(),
+        }
     }
 }
 
@@ -164,9 +174,31 @@ fn bring_forward_to(database: Oid, at: i64, work: Work) {
     }
 }
 
-/// Schedules the database's next background worker to start in 30 seconds ([`LONGEST`]), even if it was due earlier.
-pub fn postpone(database: Oid) {
+/// Postpones the database's next worker by [`LONGEST`]. The launcher calls this when it has started one.
+pub fn note_start(database: Oid) {
+    if let Some(entry) = entry(database) {
+        entry.unfinished.fetch_add(1, SeqCst);
+    }
     postpone_by(database, LONGEST);
+}
+
+/// Postpones the database's next worker by [`LONGEST`], and runs a round of the calling worker, which brings it forward again.
+pub fn in_round<T>(database: Oid, round: impl FnOnce() -> T) -> T {
+    let unfinished = entry(database).map(|entry| &entry.unfinished);
+    unfinished.inspect(|count| _ = count.fetch_max(1, SeqCst));
+    // Afterwards, this could overwrite an earlier time that a session has requested meanwhile.
+    postpone_by(database, LONGEST);
+    let result = round();
+    unfinished.inspect(|count| count.store(0, SeqCst));
+    result
+}
+
+/// After a worker has ended, soon starts another one if it was cancelled or terminated, or has failed. It has then not said
+/// when its work is due.
+pub fn note_end(database: Oid) {
+    if let Some(doublings) = entry(database).and_then(|entry| entry.unfinished.load(SeqCst).checked_sub(1)) {
+        bring_forward(database, (FIRST_RETRY * 2u32.saturating_pow(doublings)).min(LONGEST), Work::Urgent);
+    }
 }
 
 /// If queen is not installed in a database, lets a background worker check that database again in one hour.
