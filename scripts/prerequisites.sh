@@ -1,6 +1,6 @@
 #!/bin/bash
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
-# Starts no PostgreSQL. Prints nothing if everything exists.
+# Starts no PostgreSQL, and changes none that runs. Prints nothing if everything exists.
 #   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool] [nginx] [pgq]
 #                    [debootstrap] [dpkg-dev] [flex] [arm64] [java] [go] [buildah] [valgrind]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
@@ -13,6 +13,22 @@ has_postgres() {
         [ -e "$("$pg_config" --includedir-server)/postgres.h" ] &&
         [ -x "$("$pg_config" --bindir)/initdb" ] &&
         [ -x "$("$pg_config" --bindir)/psql" ]
+}
+
+# Prints the major version of each running server from a package. pg_lsclusters misses one that pg_ctl or Patroni has
+# started in a folder of its own. A new machine has neither program.
+running_versions() {
+    if command -v pg_lsclusters >/dev/null; then pg_lsclusters --no-header | awk '$4 ~ /^online/ { print $1 }'; fi
+    if command -v ps >/dev/null; then
+        ps -eww -o args= | sed -nE 's,^/usr/lib/postgresql/([0-9.]+)/bin/(postgres|postmaster)( .*)?$,\1,p'
+    fi
+}
+
+# replaced_packages VERSION FILE
+# Prints the packages of this server and its extensions that the simulation in FILE upgrades or removes. Only those have
+# their installed version in brackets: "Inst postgresql-15 [15.18] (15.20 …)".
+replaced_packages() {
+    sed -nE "s/^(Inst|Remv|Purg) (postgresql-$1([-:][^ ]+)?) \[.*/\2/p" "$2"
 }
 
 for program in cargo cc make; do
@@ -147,8 +163,6 @@ if [ "$(id -u)" != 0 ]; then
     as_root=(sudo)
 fi
 
-# Debian's package would create a cluster and start it on the default port. This policy prevents the start of services
-# during the installation.
 policy=/usr/sbin/policy-rc.d
 denied=no
 log=$(mktemp)
@@ -157,6 +171,35 @@ cleanup() {
     if [ "$denied" = yes ]; then "${as_root[@]}" rm -f "$policy"; fi
 }
 trap cleanup EXIT
+
+# Ubuntu's needrestart would restart each server that uses an upgraded library.
+apt_get() {
+    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get -qq "$@" >"$log" 2>&1 || {
+        cat "$log" >&2
+        exit 1
+    }
+}
+install=(install -y --no-install-recommends --no-upgrade "${packages[@]}")
+
+# Headers and extensions can need a newer minor version. New sessions of the running server would then load libraries
+# that do not fit it, such as plpgsql.so.
+apt_get update
+apt_get --simulate "${install[@]}"
+for version in $(running_versions); do
+    mapfile -t replaced < <(replaced_packages "$version" "$log")
+    if [ ${#replaced[@]} = 0 ]; then continue; fi
+    cat >&2 <<MESSAGE
+these packages are missing: ${packages[*]}
+Nothing was installed, because apt-get would also upgrade or remove ${replaced[*]}, and PostgreSQL $version is running.
+When that server may be restarted, run this as root, and then repeat your command:
+    apt-get install --no-install-recommends ${packages[*]}
+An upgrade of the server's package restarts PostgreSQL. If it does not, restart it yourself immediately.
+MESSAGE
+    exit 1
+done
+
+# Debian's package would create a cluster and start it on the default port. This policy prevents the start of services
+# during the installation.
 if [ ! -e "$policy" ]; then
     denied=yes
     printf '#!/bin/sh\nexit 101\n' | "${as_root[@]}" tee "$policy" >/dev/null
@@ -164,14 +207,7 @@ if [ ! -e "$policy" ]; then
 fi
 
 echo "installing ${packages[*]} with apt-get, without starting a server" >&2
-as_root+=(env DEBIAN_FRONTEND=noninteractive)
-for step in "update" "install -y --no-install-recommends ${packages[*]}"; do
-    # shellcheck disable=SC2086 # words of a command
-    "${as_root[@]}" apt-get -qq $step >"$log" 2>&1 || {
-        cat "$log" >&2
-        exit 1
-    }
-done
+apt_get "${install[@]}"
 
 has_postgres || {
     echo "$pg_config has no server headers even after the installation of ${packages[*]}" >&2
