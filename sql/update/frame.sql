@@ -19,6 +19,7 @@ BEGIN
 END
 $isolation$;
 
+@OWNERS@
 -- Refuse while this session runs another library, which would not understand the new tables.
 DO $library$
 DECLARE
@@ -40,7 +41,8 @@ $library$;
 
 DO $router$
 BEGIN
-    IF to_regclass('queen_shards.setup') IS NOT NULL THEN
+    -- Without that extension, any role that may create a schema could have a view of this name.
+    IF EXISTS (SELECT FROM pg_extension WHERE extname = 'queen_shards') THEN
         IF EXISTS (SELECT FROM queen_shards.setup WHERE this IS NULL) THEN
             RAISE EXCEPTION 'this database is a router, and an update would replace the functions that call the shards'
                   USING ERRCODE = 'object_not_in_prerequisite_state',
@@ -93,15 +95,6 @@ IF getdatabaseencoding() <> 'UTF8' THEN
           USING HINT = 'Dump it, and restore it into a database with UTF8.';
 END IF;
 
--- The new objects would belong to the caller, and the older functions, which run as their owner, could not use them.
-FOR item IN SELECT r.rolname FROM pg_extension e JOIN pg_roles r ON r.oid = e.extowner
-             WHERE e.extname = 'queen' AND NOT pg_has_role(r.oid, current_user, 'USAGE')
-               AND r.oid IN (SELECT m.owner FROM @MEMBERS@ m WHERE m.kind = 'ROUTINE') LOOP
-    RAISE EXCEPTION 'queen cannot be updated, because its owner % is not a superuser', quote_ident(item.rolname)
-          USING ERRCODE = 'object_not_in_prerequisite_state',
-                HINT = format('Run ALTER ROLE %I SUPERUSER, then repeat the command.', item.rolname);
-END LOOP;
-
 -- Take all locks at once, and give them back if one is not free. Otherwise a query that reads several of these
 -- relations could deadlock with the update. The short deadlock_timeout cancels autovacuum in time.
 SET LOCAL deadlock_timeout = '50ms';
@@ -137,7 +130,8 @@ SELECT jsonb_agg(to_jsonb(d) || jsonb_build_object('name', m.name)) INTO changed
                 UNION ALL
                 (SELECT false, a.grantee, a.privilege_type, false, m.class FROM aclexplode(i.initprivs) a
                  EXCEPT SELECT false, a.grantee, a.privilege_type, false, m.class FROM aclexplode(m.acl) a)) d
- WHERE d.grantee <> m.owner;
+ -- Before PostgreSQL 17, the initial rights can name a former owner that was dropped.
+ WHERE d.grantee <> m.owner AND (d.grantee = 0 OR d.grantee IN (SELECT oid FROM pg_roles));
 
 @STEPS@
 @INHERITED_RIGHTS@

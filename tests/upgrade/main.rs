@@ -8,6 +8,7 @@ mod http;
 #[path = "../docs/markdown.rs"]
 mod markdown;
 mod mismatch;
+mod owners;
 mod postgres;
 mod programs;
 mod services;

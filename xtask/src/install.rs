@@ -36,19 +36,20 @@ pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
     let queen = (NAME, "queen.control", schema::assemble(root)?);
     let shards = ("queen_shards", "shards/queen_shards.control", shards_script(root)?);
     let heirs = inheritance::rows(root, &Catalog::read(&root.join("sql"))?)?;
+    let updates = root.join("sql/update");
     let mut files = Vec::new();
     for (name, control, script) in [queen, shards] {
         let current = Release { version: VERSION.to_owned(), script };
         let mut releases = released::of(root, name)?;
         releases.retain(|release| release.version != VERSION);
         let from_any = match name {
-            NAME => Some(update::of_queen(&root.join("sql/update"), &releases, &current)?.replace("@HEIRS@", &heirs)),
+            NAME => Some(update::of_queen(&updates, &releases, &current)?.replace("@HEIRS@", &heirs)),
             _ => None,
         };
         for release in &releases {
             let update = match &from_any {
                 Some(script) => script.replace("@FROM@", &release.version),
-                None => update::of_shards(release, &current)?,
+                None => update::of_shards(&updates, release, &current)?,
             };
             files.push((format!("{name}--{}--{VERSION}.sql", release.version), update));
         }

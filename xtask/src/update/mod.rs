@@ -36,6 +36,7 @@ pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Resul
     };
     Ok(read(&folder.join("frame.sql"))?
         .replace("@VERSION@", &current.version)
+        .replace("@OWNERS@", &read(&folder.join("owners.sql"))?)
         .replace("@CATALOGS@", &catalogs.join(",\n            "))
         .replace("@STEPS@", &steps)
         .replace("@INHERITED_RIGHTS@", &read(&folder.join("inherited_rights.sql"))?)
@@ -45,7 +46,7 @@ pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Resul
 }
 
 /// Returns the script that leads from a release of `queen_shards` to `current`: the statements that have changed.
-pub fn of_shards(release: &Release, current: &Release) -> Result<String> {
+pub fn of_shards(folder: &Path, release: &Release, current: &Release) -> Result<String> {
     let (old, new) = (split(&release.script), split(&current.script));
     // Views are replaced in place. PostgreSQL refuses this if their columns do not fit.
     let mut without_views = split(&release.script);
@@ -67,7 +68,12 @@ pub fn of_shards(release: &Release, current: &Release) -> Result<String> {
     let mut changed = vec![refuse_router.to_owned()];
     changed.extend(removed.map(|name| format!("DROP ROUTINE {name}")));
     changed.extend(new.iter().filter(is_changed).map(|s| s.replacing().unwrap_or(s.text.clone())));
-    Ok(format!("\\echo Use \"ALTER EXTENSION queen_shards UPDATE\" to load this file. \\quit\n{}", joined(&changed)))
+    Ok(format!(
+        "\\echo Use \"ALTER EXTENSION queen_shards UPDATE\" to load this file. \\quit\n\
+         SET LOCAL search_path = pg_catalog, pg_temp;\n{}{}",
+        read(&folder.join("owners.sql"))?,
+        joined(&changed)
+    ))
 }
 
 fn routines(script: &[Statement]) -> String {
