@@ -1,10 +1,10 @@
 //! What the log says about the error of a handler.
 
 use crate::log;
-use crate::support::{Database, Task};
+use crate::support::{Database, Running, Task, wait_for};
 use anyhow::{Context as _, anyhow};
 use queen_jobs::testing::{Harness, run_all};
-use queen_jobs::{Client, Context, JobError, Options, Subscriber, Worker, enqueue, enqueue_with, once};
+use queen_jobs::{Client, Context, JobError, Options, Pool, State, Subscriber, Worker, enqueue, enqueue_with, once};
 
 async fn fail<J>(_: J) -> Result<(), JobError> {
     Err(anyhow!("no column")).context("bad query: no column").context("no rate").context("database error")?
@@ -57,4 +57,33 @@ async fn an_instrumented_handler_logs_its_error_and_its_context_without_key_and_
     harness.wait_for("the dead letter", || harness.backend.dead_letters("tasks").len() == 1).await;
     let line = &log::lines_with("error=no rate")[0];
     assert!(line.contains(r#"job_type: "task""#) && !line.contains("Ada"), "{line}");
+}
+
+#[tokio::test]
+async fn the_log_has_the_sources_of_an_error_without_the_values_that_they_quote() {
+    async fn parse(job: Task, State(pool): State<Pool>) -> Result<(), JobError> {
+        let statement = match job.n {
+            1 => "SELECT $1::text::date",
+            2 => "SELECT $1::text::int",
+            _ => "SELECT no_such_column, $1::text",
+        };
+        let value = if job.n == 1 { "4111111111111111x" } else { "4111111111111111" };
+        let error = pool.get().await?.execute(statement, &[&value]).await.unwrap_err();
+        Err(JobError::fatal(error))
+    }
+    log::start();
+    let db = Database::new().await;
+    for n in 1..=3 {
+        enqueue(&db.pool, &Task { n }).await.unwrap();
+    }
+    let _worker = Running::start(Worker::new().state(db.pool.clone()).handle(parse), db.pool.clone());
+    wait_for("the dead letters", async || log::lines_with("job is a dead letter").len() == 3).await;
+    assert_eq!(log::lines_with("4111111111111111"), [""; 0]);
+    for source in [
+        "invalid input syntax for type date: [REDACTED]",
+        "value [REDACTED] is out of range for type integer",
+        r#"column "no_such_column" does not exist"#,
+    ] {
+        assert_eq!(log::lines_with(source).len(), 1, "{source}");
+    }
 }

@@ -86,6 +86,9 @@ const MAX_BYTES: usize = 16_000;
 /// An error can be its own source.
 const MAX_SOURCES: usize = 32;
 const CAUSED_BY: &str = "caused by: ";
+/// What precedes a quoted value in the errors of PostgreSQL and serde, with the opening quote.
+const BEFORE_VALUE: [&str; 8] =
+    [": \"", "value \"", "string \"", "integer `", "point `", "character `", "boolean `", "variant `"];
 
 /// Returns the location of a panic, or an error with its sources and its backtrace. `None` if the error's text says all.
 pub(crate) fn traceback_of(error: &(dyn Error + 'static)) -> Option<String> {
@@ -101,7 +104,19 @@ pub(crate) fn traceback_of(error: &(dyn Error + 'static)) -> Option<String> {
 /// quotes the failing row in a later one.
 pub(crate) fn with_sources(text: &str, traceback: Option<&str>) -> String {
     let sources = traceback.unwrap_or_default().lines().filter_map(|line| line.strip_prefix(CAUSED_BY));
-    sources.fold(text.to_owned(), |text, source| if text.contains(source) { text } else { format!("{text}: {source}") })
+    sources.fold(text.to_owned(), |text, source| {
+        let shown = without_value(source);
+        if text.contains(source) || text.contains(&shown) { text } else { format!("{text}: {shown}") }
+    })
+}
+
+/// Cuts an error's text before a quoted value, which can come from the payload. The names of columns and constraints stay.
+fn without_value(text: &str) -> String {
+    let quotes = BEFORE_VALUE.iter().filter_map(|before| Some(text.find(before)? + before.len() - 1));
+    let Some(quote) = quotes.min() else { return text.to_owned() };
+    // PostgreSQL gives this reason after the value.
+    let reason = text[quote + 1..].rfind("\" is out of range").map_or("", |end| &text[quote + end + 2..]);
+    format!("{}[REDACTED]{reason}", &text[..quote])
 }
 
 fn describe(error: &dyn Error) -> Option<String> {
@@ -131,6 +146,29 @@ mod tests {
     #[test]
     fn an_error_without_a_source_has_no_traceback() {
         assert_eq!(traceback_of(&*BoxError::from("no rate")), None);
+    }
+
+    #[test]
+    fn a_source_is_cut_before_a_value_that_serde_quotes() {
+        #[derive(Debug, serde::Deserialize)]
+        enum Plan {
+            Free,
+        }
+        let errors =
+            [r#""Ada \" é""#, "4111", "41.11", "true"].map(|json| serde_json::from_str::<()>(json).unwrap_err());
+        for (error, kind) in errors.iter().zip(["string", "integer", "floating point", "boolean"]) {
+            assert_eq!(without_value(&error.to_string()), format!("invalid type: {kind} [REDACTED]"));
+        }
+        let error = serde_json::from_str::<Plan>(r#""Ada""#).unwrap_err();
+        assert_eq!(without_value(&error.to_string()), "unknown variant [REDACTED]");
+        assert_eq!(without_value("missing field `plan` at line 1"), "missing field `plan` at line 1");
+    }
+
+    #[test]
+    fn a_source_that_another_text_contains_is_not_repeated() {
+        let traceback = Some("caused by: no date: bad syntax: \"x\"\ncaused by: bad syntax: \"x\"");
+        assert_eq!(with_sources("no rate", traceback), "no rate: no date: bad syntax: [REDACTED]");
+        assert_eq!(with_sources("no date: bad syntax: \"x\"", traceback), "no date: bad syntax: \"x\"");
     }
 
     #[test]
