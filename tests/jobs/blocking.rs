@@ -1,6 +1,6 @@
 //! Work that a handler has spawned learns when that handler is dropped.
 
-use crate::support::{Database, Running, Task};
+use crate::support::{Database, Running, SETTLED, Task, connect};
 use queen_jobs::testing::Harness;
 use queen_jobs::{AttemptResult, Client, Context, JobError, Pool, State, Worker, enqueue, once};
 use std::future::{Ready, pending};
@@ -75,6 +75,51 @@ async fn a_timeout_that_rolls_back_the_completion_cancels_the_context() {
     let _worker = Running::start(worker.handle(complete), db.pool.clone());
     let is_cancelled = async || contexts.lock().unwrap().first().is_some_and(Context::is_cancelled);
     crate::support::wait_for("the cancellation", is_cancelled).await;
+}
+
+/// A lock delays the statement of `complete` beyond the timeout. It then commits, or fails.
+#[tokio::test]
+async fn a_timeout_inside_complete_cancels_the_context_only_if_the_completion_fails() {
+    const DELAY_WRITES_OF_HANDLER: &str = "
+        CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+        DO $$ DECLARE name text; BEGIN
+            FOR name IN SELECT tablename FROM pg_tables WHERE schemaname = 'queen' LOOP
+                EXECUTE format('CREATE TRIGGER wait AFTER INSERT OR UPDATE OR DELETE ON queen.%I FOR EACH ROW
+                    WHEN (current_setting(''application_name'') = ''handler'') EXECUTE FUNCTION wait()', name);
+            END LOOP;
+        END $$;
+        SELECT pg_advisory_lock(1)";
+    const WAITING: &str = "FROM pg_stat_activity WHERE application_name = 'handler' AND wait_event = 'advisory'";
+    async fn complete(_: Task, pool: State<Pool>, contexts: State<Contexts>, context: Context) -> Result<(), JobError> {
+        contexts.0.lock().unwrap().push(context.clone());
+        Ok(context.complete(&pool.0).await?)
+    }
+    for fails in [false, true] {
+        crate::log::start();
+        let (db, contexts) = (Database::new().await, Contexts::default());
+        db.session.run(DELAY_WRITES_OF_HANDLER).await;
+        enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+        let pool = connect(&format!("{} application_name=handler", db.url)).await;
+        let worker = Worker::new().state(pool).state(contexts.clone()).timeout(MINUTE).lease(60 * MINUTE);
+        let stats = worker.stats();
+        let _worker = Running::start(worker.handle(complete), db.pool.clone());
+        db.session.wait_for(&format!("SELECT EXISTS (SELECT {WAITING})")).await;
+        tokio::time::pause();
+        tokio::time::advance(MINUTE).await;
+        tokio::time::resume();
+        crate::support::wait_for("the timeout", async || stats.ended(AttemptResult::Retried) == 1).await;
+        let first = contexts.lock().unwrap()[0].clone();
+        assert!(!first.is_cancelled());
+
+        if fails {
+            db.session.run(&format!("SELECT pg_terminate_backend(pid, 60000) {WAITING}")).await;
+        }
+        db.session.run("SELECT pg_advisory_unlock(1)").await;
+        db.session.wait_for(SETTLED).await;
+        let is_refused = || !crate::log::lines_with("the lease of the job had ended").is_empty();
+        crate::support::wait_for("the answer to the worker", async || first.is_cancelled() || is_refused()).await;
+        assert_eq!((first.is_cancelled(), contexts.lock().unwrap().len() > 1), (fails, fails));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -196,7 +196,8 @@ impl Context {
     /// Also returns when the job's lease has ended, when the job was cancelled, and after the handler was dropped, as at its
     /// [`timeout`](crate::Worker::timeout). The worker cannot drop a thread or a task that the handler has started, so give
     /// these a clone of the context. A dropped handler is reported after the attempt's [hooks](crate::hooks) have ended,
-    /// and only if neither it nor a hook has completed the job. The context of a hook does not report it.
+    /// and only if neither it nor a hook has completed the job. If it was dropped inside [`Self::complete`], the worker first
+    /// waits for the outcome of that statement. The context of a hook does not report a dropped handler.
     ///
     /// To stop early, return [`JobError::deferred`](crate::JobError::deferred) with no pause. `Ok` would complete the job.
     pub async fn cancelled(&self) {
@@ -251,8 +252,9 @@ impl Context {
                 }
                 others => Statement::CompleteEvents { lease, events: 1 + others },
             };
-            if self.once().is_none() && connection.run(statement).await? != "true" {
-                return Err(Error::LeaseLost);
+            if self.once().is_none() {
+                let run = async { (connection.run(statement).await? == "true").then_some(()).ok_or(Error::LeaseLost) };
+                self.delivery().complete_by(run).await?;
             }
         }
         if let Some(result) = result {

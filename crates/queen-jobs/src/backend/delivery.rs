@@ -1,6 +1,7 @@
 //! A message that a worker has taken, and what the worker shares with its handler.
 
 use crate::common::lock;
+use crate::errors::Error;
 use crate::values::envelope::Origin;
 use crate::values::headers::{Headers, deserialize_headers};
 use crate::values::returned::Returned;
@@ -149,6 +150,8 @@ pub(crate) enum AttemptState {
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     state: Mutex<AttemptState>,
+    /// Whether `Context::complete` has begun its statement, and has got no answer.
+    is_completing: AtomicBool,
     is_lost: AtomicBool,
     was_dropped: AtomicBool,
     has_failed: AtomicBool,
@@ -220,6 +223,19 @@ impl Progress {
     /// Returns whether the job may have left its lease through a transaction of its handler.
     pub fn is_completed(&self) -> bool {
         matches!(self.state(), AttemptState::Completed | AttemptState::Committed)
+    }
+
+    /// Runs the statement that completes the job. If this future is dropped, the statement can still commit.
+    pub async fn complete_by(&self, statement: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        self.is_completing.store(true, SeqCst);
+        let result = statement.await.inspect(|()| self.enter(AttemptState::Completed));
+        self.is_completing.store(false, SeqCst);
+        result
+    }
+
+    /// Returns whether only the broker's answer to the settlement can show that the handler has not completed the job.
+    pub fn may_be_completed(&self) -> bool {
+        self.is_completing.load(SeqCst) || self.is_completed()
     }
 
     /// Returns whether the time or the lease of an uncompleted attempt is over. A handler that blocks its thread misses that.

@@ -62,7 +62,7 @@ impl<'a> Report<'a> {
 
 impl Drop for Report<'_> {
     fn drop(&mut self) {
-        if self.attempt.result != AttemptResult::Done && !self.context.delivery().is_completed() {
+        if self.attempt.result != AttemptResult::Done && !self.context.delivery().may_be_completed() {
             self.context.delivery().record_failure();
         }
         self.attempt.duration = self.started.elapsed();

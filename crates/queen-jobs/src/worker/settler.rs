@@ -2,7 +2,7 @@
 //! So does each job whose statement has met a lock.
 
 use super::leases::{BLOCKING_ADVICE, Leases};
-use crate::backend::delivery::{AttemptState, MessageKey};
+use crate::backend::delivery::MessageKey;
 use crate::backend::settlement::{Ended, Settlement};
 use crate::backend::{BRIEF_LOCK_TIMEOUT, Backend, DATABASE_RETRY_PAUSE, Settling};
 use crate::errors::Error;
@@ -139,9 +139,9 @@ impl Settler {
                 (_, true) => {
                     warn!(target: LOG_TARGET, message_id = %message_id, "the lease of the job had ended, so another worker may run the job again. {BLOCKING_ADVICE}")
                 }
-                // The broker would have refused this if the handler's completion had been committed.
-                (_, false) if key.progress.state() == AttemptState::Completed => key.progress.record_failure(),
-                (_, false) => {}
+                (Settlement::Completed | Settlement::Committed, false) => {}
+                // The broker would have refused this if a completion of the handler had been committed.
+                (_, false) => key.progress.record_failure(),
             }
         }
         Ok(())
