@@ -5,7 +5,7 @@ use crate::{sidecar, sidecar_with};
 use queen_tests::contract::check;
 use queen_tests::sidecar::{Method, Response, Sidecar, Value, json};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const JSON: &str = "application/json";
 
@@ -43,6 +43,38 @@ fn an_odd_payload_neither_fails_nor_ends_the_check() {
         assert_eq!(reveal(format!(r#"{{"payload":{payload}}}"#)), Ok(()));
         assert!(reveal(format!(r#"{{"payload":{payload},"surprise":1}}"#)).is_err());
     }
+}
+
+/// Generated clients send the `default` of each key and parameter that their caller has left out. So only those may have
+/// one whose absence always means that value. Use `x-default` if it means "keep", or depends on anything else.
+#[test]
+fn only_input_whose_absence_always_means_one_value_has_a_default() {
+    const CONSTANT: &str = "
+        components.autoAck components.batch components.code components.limit components.redacted components.wait
+        deadLetterEvents.newestFirst deadLetterEvents.records deadLetterStats.minutes declareSchedule.partition
+        declareSchedule.skipIfUnfinished deleteGroup.deleteMetadata deleteGroupOfQueue.deleteMetadata
+        getJobResult.wait history.seconds keyHistory.limit listFailures.limit listFlows.limit listJobs.limit
+        listMatchingJobs.limit listReplayPlanRecords.limit listSchedules.ended planReplay.autoWiden planReplay.canary
+        planReplay.dryRun planReplay.expiresIn planReplay.maxRecords planReplay.rate queuePartitions.limit
+        queuePartitions.order recordTrace.eventType retention.groupBy tailMessages.limit tailMessages.wait
+        widenReplayPlan.force workload.groupBy";
+    fn collect(value: &Value, place: &str, key: &str, found: &mut BTreeSet<String>) {
+        let place = value["operationId"].as_str().unwrap_or(place);
+        let key = value["name"].as_str().unwrap_or(key);
+        if value.get("default").is_some() {
+            found.insert(format!("{place}.{key}"));
+        }
+        for item in value.as_array().into_iter().flatten() {
+            collect(item, place, key, found);
+        }
+        for (name, inner) in value.as_object().into_iter().flatten() {
+            collect(inner, place, if ["schema", "anyOf"].contains(&name.as_str()) { key } else { name }, found);
+        }
+    }
+    let mut found = BTreeSet::new();
+    collect(&serde_json::from_str(queen_openapi::DOCUMENT).expect("JSON"), "components", "", &mut found);
+    let listed: BTreeSet<String> = CONSTANT.split_whitespace().map(str::to_owned).collect();
+    assert_eq!(found.symmetric_difference(&listed).collect::<Vec<_>>(), [""; 0]);
 }
 
 #[tokio::test]

@@ -280,8 +280,8 @@ export const push = async (message: Push) =>
 export interface OptionSchema {
     type: string[]
     description: string
-    default?: unknown
     enum?: (string | null)[]
+    "x-default"?: unknown
     "x-section": string
     "x-without-effect"?: boolean
 }

@@ -172,7 +172,7 @@ fn outline(schema: &Value) -> String {
 }
 
 fn meaning(schema: &Value) -> String {
-    let default = alternatives(schema).chain([schema]).find_map(|form| form.get("default"));
+    let default = alternatives(schema).chain([schema]).find_map(|form| form.get("default").or(form.get("x-default")));
     let default = default.map(|default| format!("Default: `{default}`"));
     sentences([prose(&schema["description"]), default.unwrap_or_default()])
 }

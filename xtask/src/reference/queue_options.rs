@@ -94,7 +94,8 @@ fn sent_schema(option: &Value) -> Value {
         description += &format!(". Other default: {other}");
     }
     schema["description"] = plain_text(&description).into();
-    schema["default"] = option["default"].clone();
+    // Generated clients would send a `default` for each absent option, and so reset it.
+    schema["x-default"] = option["default"].clone();
     schema["x-section"] = option["section"].clone();
     if option["withoutEffect"] == true {
         schema["x-without-effect"] = true.into();

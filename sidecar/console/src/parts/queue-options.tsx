@@ -84,6 +84,6 @@ function OptionField({ name, schema, text, change }: { name: string; schema: Opt
             : schema.type.includes("string") ? <input {...field} />
             // A field of the type number would drop the comma of 1,5 and read 604.000 as 604.
             : <input required inputMode="decimal" {...field} />}
-        <small id={`about-${name}`}>{schema.description}.{schema.default !== undefined && schema.default !== "" && ` Default: ${textOf(schema.default)}.`}</small>
+        <small id={`about-${name}`}>{schema.description}.{schema["x-default"] !== undefined && schema["x-default"] !== "" && ` Default: ${textOf(schema["x-default"])}.`}</small>
     </label>
 }
