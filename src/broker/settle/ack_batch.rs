@@ -1,14 +1,15 @@
 //! Applies several acknowledgments, which can belong to several partitions.
 
 use super::acks::{self, Ack, refused};
+use super::whole_lease::{self, Part};
 use super::{lease, parallel};
-use crate::broker::position::Position;
+use crate::broker::position::{ConsumerRows, Position};
 use crate::error::{Error, Result};
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::QUEUE_MODE;
 use crate::tables::storage::partition;
-use queen_core::delivery::ack::{AckResult, INVALID_LEASE};
+use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE};
 use queen_core::names;
 use queen_core::request::{AckItem, AckRequest};
 use std::collections::BTreeMap;
@@ -76,6 +77,7 @@ pub fn settle_all(
             Err(why) => parts.iter().for_each(|part| store(part, vec![refused(why); part.acks.len()])),
         }
     }
+    let elsewhere = reports_on_leases(tables, &locked);
     let received_at = Some(clock::now());
     for (mut position, rows, mut parts) in locked {
         parts.iter_mut().flat_map(|part| &mut part.acks).for_each(|ack| ack.received_at = received_at);
@@ -97,12 +99,32 @@ pub fn settle_all(
                 if n > 0 && !is_parallel {
                     position = consumer.lock_for_ack();
                 }
-                let settled = acks::apply(consumer, &position, part.lease, &part.acks);
+                let elsewhere = part.lease.and_then(|lease| elsewhere.get(&(part.request, lease)).copied());
+                let settled =
+                    acks::apply(consumer, &position, part.lease, &part.acks, elsewhere.unwrap_or(Elsewhere::Unknown));
                 store(part, settled.map_err(|e| name_request(part.request, e))?);
             }
         }
     }
     Ok(results)
+}
+
+/// Returns what each request says about a lease as a whole, by the request's index and the lease id. Without a failure, that
+/// does not matter.
+fn reports_on_leases(
+    tables: &Tables,
+    locked: &[(Position, ConsumerRows, Vec<LeaseAcks<'_>>)],
+) -> BTreeMap<(usize, u128), Elsewhere> {
+    let all = || locked.iter().flat_map(|(position, rows, parts)| parts.iter().map(move |part| (position, rows, part)));
+    let mut by_lease: BTreeMap<_, Vec<Part<'_>>> = BTreeMap::new();
+    if all().any(|(_, _, part)| part.acks.iter().any(|ack| ack.status.is_failure())) {
+        for (position, rows, LeaseAcks { request, lease, acks, .. }) in all() {
+            if let Some(lease) = *lease {
+                by_lease.entry((*request, lease)).or_default().push(Part { rows, position, acks });
+            }
+        }
+    }
+    by_lease.into_iter().map(|(key, parts)| (key, whole_lease::report_on(tables, key.1, &parts))).collect()
 }
 
 pub(super) fn ack_of(item: &AckItem) -> Ack<'_> {

@@ -13,7 +13,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription;
 use crate::tables::storage::stored_time;
-use queen_core::delivery::ack::{AckResult, INVALID_LEASE, Status};
+use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE, Status};
 use queen_core::id;
 
 pub const NO_CONSUMER: &str = "consumer not found";
@@ -41,11 +41,12 @@ pub fn apply(
     position: &Position,
     lease: Option<u128>,
     acks: &[Ack<'_>],
+    elsewhere: Elsewhere,
 ) -> Result<Vec<AckResult>> {
     activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
     let mut results = match position {
         Position::Unread => vec![refused(NO_CONSUMER); acks.len()],
-        Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks)?,
+        Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks, elsewhere)?,
         Position::Parallel(_) => parallel::acks(consumer, lease, acks)?,
     };
     for (result, ack) in results.iter_mut().zip(acks) {
@@ -80,7 +81,7 @@ fn is_settled(consumer: &Consumer<'_>, lease: u128, key: &str) -> Result<bool> {
 }
 
 pub fn apply_one(consumer: &Consumer<'_>, lease: Option<u128>, ack: Ack<'_>) -> Result<AckResult> {
-    Ok(apply(consumer, &consumer.lock_for_ack(), lease, &[ack])?.pop().unwrap_or_default())
+    Ok(apply(consumer, &consumer.lock_for_ack(), lease, &[ack], Elsewhere::Unknown)?.pop().unwrap_or_default())
 }
 
 /// Returns whether the lease contains a message of this partition with this transaction id.

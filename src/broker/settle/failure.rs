@@ -12,7 +12,7 @@ use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery::Delivery;
 use crate::tables::settle::failed_attempt::{self, FailedAttempt};
 use crate::tables::settle::wait_reason;
-use queen_core::delivery::ack::{AckResult, Counting, FailurePolicy, RetryRequest, Status};
+use queen_core::delivery::ack::{AckResult, Counting, FailurePolicy, Narrowing, RetryRequest, Status};
 use queen_core::delivery::retry::{self, RetryTiming};
 use queen_core::failure::classify::{classify, read_report};
 use queen_core::failure_text;
@@ -86,7 +86,13 @@ pub fn policy(consumer: &Consumer<'_>, failing_since: Option<i64>, delay: Option
         dead_letter: options.dead_letter_enabled(),
         conflating: consumer.group.conflation,
         counting: counting(),
+        narrowing: None,
     }
+}
+
+/// Returns how the group's failing batches narrow in an ordered partition.
+pub fn narrowing(consumer: &Consumer<'_>) -> Option<Narrowing> {
+    Narrowing::of(&consumer.options(), counting(), consumer.group.conflation)
 }
 
 pub fn counting() -> Counting {

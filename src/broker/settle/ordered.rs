@@ -16,8 +16,8 @@ use crate::tables::groups::{event_type, ignored_event};
 use crate::tables::position::cursor::Cursor;
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{
-    AckResult, AckedOffset, Acknowledgment, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers, UNRESOLVABLE,
-    first_failure, settle,
+    AckResult, AckedOffset, Acknowledgment, Elsewhere, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers,
+    UNRESOLVABLE, first_failure, settle,
 };
 use std::cell::LazyCell;
 
@@ -27,6 +27,7 @@ pub(super) fn acks(
     cursor: &Cursor,
     lease: Option<u128>,
     acks: &[Ack<'_>],
+    elsewhere: Elsewhere,
 ) -> Result<Vec<AckResult>> {
     let now = clock::now();
     if lease.is_some_and(|id| cursor.live_lease(now).is_none_or(|live| live.id != id)) {
@@ -39,7 +40,11 @@ pub(super) fn acks(
 
     // A failure without a lease id is refused, and so is its delay.
     let report = if lease.is_some() { Report::of(cursor, &items, acks, now) } else { Report::default() };
-    let policy = failure::policy(consumer, cursor.failing_since, report.delay, now);
+    let mut policy = failure::policy(consumer, cursor.failing_since, report.delay, now);
+    // A subscriber's library splits its batches itself.
+    if report.acks.iter().any(|ack| ack.status.is_failure()) && subscribers_of(consumer) == Subscribers::None {
+        policy.narrowing = failure::narrowing(consumer).map(|rule| rule.with(elsewhere));
+    }
     let mut settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
     settlement.end_failures_of(cursor.failing_offset(policy.conflating), &policy);
 
@@ -128,10 +133,11 @@ fn store_failure(
 ) -> Result<Option<u128>> {
     let Some(ack) = report.acks.first() else { return Ok(None) };
     if let Some(offset) = settlement.dead_letter {
+        let failures = settlement.failures_of_dead_letter(&cursor.deliveries);
         let failed = Delivery {
             attempts: cursor.deliveries.attempts_of(offset),
-            failures: settlement.dead_letter_retries,
-            failing_since: cursor.failing_since.filter(|_| settlement.dead_letter_retries > 0),
+            failures,
+            failing_since: cursor.failing_since.filter(|_| failures > 0),
             ..Delivery::new(cursor.gid, cursor.pid, now, offset, offset)
         };
         let ack = Ack { error: ack.error.or(report.any_error), ..*ack };
@@ -191,7 +197,7 @@ fn store_cursor(
     cursor.failing_since = settlement.failing_since(before.failing_since, now);
     let failures = settlement.failure_counted.then_some(next.retries);
     cursor.not_before = failure::pause_end(consumer, settlement.delay(report.delay), failures, now);
-    settlement.take_back_deliveries(&mut cursor.deliveries);
+    settlement.update_counts(&mut cursor.deliveries);
     if let Some(returned) = settlement.returned.filter(|_| cursor.not_before.is_some()) {
         cursor.deliveries.note_return(returned);
     }

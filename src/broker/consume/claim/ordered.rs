@@ -4,6 +4,7 @@ use super::{Batch, Claim, ClaimRequest, FoundBy, Revisit, blocked};
 use crate::broker::consume::read::substitutes::{Detour, Reading};
 use crate::broker::consume::read::{Budget, Deliverable, Messages, Range, Reader};
 use crate::broker::position::Consumer;
+use crate::broker::settle::failure;
 use crate::broker::settle::last_lease::{self, LeasedFrom};
 use crate::broker::storage::delivery_hints;
 use crate::error::Result;
@@ -11,6 +12,7 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::Visibility;
 use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::storage::segment;
+use queen_core::delivery::ack::NextLease;
 use queen_core::delivery::limit::Allowed;
 
 pub(super) fn claim(
@@ -31,6 +33,11 @@ pub(super) fn claim(
     if cursor.retries > 0 && segment::trimmed(tables, cursor.pid) >= cursor.failing_offset(group.conflation) {
         cursor.forget_failures();
     }
+    let next_lease = next_lease(consumer, cursor, &request.budget);
+    if next_lease == NextLease::Alone && request.budget.has_messages {
+        // The message keeps its place in line, so that it comes first in one of the next pops.
+        return Ok(Claim::nothing(Revisit::Soon));
+    }
     if let Some(expired) = &cursor.lease {
         cursor.deliveries.record_expiry(expired.batch_end);
     }
@@ -50,7 +57,8 @@ pub(super) fn claim(
             }
             return Ok(Claim::nothing(revisit));
         }
-        if let Some(read) = read_next(consumer, &mut reader, cursor, &mut request.budget) {
+        if let Some(read) = request.budget.within(next_lease, |budget| read_next(consumer, &mut reader, cursor, budget))
+        {
             break read;
         }
     };
@@ -94,6 +102,15 @@ pub(super) fn claim(
         None if !matches!(found_by, FoundBy::Name) && is_growing() => Claim::nothing(Revisit::Soon),
         None => Claim::nothing(Revisit::Never),
     })
+}
+
+/// Narrows a batch that has failed. Without a lease nothing can fail, and a subscriber's library splits its batches itself.
+fn next_lease(consumer: &Consumer<'_>, cursor: &Cursor, budget: &Budget) -> NextLease {
+    let has_failed = cursor.retries > 0 || cursor.deliveries.suspects().is_some();
+    let narrowing =
+        (has_failed && !budget.is_unleased && budget.events.is_none()).then(|| failure::narrowing(consumer));
+    let first = cursor.leased_after() + 1;
+    narrowing.flatten().map_or(NextLease::WHOLE, |rule| rule.next_lease(first, cursor.retries, &cursor.deliveries))
 }
 
 /// Reads the cursor's replay or its next messages, and moves it past those that are not delivered. Returns `None` if a block

@@ -130,7 +130,7 @@ proptest! {
         dead_letter in any::<bool>(),
         counting in any_counting(),
     ) {
-        let policy = FailurePolicy { retry_limit, dead_letter, conflating: false, counting };
+        let policy = FailurePolicy { retry_limit, dead_letter, conflating: false, counting, narrowing: None };
         let mut cursor = Cursor { committed: -1, lease: None, retries: 0 };
         for step in steps {
             match step {
@@ -169,7 +169,8 @@ proptest! {
         retries in any::<i32>(), retry_limit in any::<i32>(), status in any_status(), counting in any_counting(),
     ) {
         let lease = Some(Lease { id: LEASE_ID, batch_end: end, expires_at: i64::MAX });
-        let policy = FailurePolicy { retry_limit, dead_letter: true, conflating: false, counting };
+        let narrowing = Narrowing::of(&crate::options::QueueOptions::default(), counting, false);
+        let policy = FailurePolicy { retry_limit, dead_letter: true, conflating: false, counting, narrowing };
         let cursor = Cursor { committed, lease, retries };
         let ack = Acknowledgment { position: AckedOffset::At(at), status };
         let settled = settle(&cursor, Some(LEASE_ID), now, &[ack], &policy);

@@ -6,6 +6,8 @@
 
 pub use crate::delivery::delivery_counts::{DeliveryCounts, Returned};
 pub use counting::{Counting, RetryRequest, Subscribers};
+use narrowing::{Clue, FailedLease};
+pub use narrowing::{Elsewhere, Narrowing, NextLease};
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 pub use verdict::{Verdict, judge};
@@ -13,6 +15,7 @@ pub use verdict::{Verdict, judge};
 mod counting;
 #[cfg(test)]
 mod histories;
+mod narrowing;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -79,7 +82,8 @@ impl Status {
         self.precedence() < other.precedence()
     }
 
-    fn is_failure(self) -> bool {
+    /// Returns whether the message was tried, and has failed.
+    pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::NonRetryable | Self::DeadLetter)
     }
 
@@ -132,6 +136,8 @@ pub struct FailurePolicy {
     pub conflating: bool,
     /// Which messages of an ordered lease pay for a failure.
     pub counting: Counting,
+    /// How a failing batch narrows, if it does.
+    pub narrowing: Option<Narrowing>,
 }
 
 /// The place of an acknowledged message in the partition.
@@ -194,6 +200,10 @@ pub struct Settlement {
     pub dead_letter: Option<i64>,
     /// How often the message in `dead_letter` had failed before its last failure. 0 if there is no dead letter.
     pub dead_letter_retries: i32,
+    /// Whether these are the failures of an earlier message, although each message has its own.
+    dead_letter_was_behind: bool,
+    /// What the call tells about the bad message of its lease.
+    clue: Option<Clue>,
     /// Whether the new cursor differs from the old one, so that the caller must store it.
     pub cursor_changed: bool,
     /// One result for each acknowledgment, in order.
@@ -264,9 +274,31 @@ pub fn settle(
 
     let accepted_failure = failure.filter(|_| caller == Caller::LeaseHolder);
     let failures = policy.failures_behind(cursor, completed);
-    let outcome = Outcome::new(cursor, completed, failures, accepted_failure, policy);
+    let first = completed.saturating_add(1);
+    let narrowing = policy.narrowing.filter(|_| accepted_failure.is_some_and(|(_, status)| status.is_failure()));
+    let mut verdict = accepted_failure.map(|(at, status)| (at, judge(status, failures, policy)));
+    // The first message of a lease that fails whole may be healthy.
+    let was_spared = matches!(verdict, Some((_, Verdict::DeadLetter | Verdict::Dropped)))
+        && !matches!(accepted_failure, Some((_, Status::DeadLetter)))
+        && narrowing.is_some_and(|rule| rule.fails_whole(window.reports(acks), first, window.through));
+    if was_spared {
+        verdict = Some((first, Verdict::Retried));
+    }
+    let outcome = Outcome::new(cursor, completed, failures, verdict);
+    let clue = narrowing.zip(verdict).and_then(|(rule, verdict)| match verdict {
+        (named, Verdict::Retried) => rule.clue(&FailedLease {
+            first,
+            named,
+            last: window.through,
+            failures: outcome.cursor.retries,
+            has_other_status: window.reports(acks).any(|(_, status)| !status.is_failure()),
+            was_spared,
+        }),
+        _ => Some(Clue::Found),
+    });
     let last_paying = match accepted_failure {
         Some((_, Status::Release | Status::FreeRetry)) => completed,
+        _ if outcome.final_failure.is_none() && narrowing.is_some_and(|rule| !rule.relies_on_deliveries) => first,
         Some((at, status)) if status.is_failure() && policy.spares_followers(window.reports(acks), window.through) => {
             at
         }
@@ -306,6 +338,8 @@ pub fn settle(
         returned: accepted_failure.and_then(|(_, status)| policy.returned(status, completed, window.through)),
         dead_letter: outcome.final_failure.filter(|_| outcome.is_dead_letter),
         dead_letter_retries: if outcome.is_dead_letter { failures } else { 0 },
+        dead_letter_was_behind: narrowing.is_some() && outcome.final_failure.is_some_and(|at| at > first),
+        clue,
         cursor_changed: outcome.cursor != *cursor,
         cursor: outcome.cursor,
     }
@@ -343,8 +377,16 @@ impl Settlement {
         }
     }
 
-    /// Lowers the counts of the [`Self::uncounted`] messages. `counts` has no settled ones.
-    pub fn take_back_deliveries(&self, counts: &mut DeliveryCounts) {
+    /// Returns how often the dead letter's message has failed before. `counts` are those of the lease.
+    pub fn failures_of_dead_letter(&self, counts: &DeliveryCounts) -> i32 {
+        let behind = self.dead_letter.filter(|_| self.dead_letter_was_behind);
+        let earlier_deliveries = behind.map_or(i32::MAX, |offset| (counts.attempts_of(offset) - 1).max(0));
+        self.dead_letter_retries.min(earlier_deliveries)
+    }
+
+    /// Lowers the counts of the [`Self::uncounted`] messages, and notes the suspects. `counts` has no settled messages.
+    pub fn update_counts(&self, counts: &mut DeliveryCounts) {
+        self.clue.into_iter().for_each(|clue| clue.apply(counts));
         match self.uncounted.clone().map(RangeInclusive::into_inner) {
             Some((first, last)) if first - 1 > self.cursor.committed => counts.take_back_behind(first - 1, last),
             Some((_, last)) => counts.take_back(last),
@@ -360,6 +402,8 @@ impl Settlement {
             returned: None,
             dead_letter: None,
             dead_letter_retries: 0,
+            dead_letter_was_behind: false,
+            clue: None,
             cursor_changed: false,
             results,
         }
@@ -411,14 +455,8 @@ struct Outcome {
 
 impl Outcome {
     /// Computes the effect on the cursor. `completed` is the highest completed offset, or the cursor's offset if no
-    /// message was completed. `failures` are those of the message behind it. `failure` is the lowest failed offset with its status.
-    fn new(
-        cursor: &Cursor,
-        completed: i64,
-        failures: i32,
-        failure: Option<(i64, Status)>,
-        policy: &FailurePolicy,
-    ) -> Self {
+    /// message was completed. `failures` are those of the message behind it. `failure` is the lowest failed offset with its verdict.
+    fn new(cursor: &Cursor, completed: i64, failures: i32, failure: Option<(i64, Verdict)>) -> Self {
         let release = |committed, retries| Self {
             cursor: Cursor { committed, lease: None, retries },
             lease_released: true,
@@ -427,7 +465,7 @@ impl Outcome {
         };
         // Move the cursor past the message that has failed for the last time.
         let fail = |at, is_dead_letter| Self { final_failure: Some(at), is_dead_letter, ..release(at, 0) };
-        match failure.map(|(at, status)| (at, judge(status, failures, policy))) {
+        match failure {
             Some((at, Verdict::DeadLetter)) => fail(at, true),
             Some((at, Verdict::Dropped)) => fail(at, false),
             Some((_, Verdict::Retried)) => release(completed, failures.saturating_add(1)),

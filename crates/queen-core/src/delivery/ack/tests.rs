@@ -5,10 +5,20 @@ use super::*;
 
 const NOW: i64 = 1_000;
 const LEASE_ID: u128 = 77;
-const POLICY: FailurePolicy =
-    FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false, counting: Counting::PerBatch };
-const DROPPING: FailurePolicy =
-    FailurePolicy { retry_limit: 3, dead_letter: false, conflating: false, counting: Counting::PerBatch };
+const POLICY: FailurePolicy = FailurePolicy {
+    retry_limit: 3,
+    dead_letter: true,
+    conflating: false,
+    counting: Counting::PerBatch,
+    narrowing: None,
+};
+const DROPPING: FailurePolicy = FailurePolicy {
+    retry_limit: 3,
+    dead_letter: false,
+    conflating: false,
+    counting: Counting::PerBatch,
+    narrowing: None,
+};
 
 /// A cursor at offset 0 with an active lease of the messages 1 to 3.
 fn leased(retries: i32) -> Cursor {

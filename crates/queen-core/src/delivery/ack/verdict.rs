@@ -37,8 +37,13 @@ mod tests {
     use super::*;
     use crate::delivery::ack::Counting;
 
-    const POLICY: FailurePolicy =
-        FailurePolicy { retry_limit: 2, dead_letter: true, conflating: false, counting: Counting::PerBatch };
+    const POLICY: FailurePolicy = FailurePolicy {
+        retry_limit: 2,
+        dead_letter: true,
+        conflating: false,
+        counting: Counting::PerBatch,
+        narrowing: None,
+    };
 
     #[test]
     fn a_message_is_retried_up_to_the_limit() {

@@ -11,6 +11,8 @@ pub const MAX_RANGES: usize = 16;
 
 const RANGE_BYTES: usize = 12;
 const EXPIRIES_BYTES: usize = 16;
+/// The length tells whether they are there, because ranges and expiries take multiples of 4 bytes.
+const SUSPECTS_BYTES: usize = 10;
 
 /// Delivery counts of one consumer group in one partition.
 ///
@@ -21,6 +23,17 @@ pub struct DeliveryCounts {
     expiries: Option<Expiries>,
     /// Only without ranges.
     returned: Option<Returned>,
+    /// Never together with `returned`.
+    suspects: Option<Suspects>,
+}
+
+/// The first unsettled messages, one of which has made a batch fail. They are only a hint for the size of the next batches.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Suspects {
+    /// The offset of the last one.
+    pub last: i64,
+    /// Whether the first unsettled message comes alone from its first failure on.
+    pub first_comes_alone: bool,
 }
 
 /// A message that its consumer has given back, and whose delivery does not count.
@@ -140,6 +153,17 @@ impl DeliveryCounts {
     /// Remembers a message until the next delivery, unless a count still tells of it.
     pub fn note_return(&mut self, returned: Returned) {
         self.returned = self.ranges.is_empty().then_some(returned);
+        self.suspects.take_if(|_| self.ranges.is_empty());
+    }
+
+    /// Returns the messages that come in halves.
+    pub fn suspects(&self) -> Option<Suspects> {
+        self.suspects
+    }
+
+    /// Only during a lease, or at its end.
+    pub(super) fn set_suspects(&mut self, suspects: Option<Suspects>) {
+        self.suspects = suspects;
     }
 
     /// Returns the offset of a retried message that has no count.
@@ -191,6 +215,7 @@ impl DeliveryCounts {
     pub fn advance(&mut self, committed: i64) {
         self.ranges.retain(|range| range.end > committed);
         self.returned.take_if(|one| one.offset <= committed);
+        self.suspects.take_if(|suspects| suspects.last <= committed);
         let is_settled = |known: &Expiries| known.twice_upto.max(known.never_from.saturating_sub(1)) <= committed;
         self.expiries.take_if(|known| is_settled(known) || self.ranges.is_empty());
     }
@@ -201,7 +226,8 @@ impl DeliveryCounts {
     }
 
     /// Returns the counts as bytes for the database: for each range, the end as i64 and the count as i32,
-    /// little-endian. Then the two offsets of the expiries, if there are any. A [`Returned`] is an i64 and one byte.
+    /// little-endian. Then the two offsets of the expiries, if there are any, and the [`Suspects`] as an i64 and an i16.
+    /// A [`Returned`] is an i64 and one byte.
     pub fn to_bytes(&self) -> Vec<u8> {
         if let Some(Returned { offset, is_retried }) = self.returned {
             return [&offset.to_le_bytes()[..], &[is_retried.into()]].concat();
@@ -214,12 +240,25 @@ impl DeliveryCounts {
         if let Some(Expiries { never_from, twice_upto }) = self.expiries.filter(|_| !bytes.is_empty()) {
             bytes.extend([never_from, twice_upto].map(i64::to_le_bytes).as_flattened());
         }
+        if let Some(Suspects { last, first_comes_alone }) = self.suspects {
+            bytes.extend(last.to_le_bytes().into_iter().chain(i16::from(first_comes_alone).to_le_bytes()));
+        }
         bytes
     }
 
     /// Reads the counts that [`Self::to_bytes`] has written. If the bytes are invalid, returns empty counts, because
     /// damaged counts must not prevent deliveries.
     pub fn from_bytes(bytes: &[u8]) -> Self {
+        match bytes.split_last_chunk::<SUSPECTS_BYTES>() {
+            Some((counts, &[last @ .., flag @ (0 | 1), 0])) if counts.len().is_multiple_of(4) => {
+                let suspects = Suspects { last: i64::from_le_bytes(last), first_comes_alone: flag == 1 };
+                Self { suspects: Some(suspects), ..Self::without_suspects(counts) }
+            }
+            _ => Self::without_suspects(bytes),
+        }
+    }
+
+    fn without_suspects(bytes: &[u8]) -> Self {
         if let Some((&offset, &[flag @ (0 | 1)])) = bytes.split_first_chunk() {
             let returned = Some(Returned { offset: i64::from_le_bytes(offset), is_retried: flag == 1 });
             return Self { returned, ..Self::default() };
@@ -243,7 +282,7 @@ impl DeliveryCounts {
             && ranges.len() <= MAX_RANGES
             && ranges.is_sorted_by(|a, b| a.end < b.end && a.count > b.count)
             && ranges.last().is_none_or(|range| range.count >= 1);
-        if is_valid { Self { ranges, expiries, returned: None } } else { Self::default() }
+        if is_valid { Self { ranges, expiries, ..Self::default() } } else { Self::default() }
     }
 }
 

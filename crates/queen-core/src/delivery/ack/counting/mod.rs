@@ -84,8 +84,8 @@ impl FailurePolicy {
 
     /// Returns whether the messages behind a failed one get their delivery back. `reports` are the offsets and statuses of the call.
     ///
-    /// A consumer that fails its whole lease does not know which message is bad. All of them pay, so that `maxDeliveries` makes
-    /// them come alone. Otherwise, each message before the bad one would become a dead letter in turn.
+    /// A consumer that fails its whole lease does not know which message is bad. Unless [`super::Narrowing`] finds that one, all
+    /// of them pay, so that `maxDeliveries` makes them come alone.
     pub(super) fn spares_followers(
         &self,
         mut reports: impl Iterator<Item = (i64, Status)> + Clone,

@@ -4,7 +4,7 @@ use crate::delivery::ack::Status::{Completed, DeadLetter, Failed, FreeRetry, Non
 use crate::delivery::ack::{AckedOffset, Acknowledgment, DeliveryCounts, Lease, Settlement, first_failure, settle};
 
 const POLICY: FailurePolicy =
-    FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false, counting: PerMessage };
+    FailurePolicy { retry_limit: 3, dead_letter: true, conflating: false, counting: PerMessage, narrowing: None };
 const SHARED: FailurePolicy = FailurePolicy { counting: PerBatch, ..POLICY };
 const CONFLATING: FailurePolicy = FailurePolicy { conflating: true, ..POLICY };
 
@@ -26,7 +26,7 @@ fn deliveries(reports: &[(i64, Status)], policy: FailurePolicy) -> Vec<i32> {
     let settlement = report(0, reports, policy);
     let mut counts = DeliveryCounts::of_range(4, 2);
     counts.advance(settlement.cursor.committed);
-    settlement.take_back_deliveries(&mut counts);
+    settlement.update_counts(&mut counts);
     assert_eq!(counts.attempts(), counts.attempts_of(settlement.cursor.committed + 1));
     (settlement.cursor.committed + 1..=4).map(|offset| counts.attempts_of(offset)).collect()
 }

@@ -1,0 +1,141 @@
+//! Narrows a failing batch of an ordered partition until the bad message fails alone, whichever message its consumer names.
+//!
+//! A failure counts for the first unsettled message, which may be healthy. So that message comes alone before it can fail for
+//! good. If it then succeeds, the bad one is among the rest of the failed lease, the [`Suspects`], which come in halves.
+
+use super::{Counting, Status};
+use crate::delivery::delivery_counts::{DeliveryCounts, Suspects};
+use crate::options::QueueOptions;
+
+/// Most failures are brief outages, so a batch is repeated whole once.
+const FAILURES_UNTIL_ALONE: i32 = 2;
+
+/// How the failing batches of a group narrow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Narrowing {
+    failures_until_alone: i32,
+    /// Whether `maxDeliveries` is so low that the user relies on it, and not on `retryLimit`, to end a failing batch.
+    pub(super) relies_on_deliveries: bool,
+    elsewhere: Elsewhere,
+}
+
+/// What a call reports for the other partitions of its lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Elsewhere {
+    /// There are some, and it fails all their messages.
+    AllFail,
+    /// Anything else.
+    Unknown,
+}
+
+/// What the next lease of a partition may have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NextLease {
+    /// The first message, and nothing from other partitions.
+    Alone,
+    /// So many messages of this partition.
+    AtMost(i64),
+}
+
+impl NextLease {
+    /// As many messages as the pop asks for.
+    pub const WHOLE: Self = Self::AtMost(i64::MAX);
+}
+
+/// What a failed lease tells about its bad message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Clue {
+    /// It has had its final failure, or the consumer has told it from the others.
+    Found,
+    /// It is among these. Unless `is_enough`, that only narrows earlier suspects.
+    Among {
+        /// The unsettled messages that may have caused the failure.
+        suspects: Suspects,
+        /// Whether the batch has failed too often to come whole again.
+        is_enough: bool,
+    },
+}
+
+impl Narrowing {
+    /// Returns `None` if batches do not narrow: with older defaults, and for a conflating group, which gets single messages.
+    pub fn of(options: &QueueOptions, counting: Counting, is_conflating: bool) -> Option<Self> {
+        let second_may_be_final = options.retry_limit < FAILURES_UNTIL_ALONE || options.max_elapsed_seconds > 0;
+        (counting == Counting::PerMessage && !is_conflating).then_some(Self {
+            failures_until_alone: if second_may_be_final { 1 } else { FAILURES_UNTIL_ALONE },
+            relies_on_deliveries: (1..=options.retry_limit.max(2)).contains(&options.max_deliveries),
+            elsewhere: Elsewhere::Unknown,
+        })
+    }
+
+    /// Returns the rule for a call that says this about the lease's other partitions.
+    pub fn with(self, elsewhere: Elsewhere) -> Self {
+        Self { elsewhere, ..self }
+    }
+
+    /// `first` is the offset of the next message, and `failures` are its own.
+    pub fn next_lease(self, first: i64, failures: i32, counts: &DeliveryCounts) -> NextLease {
+        match counts.suspects().filter(|suspects| suspects.last >= first) {
+            _ if failures >= self.failures_until_alone => NextLease::Alone,
+            Some(suspects) if suspects.first_comes_alone && failures > 0 => NextLease::Alone,
+            Some(suspects) => NextLease::AtMost(suspects.last.saturating_sub(first) / 2 + 1),
+            None => NextLease::WHOLE,
+        }
+    }
+
+    /// Returns whether a call fails several messages together, and so does not say which is bad. `reports` are its offsets and
+    /// statuses in the partition, of which the messages from `first` to `last` are leased.
+    pub(super) fn fails_whole(
+        self,
+        reports: impl Iterator<Item = (i64, Status)> + Clone,
+        first: i64,
+        last: i64,
+    ) -> bool {
+        let names = |wanted| reports.clone().any(|(offset, _)| offset == wanted);
+        (first < last || self.elsewhere == Elsewhere::AllFail)
+            && reports.clone().all(|(_, status)| status.is_failure())
+            && names(first)
+            && names(last)
+    }
+
+    /// Returns the clue of a failure that is retried.
+    pub(super) fn clue(self, failed: &FailedLease) -> Option<Clue> {
+        let FailedLease { first, named, last, failures, has_other_status, was_spared } = *failed;
+        if named == first && has_other_status {
+            return Some(Clue::Found);
+        }
+        // A consumer that cannot tell names the first message.
+        let suspects = Suspects { last: if named > first { named } else { last }, first_comes_alone: was_spared };
+        let is_enough = was_spared || failures >= self.failures_until_alone;
+        (first < last || was_spared).then_some(Clue::Among { suspects, is_enough })
+    }
+}
+
+/// The unsettled part of a lease whose failure is retried.
+pub(super) struct FailedLease {
+    pub first: i64,
+    /// The lowest offset that the call has failed.
+    pub named: i64,
+    pub last: i64,
+    /// Those of the first message, with this one.
+    pub failures: i32,
+    /// Whether the call has completed or given back a message of the partition.
+    pub has_other_status: bool,
+    /// Whether the failure would have been final for a single message.
+    pub was_spared: bool,
+}
+
+impl Clue {
+    /// Notes the suspects for the next pops.
+    pub fn apply(self, counts: &mut DeliveryCounts) {
+        match self {
+            Self::Found => counts.set_suspects(None),
+            Self::Among { suspects, is_enough } if is_enough || counts.suspects().is_some() => {
+                counts.set_suspects(Some(suspects));
+            }
+            Self::Among { .. } => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,41 @@
+//! Finds the leases that one request fails in all their partitions, as a consumer does whose bulk insert has failed.
+
+use super::failure::Ack;
+use crate::broker::position::{self, ConsumerRows, Position};
+use crate::pg::rows::table::Tables;
+use queen_core::delivery::ack::Elsewhere;
+
+/// What a request says about one partition of a lease.
+pub(super) struct Part<'a> {
+    pub rows: &'a ConsumerRows,
+    pub position: &'a Position,
+    pub acks: &'a [Ack<'a>],
+}
+
+impl Part<'_> {
+    fn fails_all(&self) -> bool {
+        let leased = match self.position {
+            Position::Ordered(cursor) if !self.rows.group.conflation => {
+                cursor.lease.as_ref().map_or(0, |lease| lease.batch_end - cursor.leased_after())
+            }
+            _ => 1,
+        };
+        self.acks.len() as i64 >= leased && self.acks.iter().all(|ack| ack.status.is_failure())
+    }
+}
+
+/// Must be asked before a part is applied, because that ends the lease in its partition.
+pub(super) fn report_on(tables: &Tables, lease: u128, parts: &[Part<'_>]) -> Elsewhere {
+    let leaves_one_out = || {
+        let mut named: Vec<i64> = parts.iter().map(|part| part.rows.partition.pid).collect();
+        named.sort_unstable();
+        let mut others =
+            position::of_lease(tables, lease).into_iter().filter(|(_, pid)| named.binary_search(pid).is_err());
+        others.any(|(_, pid)| position::holder_of(tables, pid, lease).is_some())
+    };
+    if parts.len() > 1 && parts.iter().all(Part::fails_all) && !leaves_one_out() {
+        Elsewhere::AllFail
+    } else {
+        Elsewhere::Unknown
+    }
+}
