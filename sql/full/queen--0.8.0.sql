@@ -2725,6 +2725,9 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 -- the failed message and all later ones are delivered again, even if the call completes some of them. Such a completion
 -- settles no earlier message either, so also acknowledge the message before a failed one. See queen.ack.
 --
+-- If the call fails all of several leased messages, none of an ordered partition fails for good, unless its status is dlq.
+-- Later pops split the batch until the bad message fails alone. That needs the defaults 0.7.
+--
 -- Arguments:
 --   acknowledgments  A JSON array of objects {transactionId, partitionId, status, leaseId, error, reason, delay, job,
 --                    traceback}. The values of status are those of queen.ack. For the last three, see queen.nack; delay

@@ -15,7 +15,7 @@ use crate::time::{Answer, MILLISECOND, SECOND};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-const COLUMNS: &str = "success, error, lease_released, dlq, dropped, noop, settled";
+pub(super) const COLUMNS: &str = "success, error, lease_released, dlq, dropped, noop, settled";
 
 impl History {
     /// Returns a message that a pop has returned: mostly one that is still leased, otherwise a recent one.
@@ -101,11 +101,7 @@ impl History {
     pub(super) fn send_acks(&mut self, ticket: &Ticket, lease: Option<&str>, acks: &[Ack]) {
         let (before, step, has_results) = (self.state(), self.step, self.random.once_in(2));
         let item = |ack: &Ack| {
-            let mut item = json!({
-                "partitionId": *ticket.place.partition_id, "transactionId": ack.key, "leaseId": lease,
-                "status": ack.status_word(), "error": ack.error, "reason": ack.reason,
-                "delay": ack.delay.map(|delay| delay as f64 / SECOND as f64),
-            });
+            let mut item = item_of_batch(&ticket.place, lease, ack);
             if has_results && ack.status == Status::Completed {
                 item["jobResult"] = json!([step, ack.key]);
             }
@@ -216,6 +212,18 @@ impl History {
     }
 
     pub(super) fn judge_acks(&mut self, place: &Place, lease: Option<&str>, acks: &[Ack], rows: &[Value]) {
+        self.judge_part_of_acks(place, lease, acks, rows, 0);
+    }
+
+    /// The same call has failed the rest of the lease, in so many `other_partitions`.
+    pub(super) fn judge_part_of_acks(
+        &mut self,
+        place: &Place,
+        lease: Option<&str>,
+        acks: &[Ack],
+        rows: &[Value],
+        other_partitions: usize,
+    ) {
         ensure_same!(rows.len(), acks.len(), "the number of results");
         self.hold(Hold::Visit(place.queue, place.group, Some(place.partition)));
         let state = self.state();
@@ -228,11 +236,19 @@ impl History {
         if position.is_some_and(|position| position.is_parallel) {
             acks.iter().zip(rows).for_each(|(ack, row)| self.judge_parallel_ack(&state, place, lease, ack, row));
         } else {
-            self.judge_ordered_acks(&state, place, lease.is_some(), acks, rows);
+            self.judge_ordered_acks(&state, place, lease.is_some(), acks, rows, other_partitions);
         }
     }
 
-    fn judge_ordered_acks(&mut self, state: &State, place: &Place, has_lease_id: bool, acks: &[Ack], rows: &[Value]) {
+    fn judge_ordered_acks(
+        &mut self,
+        state: &State,
+        place: &Place,
+        has_lease_id: bool,
+        acks: &[Ack],
+        rows: &[Value],
+        other_partitions: usize,
+    ) {
         let position = state.position(place);
         let (last, is_leased) = match position.ordered_lease() {
             Some((last, lease)) => (last, self.is_live(place, last, lease)),
@@ -248,6 +264,7 @@ impl History {
                     has_lease_id,
                     is_leased,
                     last_offset,
+                    fails_other_partitions: other_partitions > 0,
                     counting: self.counting(),
                     now: self.now,
                 };
@@ -380,6 +397,14 @@ impl History {
             self.write_progress(&place, offset, Progress::settled());
         }
     }
+}
+
+pub(super) fn item_of_batch(place: &Place, lease: Option<&str>, ack: &Ack) -> Value {
+    json!({
+        "partitionId": *place.partition_id, "transactionId": ack.key, "leaseId": lease,
+        "status": ack.status_word(), "error": ack.error, "reason": ack.reason,
+        "delay": ack.delay.map(|delay| delay as f64 / SECOND as f64),
+    })
 }
 
 /// Returns the arguments that `ack` and `nack` share.

@@ -1,18 +1,24 @@
 //! Ordered batches that fail again and again. `reference/ordered_acks.rs` has the rule for their counts.
 
-use super::History;
+use super::acks::{COLUMNS, item_of_batch};
 use super::pops::Pop;
+use super::{History, Ticket};
 use crate::reference::failures::{Ack, Status};
 use crate::reference::ordered_acks::Counting;
 use queen_tests::Cluster;
+use serde_json::Value;
 
 /// The fixed seeds must reach each of these while a partition counts for each message.
-pub const BATCH_SITUATIONS: [&str; 9] = [
+pub const BATCH_SITUATIONS: [&str; 13] = [
     "a completion within a batch ends a count of failures",
     "a call completes a message that has failed, and fails a later one",
     "a failure spares the messages behind it",
     "a final failure spares the messages behind it",
     "a call fails its whole lease",
+    "a whole lease fails, and only its first message pays",
+    "a whole lease does not fail for good",
+    "a single message fails with other partitions, and not for good",
+    "a message comes alone after its failures",
     "a retry is free",
     "a conflating group retries",
     "a retry is undone",
@@ -49,7 +55,7 @@ impl History {
         self.autocommit();
     }
 
-    /// Pops a batch, and reports in one call how a consumer has fared with the messages of one partition.
+    /// Pops a batch, and reports in one call how a consumer has fared with the messages of one partition, or of all.
     pub(super) fn fail_batch(&mut self) {
         let batch = self.random.pick(&[2, 4, 10]);
         let pop = Pop { batch, auto_ack: false, ..self.random_pop() };
@@ -59,6 +65,9 @@ impl History {
         self.note_automatic_pauses();
         let Some(ticket) = self.random.any(&self.tickets[first_ticket..]) else { return };
         let mut tickets = self.tickets[first_ticket..].to_vec();
+        if self.random.once_in(4) {
+            return self.fail_all(&tickets);
+        }
         tickets
             .retain(|other| other.place == ticket.place && (other.key != ticket.key || other.offset == ticket.offset));
         // The statuses of the messages before and behind the chosen one.
@@ -87,5 +96,27 @@ impl History {
             }
         }
         self.send_acks(&ticket, Some(&ticket.lease), &acks);
+    }
+
+    /// Fails all messages of a lease in one call, as after a bulk insert.
+    fn fail_all(&mut self, tickets: &[Ticket]) {
+        let (lease, group) = (Some(&*tickets[0].lease), tickets[0].place.group);
+        let reason = self.random.pick(&[None, Some("fatal")]);
+        let ack = |one: &Ticket| Ack { key: one.key.clone(), status: Status::Failed, error: "no", reason, delay: None };
+        let items = Value::from_iter(tickets.iter().map(|one| item_of_batch(&one.place, lease, &ack(one))));
+        let query = format!("SELECT {COLUMNS} FROM queen.ack_batch('{items}', '{group}') ORDER BY index");
+        let Some(rows) = self.call_for_rows(&query) else { return };
+        let parts: Vec<&[Ticket]> = tickets.chunk_by(|a, b| a.place == b.place).collect();
+        let mut rest = &rows[..];
+        for part in &parts {
+            let rows = rest.split_off(..part.len()).expect("a row for each message");
+            self.judge_part_of_acks(
+                &part[0].place,
+                lease,
+                &Vec::from_iter(part.iter().map(ack)),
+                rows,
+                parts.len() - 1,
+            );
+        }
     }
 }

@@ -5,6 +5,7 @@ use super::work::Hold;
 use super::{History, Ticket};
 use crate::connection::Json;
 use crate::reference::failures::{Failures, is_undeliverable};
+use crate::reference::ordered_acks::Counting;
 use crate::reference::outcomes::{Outcome, Outcomes};
 use crate::reference::position::{Lease, Position, Progress};
 use crate::reference::{Message, Name, Place, State};
@@ -50,6 +51,7 @@ impl History {
             for &offset in &offsets {
                 check_delivery_limit(&before, &place, offset, if pop.auto_ack { 0 } else { rows.len() - 1 });
             }
+            self.check_lone_message(&before, pop, &place, &offsets, rows.len());
             let is_in_order = !before.is_parallel(&place) && !before.group_at(&place).conflates;
             if is_in_order && before.knows_blocks(place.queue, place.group) {
                 self.follow_pop(pop, &place, &Vec::from_iter(own));
@@ -82,6 +84,17 @@ impl History {
             self.count_deliveries(&before, queue, pop.group, messages as i64);
         }
         self.check_nothing_is_left(&before, pop, &delivered);
+    }
+
+    /// The law of batches: a message whose next failure could be final shares its lease with no other.
+    fn check_lone_message(&mut self, before: &State, pop: &Pop, place: &Place, offsets: &[i64], popped: usize) {
+        let position = before.position(place);
+        let narrows = self.counting() == Counting::EachMessage && !before.group_at(place).conflates;
+        let has_failed_one = offsets.first() == Some(&position.next_offset()) && !before.is_parallel(place);
+        if narrows && has_failed_one && !pop.auto_ack && position.failures.isolate(before.options_at(place)) {
+            ensure!(popped == 1, "limit: offset {} of {place} is not alone after its failures", offsets[0]);
+            self.reach("a message comes alone after its failures", pop.batch > 1);
+        }
     }
 
     /// Returns the offsets that the pop has settled without returning them, among those that may be undeliverable.

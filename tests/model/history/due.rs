@@ -5,6 +5,7 @@ use super::pops::Pop;
 use super::work::Hold;
 use crate::connection::Json;
 use crate::reference::failures::is_undeliverable;
+use crate::reference::ordered_acks::Counting;
 use crate::reference::position::Lease;
 use crate::reference::{LOW, Message, Name, Place, State, URGENT};
 use crate::time::{MILLISECOND, Moment, SECOND};
@@ -119,7 +120,15 @@ impl History {
         rule: &str,
     ) {
         // A message comes alone for its last redelivery, and after two expiries, which take two deliveries.
+        // After a failure, it may come alone too, and the rest of its lease in halves.
         let has_suspect = |place: &Place| {
+            let position = before.position(place);
+            if position.failures.count > 0 || position.failed_upto.is_some_and(|last| last > position.floor) {
+                let narrows = self.counting() == Counting::EachMessage && !before.group_at(place).conflates;
+                if narrows && !pop.auto_ack && !position.is_parallel {
+                    return true;
+                }
+            }
             let Some(limit) = before.options_at(place).limit("maxDeliveries") else { return false };
             let may_come_alone = |attempts| attempts >= 2 || (attempts == 1 && limit == 2);
             before.position(place).messages.values().any(|one| may_come_alone(one.attempts))

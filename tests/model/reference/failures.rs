@@ -83,6 +83,12 @@ impl Failures {
         self.pause_end = ack.delay.map(|delay| now.plus(delay)).or(self.pause_end);
     }
 
+    /// Returns whether the first message of an ordered partition must be the only one of its next lease, with the defaults 0.7.
+    pub fn isolate(&self, options: &Options) -> bool {
+        let second_may_be_final = options.number("retryLimit") < 2 || options.duration("maxElapsedSeconds").is_some();
+        self.count >= if second_may_be_final { 1 } else { 2 }
+    }
+
     pub fn is_pausing(&self, now: Moment) -> Answer {
         self.pause_end.map_or(Answer::No, |end| now.is_before(end))
     }

@@ -21,7 +21,7 @@ pub struct Outcome {
     pub position: Position,
     pub dead_letter: Option<i64>,
     pub dropped: Option<i64>,
-    /// The count of failures by which the call's failure was judged.
+    /// The earlier failures of the message that the call has failed.
     pub earlier_failures: i64,
     /// The cases of the rule for [`Counting::EachMessage`] that the call has met.
     pub situations: Vec<&'static str>,
@@ -42,6 +42,8 @@ pub struct Call<'a> {
     pub is_leased: bool,
     /// The last offset that the call can acknowledge.
     pub last_offset: i64,
+    /// Whether the lease has further partitions, and the call fails all their messages.
+    pub fails_other_partitions: bool,
     pub counting: Counting,
     pub now: Moment,
 }
@@ -99,13 +101,27 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     let failures = if begins_anew { Failures::default() } else { before.failures.clone() };
     let fails_whole_lease = found().all(|(_, ack)| matches!(ack.status, Status::Failed | Status::Dlq))
         && found().any(|(offset, _)| offset == call.last_offset);
+    let narrows = counts_each && !conflates;
+    let first = before.leases().map(|(offset, _)| offset).find(|&offset| completed.is_none_or(|done| offset > done));
+    let first = first.unwrap_or(i64::MAX);
+    // A consumer that fails several messages together has not said which is bad.
+    let blames_none = narrows
+        && fails_whole_lease
+        && failure.is_some_and(|(offset, ack)| offset == first && ack.status == Status::Failed)
+        && (first < call.last_offset || call.fails_other_partitions);
+    let relies_on_deliveries =
+        options.limit("maxDeliveries").is_some_and(|limit| limit <= 2 || limit <= options.number("retryLimit"));
     // The leased messages from this offset on have not used their delivery.
-    let first_spared = failure.and_then(|(offset, ack)| match ack.status {
-        Status::Release => Some(0),
-        Status::Retry if counts_each && ack.reason != Some(UNDONE) => Some(0),
-        Status::Failed | Status::Dlq if counts_each && !conflates && !fails_whole_lease => Some(offset + 1),
-        _ => None,
-    });
+    let first_spared = |fate: Fate| {
+        failure.and_then(|(offset, ack)| match ack.status {
+            Status::Release => Some(0),
+            Status::Retry if counts_each && ack.reason != Some(UNDONE) => Some(0),
+            Status::Failed if narrows && fate == Fate::Returns && !relies_on_deliveries => Some(first + 1),
+            Status::Failed | Status::Dlq if narrows && !fails_whole_lease => Some(offset + 1),
+            _ => None,
+        })
+    };
+    let fates = failure.map_or(vec![Fate::Completed], |(_, ack)| ack.fates(&failures, options, call.now));
 
     let situations = |fate: Fate| {
         let of_failures = match failure {
@@ -116,12 +132,17 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
             _ => Some("a completion within a batch ends a count of failures"),
         };
         let of_deliveries =
-            failure.filter(|_| counts_each).and_then(|(offset, ack)| match (ack.status, first_spared) {
+            failure.filter(|_| counts_each).and_then(|(offset, ack)| match (ack.status, first_spared(fate)) {
                 (Status::Retry, None) => Some("a retry is undone"),
                 (Status::Retry, _) if conflates => Some("a conflating group retries"),
                 (Status::Retry, _) => Some("a retry is free"),
+                _ if blames_none && !fates.contains(&Fate::Returns) && first == call.last_offset => {
+                    Some("a single message fails with other partitions, and not for good")
+                }
+                _ if blames_none && !fates.contains(&Fate::Returns) => Some("a whole lease does not fail for good"),
                 _ if ack.status == Status::Release || conflates || offset == call.last_offset => None,
                 (_, None) => Some("a call fails its whole lease"),
+                _ if fails_whole_lease => Some("a whole lease fails, and only its first message pays"),
                 _ if fate == Fate::Returns => Some("a failure spares the messages behind it"),
                 _ => Some("a final failure spares the messages behind it"),
             });
@@ -137,7 +158,12 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
         let is_finished = completed.is_some() && completed == before.ordered_lease().map(|(last, _)| last);
         let is_finished = is_finished && completed == Some(call.last_offset);
         match failure {
-            Some((_, ack)) if fate == Fate::Returns => position.failures.add(ack, options, call.now),
+            Some((_, ack)) if fate == Fate::Returns => {
+                position.failures.add(ack, options, call.now);
+                if narrows && ack.status == Status::Failed {
+                    position.failed_upto = position.failed_upto.max(Some(call.last_offset));
+                }
+            }
             Some((offset, _)) => {
                 position.settle_up_to(offset);
                 position.failures = Failures::default();
@@ -145,7 +171,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
             None if is_finished => position.failures = Failures::default(),
             None => {}
         }
-        if let Some(first) = first_spared {
+        if let Some(first) = first_spared(fate) {
             // A conflating group has got only the last message, so the others have no attempt to take back.
             let spared = position.messages.range_mut(first..).map(|(_, one)| one);
             spared.filter(|one| one.lease.is_some() && one.attempts > 0).for_each(|one| one.attempts -= 1);
@@ -187,10 +213,14 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
             position,
             dead_letter: offset_with(Fate::DeadLetter),
             dropped: offset_with(Fate::Dropped),
-            earlier_failures: failures.count,
+            earlier_failures: match failure {
+                Some((offset, _)) if narrows && offset > first => {
+                    failures.count.min(before.progress(offset).attempts - 1)
+                }
+                _ => failures.count,
+            },
             situations: situations(fate),
         }
     };
-    let fates = failure.map_or(vec![Fate::Completed], |(_, ack)| ack.fates(&failures, options, call.now));
-    fates.into_iter().map(outcome).collect()
+    if blames_none { vec![outcome(Fate::Returns)] } else { fates.iter().copied().map(outcome).collect() }
 }

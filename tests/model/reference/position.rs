@@ -38,6 +38,8 @@ pub struct Position {
     pub messages: BTreeMap<i64, Progress>,
     /// An ordered partition counts failures for whichever message is next.
     pub failures: Failures,
+    /// The end of the last ordered lease that has failed. The messages up to here may come in shorter batches.
+    pub failed_upto: Option<i64>,
     /// Whether the group has received or cancelled a message in parallel.
     pub is_parallel: bool,
     /// Whether the group has received a message or was moved here.

@@ -17,14 +17,15 @@ async fn a_failed_message_is_redelivered_until_its_retries_are_used_up() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryBackoff": "none", "retryLimit": 3}"#).await;
     db.push("q", "a b").await;
+    let after_two_failures = defaults::by_defaults("a b", "a");
     for failures in 1..=3 {
         let batch = db.pop("'q', batch => 2").await;
-        assert_eq!(batch.ids, "a b");
+        assert_eq!(batch.ids, if failures <= 2 { "a b" } else { after_two_failures });
         assert_eq!(db.ack(&batch, "a", "failed").await, "ok released");
         assert_eq!(db.cursor("q", QUEUE_MODE).await, format!("-1|{failures}|f"));
     }
     let batch = db.pop("'q', batch => 2").await;
-    assert_eq!((batch.ids.as_str(), batch.attempt), ("a b", 4));
+    assert_eq!((batch.ids.as_str(), batch.attempt), (after_two_failures, 4));
     assert_eq!(db.ack(&batch, "a", "failed").await, "ok released dlq");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "0|0|f", "the next message has all its retries");
     assert_eq!(db.rows("SELECT transaction_id, retry_count, reason FROM queen.dlq()").await, "a|3|retries_exhausted");

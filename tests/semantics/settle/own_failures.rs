@@ -26,13 +26,13 @@ async fn dead_letters(db: &Db) -> String {
 
 #[tokio::test]
 async fn a_consumer_that_fails_whole_batches_gets_no_more_dead_letters_than_with_older_defaults() {
-    for version in ["0.6", RECOMMENDED] {
+    for (version, dead) in [("0.6", "1 20"), (RECOMMENDED, "20")] {
         let db = queue_with(version, 30).await;
         while let Some(batch) = next_batch(&db).await {
             let status = if batch.ids.split(' ').any(|id| id == "20") { "failed" } else { "completed" };
             db.ack_all(&batch, &batch.ids.split(' ').map(|id| (id, status)).collect::<Vec<_>>()).await;
         }
-        assert_eq!(dead_letters(&db).await, "1 20", "{version}");
+        assert_eq!(dead_letters(&db).await, dead, "{version}");
     }
 }
 
@@ -83,10 +83,12 @@ async fn a_message_that_crashes_its_consumers_is_found_among_failing_neighbours(
 async fn the_time_limit_of_retries_begins_anew_with_each_message() {
     for (version, verdicts) in [("0.6", "ok released\nok released dlq"), (RECOMMENDED, "ok released\nok released")] {
         let db = queue_with(version, 3).await;
-        db.configure("q", r#"{"maxElapsedSeconds": 60}"#).await;
         report(&db, &[("1", "failed")]).await;
         db.run("SELECT pg_sleep(61)").await;
-        assert_eq!(report(&db, &[("1", "completed"), ("2", "failed")]).await, verdicts);
+        // With this option, the message that has failed would come alone.
+        let batch = next_batch(&db).await.expect("a batch");
+        db.configure("q", r#"{"maxElapsedSeconds": 60}"#).await;
+        assert_eq!(db.ack_all(&batch, &[("1", "completed"), ("2", "failed")]).await, verdicts);
         if version == RECOMMENDED {
             assert_eq!(report(&db, &[("2", "failed")]).await, "ok released");
             db.run("SELECT pg_sleep(61)").await;
@@ -102,8 +104,9 @@ async fn the_rule_follows_the_database_in_a_queue_that_is_failing() {
     for (version, done, failed, cursor) in
         [("0.6", "1", "2", "0|2|f"), (RECOMMENDED, "2", "3", "1|1|f"), ("0.6", "3", "4", "2|2|f")]
     {
+        let batch = next_batch(&db).await.expect("a batch");
         db.session().await.run(&defaults::statement(version)).await;
-        report(&db, &[(done, "completed"), (failed, "failed")]).await;
+        db.ack_all(&batch, &[(done, "completed"), (failed, "failed")]).await;
         assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, cursor);
     }
 }
@@ -124,12 +127,15 @@ async fn a_completion_that_is_always_undone_ends_as_a_dead_letter() {
 
 #[tokio::test]
 async fn a_failure_behind_unacknowledged_messages_ends_after_its_retries() {
-    for (conflates, attempt) in [(false, 1), (true, 14)] {
+    // Without conflation, two failures count for the first message, which then comes alone.
+    for (conflates, pops, attempt) in [(false, 2 + 1 + 13, 1), (true, 13, 14)] {
         let db = queue_with(RECOMMENDED, 3).await;
         let pop = format!("'q', 'g', 3, conflation => {conflates}");
-        for _ in 0..13 {
+        for _ in 0..pops {
             assert_eq!(dead_letters(&db).await, "~");
-            db.ack(&db.pop(&pop).await, "2", "failed").await;
+            let batch = db.pop(&pop).await;
+            let (id, status) = if batch.ids == "1" { ("1", "completed") } else { ("2", "failed") };
+            db.ack(&batch, id, status).await;
         }
         assert_eq!(dead_letters(&db).await, "2");
         let next = db.pop(&pop).await;
