@@ -2248,7 +2248,8 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- queue's dedupWindowSeconds. If two open transactions push the same id, the second commit drops its message without an
 -- error, and the view queen.queues counts it in duplicates_dropped. With `unique_until => 'started'`, the commit
 -- decides: if a consumer has got the other message by then, this one is stored although the call has returned
--- duplicate. A prepared transaction always stores it.
+-- duplicate. A prepared transaction always stores it. But if the transaction itself cancels the other message, this one
+-- ends with it. docs/guarantees.md says which later calls of the transaction see its pushes.
 --
 -- With delay or deliver_at, the call creates a timer. Until its time, the message is not in the queue and delays no
 -- other. Then a background worker, the sidecar, queen.wait or queen.run_timers stores it:
@@ -4852,6 +4853,8 @@ REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
 -- Without state, that includes running jobs, and without consumerGroup, all groups. In a queue without groups, it cancels
 -- for __QUEUE_MODE__. Commit soon: until then, a group gets no waiting message before the last cancelled one.
 --
+-- If this transaction has pushed a job that matches, the call first stores its pushes, as queen.flush does, also in a dry run.
+--
 -- A call that changes something writes one audit event, jobs_cancelled. It hides the filter's text if the queue is
 -- encrypted or redacted.
 --
@@ -5017,7 +5020,8 @@ REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLI
 -- Deletes a queue with its messages, timers, consumer groups and dead letters. Returns false if there was nothing to delete.
 --
 -- After the commit, the data cannot be restored. If another transaction has pushed to the queue and commits later, the
--- commit creates the queue again, like any first push.
+-- commit creates the queue again, like any first push. The earlier pushes of this transaction are deleted, too: if it has any
+-- for the queue, the call first stores its pushes, as queen.flush does.
 --
 -- Arguments:
 --   queue  Queue name.
@@ -5097,6 +5101,9 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 -- It takes retrying messages, and waiting ones only if the filter's state names waiting. In an ordered partition, it begins
 -- with the group's next message, and stops at the first one that does not match. With blockOnDeadLetter, the key then waits
 -- for each of the dead letters in turn, so their replays keep the order.
+--
+-- If it takes waiting messages, and this transaction has pushed one that matches, the call first stores its pushes, as
+-- queen.flush does.
 --
 -- The dead letters have the reason and the code given_up, and the message's last error. They do not count towards
 -- autoPauseCount. The call warns if the queue redacts dead letters. A call that changes something writes one audit event,
@@ -5370,6 +5377,9 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 -- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
 -- to_timestamp.
+--
+-- A seek to the end also skips the messages that this transaction has pushed before. If the seek affects such a push, the call
+-- first stores the transaction's pushes, as queen.flush does.
 --
 -- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
 -- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once

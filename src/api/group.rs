@@ -5,6 +5,7 @@ use crate::broker::groups::drop::{self, Remains};
 use crate::broker::groups::gaps::{self, moves};
 use crate::broker::groups::pause;
 use crate::broker::groups::seek::{self, Target};
+use crate::broker::produce::own_pushes;
 use crate::broker::rights::{caller, operate};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Timestamp, arguments};
@@ -65,6 +66,8 @@ fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>>
 
 pub fn seek(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
+    let time = args.to_timestamp.map_or(i64::MAX, |Timestamp(time)| time);
+    own_pushes::before_seek(&tables, settings::tenant()?, args.queue, args.partition, time)?;
     let Seek { queue, group, partition, target } = check_seek(&tables, &args)?;
     // The skipped jobs may belong to flows of other queues.
     let _caller = caller::enter_as_queen();

@@ -3,6 +3,7 @@
 use crate::api::{arguments, times};
 use crate::broker::inspect::live_jobs::Search;
 use crate::broker::inspect::live_jobs::list::{Job, List};
+use crate::broker::produce::own_pushes;
 use crate::broker::rights::{self, caller, operate};
 use crate::broker::settle::bulk::{Action, Bulk};
 use crate::error::{ErrorKind, Result, error};
@@ -141,6 +142,9 @@ fn act(call: &Call, args: &ActionArguments<'_>, action: Action) -> Result<Datum>
     // A transaction that has flushed a unique push keeps a position locked, and may then wait for one of our rows.
     let tally = yielding(|| {
         let tables = Tables::default();
+        if action.settles_waiting_jobs(&filter) {
+            own_pushes::before_settling_matches(&tables, settings::tenant()?, queue, &filter)?;
+        }
         let search = allowed_search(&tables, &filter, args.redacted)?;
         // The changed jobs may belong to flows of other queues.
         let _caller = caller::enter_as_queen();

@@ -2,9 +2,9 @@
 
 use crate::api::times;
 use crate::broker::produce::flows::{Joined, Member};
-use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
+use crate::broker::produce::message::{Push, UniqueUntil};
 use crate::broker::produce::push::{check_new_queues, checked, push_at_commit, push_now};
-use crate::broker::produce::{pending, timer, unique};
+use crate::broker::produce::{own_pushes, pending, timer, unique};
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{Interval, Json, Jsonb, NoArguments, Timestamp, arguments};
 use crate::pg::calls::function_call::Call;
@@ -194,7 +194,7 @@ fn accept_job(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Opti
             let stored = partition::by_id(tables, partition_id).map(|p| unique::stored_payload(tables, p.pid, offset));
             (stored.transpose()?.flatten(), "duplicate_of_other_type")
         }
-        ("duplicate", None) if due.is_none() => (pending::first_payload(&push), "duplicate_of_other_type"),
+        ("duplicate", None) if due.is_none() => (pending::earlier_payload(&push), "duplicate_of_other_type"),
         _ => return Ok(accepted),
     };
     let differs = other.is_some_and(|other| job_queue::are_of_different_types(&other, &push.payload));
@@ -400,6 +400,6 @@ pub fn push_batch_json(call: &Call, args: PushBatchJsonArguments<'_>) -> Result<
 }
 
 pub fn flush(call: &Call, _: NoArguments) -> Result<Datum> {
-    let stored = pending::append_all(TransactionPhase::Running)?;
+    let stored = own_pushes::store_all()?;
     Ok(call.value(Value::Int8(stored)))
 }

@@ -1,7 +1,8 @@
 -- Deletes a queue with its messages, timers, consumer groups and dead letters. Returns false if there was nothing to delete.
 --
 -- After the commit, the data cannot be restored. If another transaction has pushed to the queue and commits later, the
--- commit creates the queue again, like any first push.
+-- commit creates the queue again, like any first push. The earlier pushes of this transaction are deleted, too: if it has any
+-- for the queue, the call first stores its pushes, as queen.flush does.
 --
 -- Arguments:
 --   queue  Queue name.

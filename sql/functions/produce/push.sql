@@ -9,7 +9,8 @@
 -- queue's dedupWindowSeconds. If two open transactions push the same id, the second commit drops its message without an
 -- error, and the view queen.queues counts it in duplicates_dropped. With `unique_until => 'started'`, the commit
 -- decides: if a consumer has got the other message by then, this one is stored although the call has returned
--- duplicate. A prepared transaction always stores it.
+-- duplicate. A prepared transaction always stores it. But if the transaction itself cancels the other message, this one
+-- ends with it. docs/guarantees.md says which later calls of the transaction see its pushes.
 --
 -- With delay or deliver_at, the call creates a timer. Until its time, the message is not in the queue and delays no
 -- other. Then a background worker, the sidecar, queen.wait or queen.run_timers stores it:

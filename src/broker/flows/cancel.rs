@@ -7,8 +7,7 @@ use crate::pg::process::interrupts;
 use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
 use crate::broker::position::progress::State;
-use crate::broker::produce::message::TransactionPhase;
-use crate::broker::produce::pending;
+use crate::broker::produce::{kept_duplicates, own_pushes};
 use crate::broker::settle::bulk::{Reason, Tally, stored};
 use crate::error::Result;
 use crate::pg::calls::yielding::yielding;
@@ -28,7 +27,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn cancel(tenant: u128, flow: &Found) -> Result<Tally> {
-    pending::append_all(TransactionPhase::Running)?;
+    own_pushes::store_all()?;
     // A member that adds others locks its flows in any order.
     let tally = yielding(|| {
         let tables = Tables::default();
@@ -82,7 +81,8 @@ impl Cancellation<'_> {
             flow_wait::wake(tables, flow_id);
             for (_, job) in watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, usize::MAX) {
                 if job.is_duplicate {
-                    self.shared.insert(job.message_id);
+                    let original = kept_duplicates::original_of(job.message_id);
+                    self.shared.insert(original.map_or(job.message_id, |original| original.message_id));
                 } else {
                     self.add(job.queue, job.group, job.message_id);
                 }

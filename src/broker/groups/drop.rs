@@ -5,6 +5,7 @@ use crate::broker::groups::seek::Target;
 use crate::broker::groups::start;
 use crate::broker::outcomes::watch;
 use crate::broker::position;
+use crate::broker::produce::own_pushes;
 use crate::broker::rights::caller;
 use crate::broker::storage::delivery_hints::{self, sweeps};
 use crate::error::Result;
@@ -46,6 +47,7 @@ pub fn drop_group(
         if is_other || subscription::find(tables, queue.qid, group_name).is_none() {
             continue;
         }
+        own_pushes::before_group_drop(tables, tenant, &queue.name)?;
         subscription::lock_group(queue.qid, group_name);
         let Some(group) = subscription::find(tables, queue.qid, group_name) else { continue };
         sweeps::wait_for_seeks(tables, &group);

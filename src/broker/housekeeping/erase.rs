@@ -7,8 +7,7 @@ use crate::broker::groups::seek::{self, Target};
 use crate::broker::housekeeping::{losses, retention};
 use crate::broker::position;
 use crate::broker::position::Consumer;
-use crate::broker::produce::message::TransactionPhase;
-use crate::broker::produce::pending;
+use crate::broker::produce::own_pushes;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::calls::yielding::yielding;
 use crate::pg::commit::advisory_lock::{Guard, Resource, lock};
@@ -57,7 +56,7 @@ pub fn erase(scope: Scope<'_>, reason: &str, run: Run) -> Result<Value> {
         return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
     }
     reserve::release_if_full();
-    pending::append_all(TransactionPhase::Running)?;
+    own_pushes::store_all()?;
     // Workers lock leases, timers and partitions in any order.
     let result = yielding(|| match Erasure::new(reason).run(scope) {
         Ok(report) if run == Run::Dry => Err(Undone::Dry(report)),
@@ -89,6 +88,7 @@ impl<'a> Erasure<'a> {
     }
 
     fn run(mut self, scope: Scope<'_>) -> Result<Report> {
+        own_pushes::before_deleting(scope.tenant, scope.queue, scope.partition)?;
         lock(Resource::Housekeeping, IfLocked::Wait);
         let scheduled = scope.cancel_scheduled();
         self.stays.extend(scope.schedules().into_iter().map(|name| json!({"what": "schedule", "name": name})));

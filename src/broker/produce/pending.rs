@@ -1,6 +1,7 @@
 //! Keeps a transaction's pushes until it commits. Until then they lock no partition, and a rollback has nothing to undo.
 
 use crate::broker::produce::append::{Preparation, append, append_part, forget_first_offsets, prepare};
+use crate::broker::produce::kept_duplicates::{self, Original};
 use crate::broker::produce::large_append;
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
 use crate::broker::produce::pending_timers;
@@ -8,7 +9,7 @@ use crate::broker::produce::push_index::PushIndex;
 use crate::broker::produce::push_log::{self, PushLog};
 use crate::error::Result;
 use crate::pg::commit::transaction::nest_level;
-use crate::pg::process::{clock, out_of_memory};
+use crate::pg::process::{clock, interrupts, out_of_memory};
 use crate::pg::rows::table::Tables;
 use crate::tables::flows::flow_member::{self, Listed};
 use crate::tables::flows::flow_wait;
@@ -41,10 +42,12 @@ struct Pending {
     current: Option<(Destination, Ids)>,
     /// The same for its other partitions.
     reserved: HashMap<Destination, Ids>,
-    /// The position of the first push with each hash of a destination and a deduplication key.
+    /// The position of the latest kept push with each hash of a destination and a deduplication key.
     keys: HashMap<u64, u64>,
     /// The hashes that were added within a savepoint, in order, so that a rollback visits only its own.
     recent_keys: Vec<u64>,
+    /// The same for the hashes that have got another position.
+    replaced_keys: Vec<ReplacedKey>,
     /// The ids that no caller has got.
     unreturned: HashMap<u128, KnownTo>,
     index: PushIndex,
@@ -54,6 +57,12 @@ struct Pending {
 enum KnownTo {
     Nobody,
     Flow,
+}
+
+struct ReplacedKey {
+    hash: u64,
+    before: u64,
+    position: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -106,11 +115,25 @@ impl Pending {
         self.savepoints.drain(first..).next()
     }
 
-    /// Returns the id of the push at `position` if `push` repeats it.
-    fn original_at(&mut self, position: u64, push: &Push<'_>) -> Option<u128> {
+    fn key_hash(&self, push: &Push<'_>) -> Option<u64> {
+        push.transaction_id.as_ref().map(|key| self.keys.hasher().hash_one((push.destination(), key)))
+    }
+
+    /// Returns the push at `position` if `push` repeats it.
+    fn earlier_at(&mut self, position: u64, push: &Push<'_>) -> Option<Earlier> {
         let mut buffer = Vec::new();
-        let (first, _) = self.log.outline(position, &mut buffer);
-        first.id.filter(|_| first.destination() == push.destination() && first.transaction_id == push.transaction_id)
+        let (earlier, _) = self.log.outline(position, &mut buffer);
+        let is_same = earlier.destination() == push.destination() && earlier.transaction_id == push.transaction_id;
+        let is_appended = position < self.appended || self.index.is_taken(position);
+        earlier.id.filter(|_| is_same).map(|message_id| Earlier { message_id, is_appended })
+    }
+
+    /// Reads the whole push at `position` into `bytes`, and returns the position of the next one.
+    fn read_push(&mut self, position: u64, bytes: &mut Vec<u8>) -> u64 {
+        let next = self.log.outline(position, bytes).1;
+        bytes.clear();
+        self.log.read(position..next, bytes);
+        next
     }
 }
 
@@ -119,24 +142,31 @@ thread_local! {
     static IS_APPENDING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The result of [`add`], with the id of the message.
+/// The result of [`add`].
 pub enum Added {
+    /// With the id of the message.
     Queued(u128),
-    /// The push is a duplicate of an earlier push in this transaction.
-    Duplicate(u128),
+    /// The push was not kept, because the transaction has used its deduplication key before.
+    Repeats(Earlier),
 }
 
-/// Keeps a push until the transaction commits.
+/// The transaction's latest push with some destination and deduplication key.
+pub struct Earlier {
+    pub message_id: u128,
+    /// Whether an append has stored or dropped it. Its message may have ended since.
+    pub is_appended: bool,
+}
+
+/// Keeps a push until the transaction commits, unless it repeats an earlier one.
 pub fn add(push: &Push<'_>) -> Added {
     PENDING.with_borrow_mut(|p| {
-        let hash = push.transaction_id.as_ref().map(|key| p.keys.hasher().hash_one((push.destination(), key)));
+        let hash = p.key_hash(push);
         // If another key has the same hash, the append finds the duplicates of this one.
-        let first = hash.and_then(|hash| p.keys.get(&hash).copied());
-        if let Some(id) = first.and_then(|position| p.original_at(position, push)) {
-            p.unreturned.remove(&id);
-            return Added::Duplicate(id);
+        let known = hash.and_then(|hash| p.keys.get(&hash).copied());
+        if let Some(earlier) = known.and_then(|position| p.earlier_at(position, push)) {
+            return Added::Repeats(earlier);
         }
-        let new_hash = hash.filter(|_| first.is_none());
+        let new_hash = hash.filter(|_| known.is_none());
         if new_hash.is_some() {
             out_of_memory::reserve(|| p.keys.try_reserve(1));
         }
@@ -151,20 +181,38 @@ pub fn add(push: &Push<'_>) -> Added {
     })
 }
 
-/// Like [`add`], for a push whose caller gets the id of a stored original. Returns its own id.
-pub fn add_unreturned(push: &Push<'_>) -> u128 {
-    let added = add(push);
-    if let Added::Queued(id) = added {
-        PENDING.with_borrow_mut(|p| {
-            out_of_memory::reserve(|| p.unreturned.try_reserve(1));
-            p.unreturned.insert(id, KnownTo::Nobody);
-        });
-    }
-    let (Added::Queued(id) | Added::Duplicate(id)) = added;
-    id
+/// Keeps a push whose key the transaction has used before, and returns its id.
+pub(super) fn add_again(push: &Push<'_>) -> u128 {
+    PENDING.with_borrow_mut(|p| {
+        p.note_savepoint();
+        let (id, position) = (push.id.unwrap_or_else(|| p.next_id(push)), p.log.end());
+        out_of_memory::reserve(|| p.replaced_keys.try_reserve(1));
+        p.log.add(push, id);
+        if let Some(hash) = p.key_hash(push)
+            && let Some(known) = p.keys.get_mut(&hash)
+        {
+            let before = std::mem::replace(known, position);
+            if !p.savepoints.is_empty() {
+                p.replaced_keys.push(ReplacedKey { hash, before, position });
+            }
+        }
+        id
+    })
 }
 
-/// Must be called when a flow begins to wait for a message, which may be one of [`add_unreturned`].
+/// Notes that the caller of a push gets the id of a stored original in place of this one.
+pub(super) fn note_unreturned(id: u128) {
+    PENDING.with_borrow_mut(|p| {
+        out_of_memory::reserve(|| p.unreturned.try_reserve(1));
+        p.unreturned.insert(id, KnownTo::Nobody);
+    });
+}
+
+pub(super) fn note_returned(id: u128) {
+    PENDING.with_borrow_mut(|p| p.unreturned.remove(&id));
+}
+
+/// Must be called when a flow begins to wait for a message, whose id may be [unreturned](note_unreturned).
 pub fn note_member(id: u128) {
     PENDING.with_borrow_mut(|p| {
         if let Some(known_to) = p.unreturned.get_mut(&id) {
@@ -173,14 +221,40 @@ pub fn note_member(id: u128) {
     });
 }
 
-/// Returns the payload of this transaction's first push with the destination and the deduplication key of `push`.
-pub fn first_payload(push: &Push<'_>) -> Option<String> {
+/// Returns the payload of the [`Earlier`] push that `push` repeats.
+pub fn earlier_payload(push: &Push<'_>) -> Option<String> {
     PENDING.with_borrow_mut(|p| {
-        let position = *p.keys.get(&p.keys.hasher().hash_one((push.destination(), push.transaction_id.as_ref()?)))?;
-        let (end, mut bytes) = (p.log.outline(position, &mut Vec::new()).1, Vec::new());
-        p.log.read(position..end, &mut bytes);
-        push_log::pushes_in(&bytes).pop().map(|first| first.payload.into_owned())
+        let (position, mut bytes) = (*p.keys.get(&p.key_hash(push)?)?, Vec::new());
+        p.read_push(position, &mut bytes);
+        push_log::pushes_in(&bytes).pop().map(|earlier| earlier.payload.into_owned())
     })
+}
+
+/// Returns whether a pending push has the destination and the deduplication key of `push`.
+pub fn has_key_of(push: &Push<'_>) -> bool {
+    PENDING.with_borrow_mut(|p| {
+        let position = p.key_hash(push).and_then(|hash| p.keys.get(&hash).copied());
+        position.and_then(|position| p.earlier_at(position, push)).is_some_and(|earlier| !earlier.is_appended)
+    })
+}
+
+/// Returns whether `is_wanted` accepts one of the pending pushes to a queue.
+pub(super) fn any(tenant: u128, queue: &str, is_wanted: impl Fn(&Push<'_>) -> Result<bool>) -> Result<bool> {
+    if is_empty() {
+        return Ok(false);
+    }
+    let mut bytes = Vec::new();
+    for mut range in PENDING.with_borrow_mut(|p| p.index.of_queue(&mut p.log, tenant, queue, p.appended)) {
+        while !range.is_empty() {
+            interrupts::check();
+            range.start = PENDING.with_borrow_mut(|p| p.read_push(range.start, &mut bytes));
+            let push = &push_log::pushes_in(&bytes)[0];
+            if (push.tenant, &*push.queue) == (tenant, queue) && is_wanted(push)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 pub fn is_empty() -> bool {
@@ -220,6 +294,7 @@ pub fn keep(level: i32) {
         }
         if p.savepoints.is_empty() {
             p.recent_keys.clear();
+            p.replaced_keys.clear();
         }
     });
 }
@@ -237,6 +312,9 @@ pub fn discard(level: i32) {
         p.index.roll_back(end, taken);
         if end < p.log.end() {
             p.log.truncate(end);
+            while let Some(ReplacedKey { hash, before, .. }) = p.replaced_keys.pop_if(|key| key.position >= end) {
+                p.keys.entry(hash).and_modify(|position| *position = before);
+            }
             while let Some(hash) = p.recent_keys.pop_if(|hash| p.keys.get(hash).is_none_or(|&position| position >= end))
             {
                 p.keys.remove(&hash);
@@ -264,8 +342,9 @@ pub fn clear() {
             p.log.forget();
             (p.appended, p.current) = (0, None);
             p.savepoints.clear();
-            (p.reserved, p.keys, p.recent_keys, p.unreturned) = Default::default();
+            (p.reserved, p.keys, p.recent_keys, p.replaced_keys, p.unreturned) = Default::default();
             p.index.clear();
+            kept_duplicates::clear();
         }
     });
     forget_first_offsets();
@@ -291,6 +370,14 @@ impl Drop for Appending {
 /// Appends all pending pushes. Returns the number of messages that this call has written to their partitions. Skips
 /// pushes that turn out to be duplicates during the append, and counts them in their queue's statistics.
 pub fn append_all(phase: TransactionPhase) -> Result<i64> {
+    append_all_dropping(phase, &|_| false)
+}
+
+/// Tells which pushes are dropped for good if they are duplicates now. Others may become [`kept_duplicates`].
+type IsDropped<'a> = &'a dyn Fn(&Push<'_>) -> bool;
+
+/// Like [`append_all`].
+pub(super) fn append_all_dropping(phase: TransactionPhase, is_dropped: IsDropped<'_>) -> Result<i64> {
     // Timers are locked before partitions. A commit has written them already.
     if phase == TransactionPhase::Running {
         pending_timers::write_all();
@@ -304,7 +391,7 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
         p.index.rest_of(start..p.appended)
     });
     let appending = Appending::begin();
-    let stored = append_ranges(&ranges, phase)?;
+    let stored = append_ranges(&ranges, phase, is_dropped)?;
     // A long import that flushes from time to time needs no file.
     if phase == TransactionPhase::Running
         && !appending.is_nested
@@ -333,41 +420,47 @@ pub fn append_behind(tables: &Tables, pushes: &[Push<'_>]) -> Result<Vec<Pushed>
             let _appending = Appending::begin();
             // Two appends would take the partitions out of order.
             prepare(tables, pushes, Preparation::Hold)?;
-            append_ranges(&earlier, TransactionPhase::Running)?;
+            append_ranges(&earlier, TransactionPhase::Running, &|_| false)?;
         }
     }
     append(tables, pushes, TransactionPhase::Running)
 }
 
 /// Appends the pushes at these positions of the log, and returns the number of those that are no duplicates.
-fn append_ranges(ranges: &[Range<u64>], phase: TransactionPhase) -> Result<i64> {
+fn append_ranges(ranges: &[Range<u64>], phase: TransactionPhase, is_dropped: IsDropped<'_>) -> Result<i64> {
     let Some(first) = ranges.iter().map(|range| range.start).min() else { return Ok(0) };
     if let Some((bytes, start)) = PENDING.with_borrow(|p| p.log.in_memory(first)) {
         let at = |position: u64| start + (position - first) as usize;
         let read = |range: &Range<u64>| push_log::pushes_in(&bytes[at(range.start)..at(range.end)]);
         let (tables, mut pushes) = (Tables::default(), read(&ranges[0]));
         ranges[1..].iter().for_each(|range| pushes.extend(read(range)));
-        return finish(&tables, &pushes, append(&tables, &pushes, phase)?, phase);
+        return finish(&tables, &pushes, append(&tables, &pushes, phase)?, phase, is_dropped);
     }
     let mut stored = 0;
     large_append::in_parts(&|read| PENDING.with_borrow_mut(|p| read(&mut p.log)), ranges, |tables, pushes| {
-        stored += finish(tables, pushes, append_part(tables, pushes, phase)?, phase)?;
+        stored += finish(tables, pushes, append_part(tables, pushes, phase)?, phase, is_dropped)?;
         Ok(())
     })?;
     Ok(stored)
 }
 
 /// Deals with the duplicates among appended pushes, and returns the number of the others.
-fn finish(tables: &Tables, pushes: &[Push<'_>], mut results: Vec<Pushed>, phase: TransactionPhase) -> Result<i64> {
+fn finish(
+    tables: &Tables,
+    pushes: &[Push<'_>],
+    mut results: Vec<Pushed>,
+    phase: TransactionPhase,
+    is_dropped: IsDropped<'_>,
+) -> Result<i64> {
     let stored = results.iter().filter(|r| !r.duplicate).count() as i64;
     for (push, result) in pushes.iter().zip(&mut results) {
         // After a flush, a consumer may still get the original before the commit, so check such a push again then.
         if result.duplicate
             && push.unique_until == Some(UniqueUntil::Started)
             && phase == TransactionPhase::Running
-            && let Some(id) = push.id
+            && !is_dropped(push)
         {
-            PENDING.with_borrow_mut(|p| p.log.add(push, id));
+            kept_duplicates::note(add_again(push), Original { message_id: result.message_id, offset: result.offset });
             result.duplicate = false;
         }
     }

@@ -1,17 +1,19 @@
 //! Checks the messages that clients push, and stores them immediately, or when the transaction commits.
 //! `append.rs` inserts the messages, and `pg/commit/transaction.rs` decides whether the commit waits for the WAL flush.
 
+use crate::broker::produce::kept_duplicates::{self, Original};
 use crate::broker::produce::message::{Push, Pushed, UniqueUntil};
-use crate::broker::produce::pending::{self, Added};
+use crate::broker::produce::pending::{self, Added, Earlier};
 use crate::broker::produce::unique::{self, Caller};
 use crate::broker::rights;
-use crate::broker::storage::{encryption, find_message};
+use crate::broker::storage::encryption;
+use crate::broker::storage::find_message::{self, Found};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::settings;
-use crate::tables::queues::queue;
+use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::options::Interface;
 use queen_core::request::PushItem;
@@ -39,30 +41,76 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
         // looked up again at commit.
         None => queue::find_recent(tables, push.tenant, &push.queue)?,
     };
-    if let Some(queue) = queue {
+    if let Some(queue) = &queue {
         encryption::sealer(&queue.name, &queue.options)?;
         let window = i64::from(queue.options.dedup_window_seconds) * 1_000_000;
         if let Some(transaction_id) = push.transaction_id.as_deref()
             && (window > 0 || push.unique_until.is_some())
             && let Some(partition) = partition::find(tables, queue.qid, &push.partition)
             && let Some(original) = match push.unique_until {
-                Some(until) => unique::original(tables, &queue, &partition, transaction_id, until, Caller::Push)?,
+                Some(until) => unique::original(tables, queue, &partition, transaction_id, until, Caller::Push)?,
                 None => find_message::duplicate(tables, partition.pid, transaction_id, clock::now() - window)?,
             }
         {
-            // With `UniqueUntil::Started`, keep a duplicate push in memory, and check it again at commit, because it
-            // stops being a duplicate if a consumer gets the original message before then.
-            let own_id = (push.unique_until == Some(UniqueUntil::Started)).then(|| pending::add_unreturned(&push));
+            let Found { message_id, offset, .. } = original;
+            let is_kept = push.unique_until == Some(UniqueUntil::Started);
+            let own_id = is_kept.then(|| keep_duplicate(&push, original.into()));
             transaction::note_confirmation();
-            let place = Some((partition.id, original.offset));
-            return Ok(Deferred { message_id: original.message_id, duplicate: true, original: place, own_id });
+            return Ok(Deferred { message_id, duplicate: true, original: Some((partition.id, offset)), own_id });
         }
     }
     let (message_id, duplicate) = match pending::add(&push) {
         Added::Queued(id) => (id, false),
-        Added::Duplicate(id) => (id, true),
+        Added::Repeats(earlier) if still_holds_key(tables, queue.as_ref(), &earlier, &push)? => {
+            pending::note_returned(earlier.message_id);
+            kept_duplicates::forget(earlier.message_id);
+            (earlier.message_id, true)
+        }
+        Added::Repeats(_) => (pending::add_again(&push), false),
     };
     Ok(Deferred { message_id, duplicate, original: None, own_id: None })
+}
+
+/// Keeps a duplicate for the commit, because it stops being one if a consumer gets the original before then. Returns the id
+/// under which the transaction's message with this key is stored in that case.
+fn keep_duplicate(push: &Push<'_>, original: Original) -> u128 {
+    let id = match pending::add(push) {
+        // No other session can get the original.
+        Added::Repeats(earlier) if earlier.message_id == original.message_id => return earlier.message_id,
+        Added::Repeats(earlier) if !earlier.is_appended => {
+            pending::note_returned(earlier.message_id);
+            earlier.message_id
+        }
+        added => {
+            let id = if let Added::Queued(id) = added { id } else { pending::add_again(push) };
+            pending::note_unreturned(id);
+            id
+        }
+    };
+    kept_duplicates::note(id, original);
+    id
+}
+
+/// Returns whether an earlier push of this transaction makes `push` a duplicate, for which the search has found no original.
+fn still_holds_key(tables: &Tables, queue: Option<&Queue>, earlier: &Earlier, push: &Push<'_>) -> Result<bool> {
+    let kept_for = kept_duplicates::original_of(earlier.message_id);
+    if !earlier.is_appended && kept_for.is_none() {
+        return Ok(true);
+    }
+    let (Some(queue), Some(key)) = (queue, &push.transaction_id) else { return Ok(false) };
+    let Some(partition) = partition::find(tables, queue.qid, &push.partition) else { return Ok(false) };
+    Ok(match kept_for {
+        // The commit will store the kept duplicate if a consumer has started its original.
+        Some(original) if !earlier.is_appended => {
+            push.unique_until.is_some() && !unique::is_ended_here(tables, queue, &partition, original)
+        }
+        // The search has judged the stored messages, except for a plain key in a queue without a window.
+        _ => {
+            push.unique_until.is_none()
+                && queue.options.dedup_window_seconds <= 0
+                && !find_message::find(tables, partition.pid, key)?.is_empty()
+        }
+    })
 }
 
 /// Appends messages immediately instead of at commit. Creates missing queues with the default options of the interface

@@ -15,6 +15,7 @@ struct Run {
     positions: Range<u64>,
     ids: Range<u128>,
     destination: u64,
+    queue: u64,
 }
 
 #[derive(Default)]
@@ -32,6 +33,10 @@ fn destination_of(push: &Push<'_>) -> u64 {
     foldhash::quality::FixedState::default().hash_one(push.destination())
 }
 
+fn hash_of_queue(tenant: u128, queue: &str) -> u64 {
+    foldhash::quality::FixedState::default().hash_one((tenant, queue))
+}
+
 impl PushIndex {
     fn catch_up(&mut self, log: &mut PushLog) {
         let (mut position, mut buffer) = (self.runs.last().map_or(0, |run| run.positions.end), Vec::new());
@@ -45,7 +50,8 @@ impl PushIndex {
                     (run.positions.end, run.ids.end) = (next, id + 1);
                 }
                 _ => {
-                    self.runs.push(Run { positions: position..next, ids: id..id + 1, destination });
+                    let queue = hash_of_queue(push.tenant, &push.queue);
+                    self.runs.push(Run { positions: position..next, ids: id..id + 1, destination, queue });
                     self.list(self.runs.len() - 1);
                 }
             }
@@ -70,6 +76,27 @@ impl PushIndex {
         near.filter(|&n| self.runs[n].ids.contains(&id)).max().map(|n| self.runs[n].positions.clone())
     }
 
+    /// Returns the positions from `start` on that are not taken, and may have pushes for this queue.
+    pub fn of_queue(&mut self, log: &mut PushLog, tenant: u128, queue: &str, start: u64) -> Vec<Range<u64>> {
+        self.catch_up(log);
+        let queue = hash_of_queue(tenant, queue);
+        let runs = (self.run_at(start)..self.runs.len()).filter(|&n| self.runs[n].queue == queue && self.is_listed(n));
+        runs.map(|n| self.runs[n].positions.start.max(start)..self.runs[n].positions.end).collect()
+    }
+
+    pub fn is_taken(&self, position: u64) -> bool {
+        let n = self.run_at(position);
+        n < self.runs.len() && !self.is_listed(n)
+    }
+
+    fn run_at(&self, position: u64) -> usize {
+        self.runs.partition_point(|run| run.positions.end <= position)
+    }
+
+    fn is_listed(&self, n: usize) -> bool {
+        self.by_id.contains(&(self.runs[n].ids.start, n))
+    }
+
     /// Takes the pushes for the partitions of `later`, and returns their positions, in order for each partition.
     pub fn take(&mut self, log: &mut PushLog, later: &[Push<'_>]) -> Vec<Range<u64>> {
         self.catch_up(log);
@@ -86,9 +113,9 @@ impl PushIndex {
     /// Returns the parts of a range that are not taken.
     pub fn rest_of(&self, Range { mut start, end }: Range<u64>) -> Vec<Range<u64>> {
         let mut rest = Vec::new();
-        for n in self.runs.partition_point(|run| run.positions.end <= start)..self.runs.len() {
-            let Run { positions, ids, .. } = &self.runs[n];
-            if !self.by_id.contains(&(ids.start, n)) {
+        for n in self.run_at(start)..self.runs.len() {
+            if !self.is_listed(n) {
+                let positions = &self.runs[n].positions;
                 rest.push(start..positions.start);
                 start = positions.end;
             }

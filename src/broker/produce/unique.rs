@@ -4,17 +4,20 @@
 use crate::broker::position::Consumer;
 use crate::broker::position::parallel::taker_of;
 use crate::broker::position::progress::{Readers, State};
+use crate::broker::produce::kept_duplicates::{self, Original};
 use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message::{self, Found};
 use crate::error::Result;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::group_cache;
+use crate::tables::outcomes::outcome;
 use crate::tables::produce::duplicate_commit;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::{segment, transaction_id};
 use queen_core::headers;
+use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
 use std::cell::LazyCell;
 
@@ -38,6 +41,27 @@ pub fn original(
 ) -> Result<Option<Found>> {
     let found = find_message::find(tables, partition.pid, wanted)?;
     Ok(first_original(tables, queue, partition, wanted, until, caller, &found))
+}
+
+/// Like [`original`], for a push that is about to be stored.
+pub fn original_at_append(
+    tables: &Tables,
+    queue: &Queue,
+    partition: &Partition,
+    push: &Push<'_>,
+    until: UniqueUntil,
+    phase: TransactionPhase,
+) -> Result<Option<Original>> {
+    let ended = || ended_original(tables, queue, partition, push, phase);
+    // The search takes the key from an ended original, which later calls of the transaction may still need. A commit
+    // searches first, because most originals still wait.
+    let is_running = phase == TransactionPhase::Running;
+    if let Some(ended) = is_running.then(ended).flatten() {
+        return Ok(Some(ended));
+    }
+    let key = push.transaction_id.as_deref().unwrap_or_default();
+    let found = original(tables, queue, partition, key, until, Caller::Append(phase))?;
+    Ok(found.map(Original::from).or_else(|| (!is_running).then(ended).flatten()))
 }
 
 /// Like [`original`], among these messages with the key.
@@ -67,28 +91,77 @@ fn first_original(
             continue;
         }
         let waits = || readers.all.iter().zip(&states).all(|(reader, state)| is_waiting(reader, offset, state));
-        // The consumer of the original must see what this transaction has written. So a push is dropped only if nobody
-        // can pop the original until the commit. Earlier checks are repeated then.
-        let is_duplicate = match caller {
-            _ if until == UniqueUntil::Settled => true,
-            Caller::Push | Caller::Append(TransactionPhase::Running) => waits(),
-            Caller::Append(TransactionPhase::Preparing) => false,
-            Caller::Append(TransactionPhase::Committing) => {
-                let is_wanted = || duplicate_commit::is_wanted(tables, partition.pid, offset);
-                let is_held = waits() && !is_wanted() && readers.all.iter().all(|reader| reader.hold_back(offset));
-                let still_waits = |reader: &Consumer<'_>| is_waiting(reader, offset, &reader.state_of(offset));
-                let is_dropped = is_held && readers.all.iter().all(still_waits) && !is_wanted();
-                if is_dropped {
-                    duplicate_commit::insert(tables, partition.pid, offset);
-                }
-                is_dropped
-            }
-        };
-        if is_duplicate {
+        if until == UniqueUntil::Settled || may_drop_duplicate(tables, partition, &readers.all, offset, caller, waits) {
             return Some(message);
         }
     }
     None
+}
+
+/// Returns whether the message at `offset` can do the work of a duplicate that is unique until it starts. `waits` tells
+/// whether it waits for all of the `readers`.
+///
+/// The consumer of the original must see what this transaction has written. So a push is dropped only if nobody can pop the
+/// original until the commit. Earlier checks are repeated then.
+fn may_drop_duplicate(
+    tables: &Tables,
+    partition: &Partition,
+    readers: &[Consumer<'_>],
+    offset: i64,
+    caller: Caller,
+    waits: impl Fn() -> bool,
+) -> bool {
+    match caller {
+        Caller::Push | Caller::Append(TransactionPhase::Running) => waits(),
+        Caller::Append(TransactionPhase::Preparing) => false,
+        Caller::Append(TransactionPhase::Committing) => {
+            let is_wanted = || duplicate_commit::is_wanted(tables, partition.pid, offset);
+            let is_held = waits() && !is_wanted() && readers.iter().all(|reader| reader.hold_back(offset));
+            let is_dropped = is_held && waits_for_all(readers, offset) && !is_wanted();
+            if is_dropped {
+                duplicate_commit::insert(tables, partition.pid, offset);
+            }
+            is_dropped
+        }
+    }
+}
+
+fn waits_for_all(readers: &[Consumer<'_>], offset: i64) -> bool {
+    readers.iter().all(|reader| is_waiting(reader, offset, &reader.state_of(offset)))
+}
+
+/// Returns the original of a [kept duplicate](kept_duplicates) if this transaction has ended it for some groups, and it
+/// can do the duplicate's work for the others. Storing the duplicate would undo the cancel.
+fn ended_original(
+    tables: &Tables,
+    queue: &Queue,
+    partition: &Partition,
+    push: &Push<'_>,
+    phase: TransactionPhase,
+) -> Option<Original> {
+    let original @ Original { offset, .. } =
+        kept_duplicates::original_of(push.id?).filter(|_| push.unique_until == Some(UniqueUntil::Started))?;
+    let groups = group_cache::of_queue(tables, queue.qid);
+    let (ended, others): (Vec<_>, Vec<_>) = Readers::of(tables, queue, partition, &groups)
+        .all
+        .into_iter()
+        .partition(|reader| has_ended_here(reader, offset));
+    let waits = || waits_for_all(&others, offset);
+    let suffices =
+        || others.is_empty() || may_drop_duplicate(tables, partition, &others, offset, Caller::Append(phase), waits);
+    (!ended.is_empty() && suffices()).then_some(original)
+}
+
+/// Returns whether this transaction has ended the message for a group.
+pub fn is_ended_here(tables: &Tables, queue: &Queue, partition: &Partition, original: Original) -> bool {
+    let groups = group_cache::of_queue(tables, queue.qid);
+    Readers::of(tables, queue, partition, &groups).all.iter().any(|reader| has_ended_here(reader, original.offset))
+}
+
+/// An expiry does not count, because the duplicate has a deadline of its own.
+fn has_ended_here(reader: &Consumer<'_>, offset: i64) -> bool {
+    let (gid, pid) = reader.ids();
+    outcome::find_own(reader.tables, gid, pid, offset).is_some_and(|outcome| outcome != Outcome::Expired)
 }
 
 /// A group that reads a discarded message again will skip it, so that cannot do the work of a duplicate.

@@ -1,11 +1,13 @@
 //! Writes pushes to a partition that the transaction holds, without their duplicates. A segment is one row that contains
 //! consecutive messages of a partition.
 
+use crate::broker::produce::kept_duplicates::Original;
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
 use crate::broker::produce::shared_append;
-use crate::broker::produce::unique::{self, Caller};
+use crate::broker::produce::unique;
 use crate::broker::storage::delivery_hints::Appended;
-use crate::broker::storage::{find_message, late_ids};
+use crate::broker::storage::find_message::{self, Found};
+use crate::broker::storage::late_ids;
 use crate::error::Result;
 use crate::pg::commit::append_offers::{self, MAX_PREDECESSORS, Taken};
 use crate::pg::commit::{transaction, turn};
@@ -187,28 +189,33 @@ impl Writer<'_> {
                     continue;
                 }
                 let is_first = first_with.insert(wanted, i).is_none();
+                let is_until_started = pushes[i].unique_until == Some(UniqueUntil::Started);
                 // If the queue has no deduplication window, search for duplicates only among the messages that this
                 // transaction has stored.
+                let as_original = |found: Option<Found>| found.map(Original::from);
                 let original = match own {
-                    _ if is_due && is_first => unique::waiting_twin(tables, queue, partition, wanted, &pushes[i])?,
+                    _ if is_due && is_first => {
+                        as_original(unique::waiting_twin(tables, queue, partition, wanted, &pushes[i])?)
+                    }
                     _ if is_due => None,
                     _ if let Some(until) = pushes[i].unique_until => {
-                        unique::original(tables, queue, partition, wanted, until, Caller::Append(phase))?
+                        unique::original_at_append(tables, queue, partition, &pushes[i], until, phase)?
                     }
-                    _ if window > 0 => find_message::duplicate(tables, partition.pid, wanted, stored_at - window)?,
-                    Some(first) => {
-                        find_message::find(tables, partition.pid, wanted)?.into_iter().find(|f| f.offset >= first)
+                    _ if window > 0 => {
+                        as_original(find_message::duplicate(tables, partition.pid, wanted, stored_at - window)?)
                     }
+                    Some(first) => as_original(
+                        find_message::find(tables, partition.pid, wanted)?.into_iter().find(|f| f.offset >= first),
+                    ),
                     None => None,
                 };
-                if let Some(original) = original {
+                if let Some(Original { message_id, offset }) = original {
                     transaction::note_confirmation();
-                    results[i] = Some(Pushed {
-                        message_id: original.message_id,
-                        partition_id: partition.id,
-                        offset: original.offset,
-                        duplicate: true,
-                    });
+                    results[i] = Some(Pushed { message_id, partition_id: partition.id, offset, duplicate: true });
+                    // The transaction may have ended the original, and then used the key again.
+                    if is_until_started {
+                        first_with.remove(wanted);
+                    }
                     continue;
                 }
             }

@@ -4,7 +4,7 @@ use crate::broker::dead_letters::delete::deletable_with;
 use crate::broker::groups::activity;
 use crate::broker::outcomes::watch;
 use crate::broker::position;
-use crate::broker::produce::pending_timers;
+use crate::broker::produce::own_pushes;
 use crate::broker::storage::delivery_hints;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::spi;
@@ -33,12 +33,12 @@ pub fn drop_queue(tenant: u128, name: &str) -> Result<bool> {
         return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
     }
     reserve::release_if_full();
-    pending_timers::write_all();
     // Workers lock leases, timers and partitions in any order.
     yielding(|| drop_by_name(&Tables::default(), tenant, name))
 }
 
 fn drop_by_name(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
+    own_pushes::before_deleting(tenant, name, None)?;
     if cron::any_of_queue(tenant, name) {
         cron::take_turn(tenant);
     }

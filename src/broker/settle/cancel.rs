@@ -6,10 +6,8 @@ use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::position::Consumer;
 use crate::broker::position::parallel::{HeldReceived, taker_of, wait_for_switch};
 use crate::broker::position::progress::State;
-use crate::broker::produce::message::TransactionPhase;
-use crate::broker::produce::pending;
-use crate::broker::produce::pending_timers;
 use crate::broker::produce::timer::store_if_put_off;
+use crate::broker::produce::{kept_duplicates, own_pushes};
 use crate::broker::rights::{self, Right};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
@@ -60,7 +58,7 @@ impl CancelResult {
 /// Returns `InvalidArgument` if the message is in a partition whose messages the group must finish in order, or if
 /// `group` is the default group and only named groups read the queue.
 pub fn cancel(tables: &Tables, asked: &Job) -> Result<CancelResult> {
-    let visit = |job: &Job| cancel_message(tables, job.tenant, &job.queue, job.message_id, &job.one_group(tables)?);
+    let visit = |job: &Job| cancel_job(tables, job);
     // A program that reschedules a job, and then cancels the old id, must not lose the new one.
     let result = job_id::resolve(tables, asked, Replacements::Ignore, visit, |result| {
         matches!(result, CancelResult::Done | CancelResult::Unknown)
@@ -77,13 +75,26 @@ pub fn cancel(tables: &Tables, asked: &Job) -> Result<CancelResult> {
     Ok(result)
 }
 
+/// A [kept duplicate](kept_duplicates) and its original are one job, and the caller knows only one of their ids.
+fn cancel_job(tables: &Tables, job: &Job) -> Result<CancelResult> {
+    let group = job.one_group(tables)?;
+    let cancel = |message_id| cancel_message(tables, job.tenant, &job.queue, message_id, &group);
+    let result = cancel(job.message_id)?;
+    let other = match result {
+        CancelResult::Cancelled => None,
+        CancelResult::Unknown => kept_duplicates::original_of(job.message_id).map(|original| original.message_id),
+        // A consumer has got the original, so the duplicate is a message of its own.
+        _ => kept_duplicates::of(job.message_id),
+    };
+    Ok(match (result, other.map(cancel).transpose()?) {
+        (CancelResult::Unknown, Some(other)) | (CancelResult::Done, Some(other @ CancelResult::Cancelled)) => other,
+        _ => result,
+    })
+}
+
 fn cancel_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
     rights::require_by_id("message", &[Right::Push], queue, None)?;
-    if pending::contains(tenant, queue, message_id) {
-        // Store the message instead of dropping it, because other groups must still get it.
-        pending::append_all(TransactionPhase::Running)?;
-    }
-    pending_timers::write_for_message(tenant, queue, message_id);
+    own_pushes::before_settling(tenant, queue, message_id)?;
     store_if_put_off(tables, tenant, queue, message_id)?;
     let mut result = CancelResult::Unknown;
     // A flow's last job becomes a timer, so look for it first.

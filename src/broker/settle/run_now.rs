@@ -5,7 +5,8 @@ use crate::broker::inspect::received::Span;
 use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
-use crate::broker::produce::pending_timers;
+use crate::broker::produce::message::Push;
+use crate::broker::produce::{pending, pending_timers};
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -83,7 +84,12 @@ fn run_message_now(
         Some(false) => return Ok(Outcome::Waiting),
         None => {}
     }
-    let Some(queue) = queue::find(tables, tenant, queue)? else { return Ok(Outcome::Unknown) };
+    let found = queue::find(tables, tenant, queue)?;
+    if pending::contains(tenant, queue, message_id) {
+        let exists = |name| found.as_ref().is_some_and(|queue| subscription::find(tables, queue.qid, name).is_some());
+        return Ok(if group.is_none_or(exists) { Outcome::Waiting } else { Outcome::Unknown });
+    }
+    let Some(queue) = found else { return Ok(Outcome::Unknown) };
     let Some((partition, offset)) = find_message::in_queue(tables, queue.qid, message_id)? else {
         return Ok(Outcome::Unknown);
     };
@@ -115,7 +121,9 @@ pub(super) fn would_be_duplicate(tables: &Tables, tenant: u128, queue: &str, mes
     let partition = found.and_then(|queue| partition::find(tables, queue.qid, &key.partition));
     let stored =
         partition.map(|partition| find_message::duplicate(tables, partition.pid, &key.transaction_id, now - window));
-    Ok(key.is_shared || stored.transpose()?.flatten().is_some())
+    let push =
+        Push { transaction_id: Some((&key.transaction_id).into()), ..Push::new(tenant, queue, &key.partition, "") };
+    Ok(key.is_shared || pending::has_key_of(&push) || stored.transpose()?.flatten().is_some())
 }
 
 fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {

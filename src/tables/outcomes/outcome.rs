@@ -40,6 +40,15 @@ pub fn find(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Ending> 
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
 }
 
+/// Returns the outcome of a message if this transaction has recorded it.
+pub fn find_own(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Outcome> {
+    let table = tables.outcome().borrow();
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let outcome = scan.forward().filter(|row| row.int8(3) <= offset).map(|row| Outcome::from_stored(row.text(5)));
+    outcome.filter(|_| scan.is_own())
+}
+
 /// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again. It does not
 /// get the replays at the offsets `kept`.
 pub fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64, kept: &[i64]) {

@@ -373,6 +373,11 @@ impl History {
         let Some(message) = self.random.any(&stored[stored.len().saturating_sub(8)..]) else { return };
         let (position, offset) = (state.position(&place), message.offset);
         let progress = position.progress(offset);
+        // The call would also store and cancel the duplicate of a message that has started.
+        let has_started = progress.is_settled || progress.lease.is_some() || self.is_changed_by_others(&place, offset);
+        if self.session().work.has_kept && message.key == "started" && has_started {
+            return;
+        }
         let is_stopped = self.held_by_others().any(|hold| hold.stops(queue, group) || hold.visits(&place));
         let may_be_ordered =
             !state.is_parallel(&place) || position.ordered_lease().is_some() || (is_stopped && !position.is_parallel);

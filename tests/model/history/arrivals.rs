@@ -42,6 +42,21 @@ impl History {
         partition.messages[first_own..].iter().any(|message| push.key.as_ref() == Some(&message.key))
     }
 
+    /// Returns whether this transaction has settled a message with the push's key. A kept duplicate ends with such an original.
+    fn has_ended_key(&self, state: &State, push: &Push) -> bool {
+        let Some(partition) = state.queues[push.queue].partitions.get(push.partition) else { return false };
+        let places = state.places_of_partition(push.queue, push.partition);
+        let mut originals = partition.stored().iter().filter(|message| push.key.as_ref() == Some(&message.key));
+        originals.any(|message| {
+            places.iter().any(|place| {
+                let committed = self.committed.place(place.queue, place.group, place.partition);
+                let was_settled = committed
+                    .is_some_and(|old| old == *place && self.committed.position(&old).is_settled(message.offset));
+                state.position(place).is_settled(message.offset) && !was_settled
+            })
+        })
+    }
+
     /// Decides which of these pushes are duplicates if they are stored now, in this order.
     pub(super) fn arrivals(&self, pushes: Vec<Push>) -> Vec<Arrival> {
         self.arrivals_with(pushes, |_| true)
@@ -55,8 +70,13 @@ impl History {
         for mut push in pushes {
             push.is_deduplicated &= has_window(&push);
             let mut is_duplicate = self.is_duplicate(&state, &push).and(Answer::of(is_checked(&push)));
+            let may_follow_ending = push.unique.is_some() && self.has_ended_key(&state, &push);
+            if push.is_kept && may_follow_ending {
+                is_duplicate = is_duplicate.or(Answer::Maybe);
+            }
             if push.unique != Some(Unique::Due) && arrivals.iter().any(|earlier| push.repeats(&earlier.push)) {
-                is_duplicate = is_duplicate.or(if push.is_deduplicated { Answer::Yes } else { Answer::Maybe });
+                let is_sure = push.is_deduplicated && !may_follow_ending;
+                is_duplicate = is_duplicate.or(if is_sure { Answer::Yes } else { Answer::Maybe });
             }
             arrivals.push(Arrival { push, is_duplicate, rank: Moment::exactly(arrivals.len() as i64) });
         }
@@ -80,6 +100,9 @@ impl History {
             // The original may still be popped, so the commit decides about such a duplicate.
             if stored.is_some() || push.unique != Some(Unique::Started) {
                 self.work().pending.retain(|pending| pending.number != push.number);
+            } else if let Some(kept) = self.work().pending.iter_mut().find(|pending| pending.number == push.number) {
+                kept.is_kept = true;
+                self.work().has_kept = true;
             }
         }
         own

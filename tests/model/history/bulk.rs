@@ -69,6 +69,9 @@ impl History {
 
     pub(super) fn cancel_jobs(&mut self) {
         let Some(filter) = self.random_filter() else { return };
+        if filter.states.contains(&"waiting") && !self.flush_for(filter.queue) {
+            return;
+        }
         let (state, is_dry_run) = (self.state(), self.random.once_in(6));
         let Some(result) = self.call(&format!("SELECT queen.cancel_jobs('{}', {is_dry_run})", filter.json())) else {
             return;

@@ -31,6 +31,9 @@ impl History {
 
     /// Without a `time`, seeks to the end.
     fn seek_to(&mut self, queue: Name, group: Name, only: Option<Name>, time: Option<i64>) {
+        if !self.flush_for(queue) {
+            return;
+        }
         let state = self.state();
         let is_new = state.group(queue, group).is_none();
         let is_missing = only.is_some_and(|name| !state.queues[queue].partitions.contains_key(name));
@@ -135,6 +138,9 @@ impl History {
 
     pub(super) fn drop_group(&mut self) {
         let (queue, group, keeps_subscription) = (self.random_queue(), self.random_group(), self.random.once_in(2));
+        if !self.flush_for(queue) {
+            return;
+        }
         let sql = format!("SELECT queen.drop_consumer_group('{group}', '{queue}', {})", !keeps_subscription);
         let Some(cursors) = self.call(&sql).map(|count| count.number()) else { return };
         let state = self.state();

@@ -111,7 +111,8 @@ impl History {
         }
         // Only the commit decides whether the original has started.
         if is_queued || push.unique == Some(Unique::Started) {
-            self.work().pending.push(push);
+            self.work().has_kept |= !is_queued;
+            self.work().pending.push(Push { is_kept: !is_queued, ..push });
         }
     }
 
@@ -142,10 +143,14 @@ impl History {
     }
 
     pub(super) fn flush(&mut self) {
+        self.try_flush();
+    }
+
+    fn try_flush(&mut self) -> bool {
         // The copies of `deadLetterTo` wait for the commit, too.
         let query = "SELECT count(*) FROM unnest('{a.dead,b.dead}'::text[]) q, queen.messages(q, max_rows => 1000000)";
         let copies_before = self.session().connection.read(query).number();
-        let Some(count) = self.call("SELECT queen.flush()") else { return };
+        let Some(count) = self.call("SELECT queen.flush()") else { return false };
         let copies = self.session().connection.read(query).number() - copies_before;
         let pending = std::mem::take(&mut self.work().pending);
         let arrivals = self.arrivals(pending);
@@ -155,8 +160,16 @@ impl History {
             .iter()
             .zip(&stored)
             .filter(|(one, stored)| stored.is_none() && one.push.unique == Some(Unique::Started));
-        self.work().pending = undecided.map(|(one, _)| one.push.clone()).collect();
+        self.work().pending = undecided.map(|(one, _)| Push { is_kept: true, ..one.push.clone() }).collect();
+        self.work().has_kept |= !self.work().pending.is_empty();
         ensure_same!(count.number(), stored.iter().flatten().count() as i64 + copies, "the result of flush");
+        true
+    }
+
+    /// For a call that may store the pending pushes of a queue. The model must know them before it judges the call, so it
+    /// flushes. Returns `false` if that was cancelled.
+    pub(super) fn flush_for(&mut self, queue: Name) -> bool {
+        self.work().pending.iter().all(|push| push.queue != queue) || self.try_flush()
     }
 
     /// Returns the push as an item of `push_batch` or `push_items`.

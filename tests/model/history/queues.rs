@@ -18,7 +18,9 @@ impl History {
 
     pub(super) fn drop_queue(&mut self) {
         let queue = self.random_queue();
-        self.replace_queue(queue, &format!(" FROM queen.drop_queue('{queue}')"));
+        if self.flush_for(queue) {
+            self.replace_queue(queue, &format!(" FROM queen.drop_queue('{queue}')"));
+        }
     }
 
     fn replace_queue(&mut self, queue: Name, after: &str) {
@@ -31,6 +33,7 @@ impl History {
         let sql = format!("SELECT queen.configure('{queue}', '{}'){after}", Value::Object(given.clone()));
         let Some(result) = self.call(&sql) else { return };
         let options = self.accept_options(&given, result);
+        self.work().pending.retain(|kept| kept.queue != queue);
         self.drop_last_jobs(|flow| flow.last.queue == queue);
         let mut timers: Vec<_> = self.state().timers.into_keys().collect();
         timers.retain(|key| key.0 == queue);

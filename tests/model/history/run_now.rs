@@ -87,6 +87,7 @@ impl History {
         let push = &timer.push;
         let partition = state.queues.get(push.queue).and_then(|queue| queue.partitions.get(push.partition));
         let is_key_shared = state.timers.iter().any(|(other, timer)| *other != key && push.repeats(&timer.push))
+            || self.session().work.pending.iter().any(|pending| push.repeats(pending))
             || partition.is_some_and(|found| found.stored().iter().any(|m| Some(&m.key) == push.key.as_ref()));
         let refusal: &[&str] = if is_key_shared && push.unique.is_none() { &["22023"] } else { &[] };
         let Ok(result) = self.try_call(&format!("SELECT queen.run_now('{}', '{id}')", key.0), refusal) else { return };

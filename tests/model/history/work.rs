@@ -44,6 +44,8 @@ pub struct Work {
     pub holds: Vec<Hold>,
     /// The pushes that the commit stores.
     pub pending: Vec<Push>,
+    /// Whether one of them is or was [kept](Push::is_kept).
+    pub has_kept: bool,
     /// The timers that it has pushed without locking them.
     pub debounced: Vec<(Name, String)>,
     /// The pushes that `PREPARE TRANSACTION` has stored or dropped. Nobody can see which before the commit.

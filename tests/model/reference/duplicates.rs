@@ -25,6 +25,8 @@ pub struct Push {
     pub message_id: Option<String>,
     /// Whether deduplication was on at the call.
     pub is_deduplicated: bool,
+    /// Whether it was a duplicate, and waits for the commit to decide.
+    pub is_kept: bool,
 }
 
 impl Push {

@@ -3,6 +3,7 @@
 mod dedup;
 mod large_transactions;
 mod late_ids;
+mod own_pushes;
 mod push;
 mod push_checks;
 mod push_items;

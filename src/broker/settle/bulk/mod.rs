@@ -20,7 +20,7 @@ use crate::tables::flows::flow_wait;
 use crate::tables::groups::subscription::{self, QUEUE_MODE};
 use crate::tables::produce::timer_selection;
 use give_up::GiveUp;
-use queen_core::jobs::job_filter::LiveState;
+use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::names;
 use queen_core::options::DeadLetterPayload;
 use serde_json::json;
@@ -31,6 +31,16 @@ pub enum Action {
     Cancel,
     RunNow,
     Fail,
+}
+
+impl Action {
+    pub fn settles_waiting_jobs(self, filter: &JobFilter) -> bool {
+        match self {
+            Self::Cancel => filter.has_state(LiveState::Waiting),
+            Self::RunNow => false,
+            Self::Fail => filter.names_state(LiveState::Waiting),
+        }
+    }
 }
 
 /// Why an action has not changed a job that matches.
