@@ -96,6 +96,12 @@ impl Db {
         }
     }
 
+    /// Returns the result as text, or the SQLSTATE of an error.
+    pub async fn try_rows(&self, sql: &str) -> Result<String, String> {
+        let messages = self.query(sql).await.map_err(|e| queen_tests::session::sqlstate(&e).to_owned())?;
+        Ok(format_rows(&messages))
+    }
+
     /// Runs SQL in a new session, and returns what psql writes to stderr: NOTICEs and errors.
     pub fn notices(&self, sql: &str) -> String {
         let output = shared_cluster().try_psql(&self.name, sql);

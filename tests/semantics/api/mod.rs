@@ -8,6 +8,7 @@ mod hostile_arguments;
 mod hostile_payloads;
 mod jsonb;
 mod limits;
+mod one_transaction;
 mod postgresql_casts;
 mod session_defaults;
 mod sidecar_functions;
