@@ -24,6 +24,8 @@ impl TempFile {
     pub fn create(cipher: Option<FileCipher>) -> Self {
         // SAFETY: a transaction is running. After an error, PostgreSQL resets both variables itself.
         unsafe {
+            // This can scan a catalog, and a rollback to a savepoint releases only what the savepoint's owner has.
+            pg_sys::PrepareTempTablespaces();
             let before = (pg_sys::CurrentMemoryContext, pg_sys::CurrentResourceOwner);
             pg_sys::CurrentMemoryContext = pg_sys::TopTransactionContext;
             pg_sys::CurrentResourceOwner = pg_sys::TopTransactionResourceOwner;
