@@ -5,8 +5,8 @@
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
 -- to_timestamp.
 --
--- A seek to the end also skips the messages that this transaction has pushed before. If the seek affects such a push, the call
--- first stores the transaction's pushes, as queen.flush does.
+-- A seek to the end does not skip the messages that this transaction has pushed, unless queen.flush has stored them. A seek
+-- back stores them first if one has a new partition, or a unique key that was used before.
 --
 -- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
 -- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once

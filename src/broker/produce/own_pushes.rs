@@ -45,11 +45,13 @@ pub fn before_settling_matches(tables: &Tables, tenant: u128, queue: &str, filte
     })
 }
 
-/// For a call that moves a group to a time, in one partition or in all.
+/// For a call that moves a group to a time, in one partition or in all. It never skips a pending push: programs push a
+/// snapshot and seek to the end in one transaction, and would lose that message.
 pub fn before_seek(tables: &Tables, tenant: u128, queue: &str, only: Option<&str>, time: i64) -> Result<()> {
     store_if_any(tenant, queue, |push| {
-        Ok(only.is_none_or(|name| name == push.partition)
-            && (time > clock::now() || stored_partition(tables, push)?.is_none() || reuses_unique_key(tables, push)?))
+        Ok(time <= clock::now()
+            && only.is_none_or(|name| name == push.partition)
+            && (stored_partition(tables, push)?.is_none() || reuses_unique_key(tables, push)?))
     })
 }
 

@@ -6,8 +6,8 @@
 //! 1. Pops, views, lists and counts do not see pending pushes. A flush precedes each pop, and of the bulk actions that
 //!    leave waiting jobs alone, only `changed` is compared. A missing partition counts as a missing queue.
 //!    A pending push is `waiting` even for a missing group, so after a drop, a flush precedes that question.
-//! 2. The commit stores a push with the time, options and groups that apply then. A flush precedes each change of options and
-//!    each new group, and seeks go to the beginning or the end.
+//! 2. The commit stores a push with the time, options and groups that apply then. A flush precedes each change of options,
+//!    each new group and each seek to the end. Other seeks go to the beginning.
 //! 3. A pop makes the commit store a duplicate that is unique until it starts. No pop follows such a duplicate.
 //! 4. Without a window, a transaction still recognises its own plain keys. That queue gets no plain key twice.
 //! 5. A scheduled message is not answered as the duplicate of a pending push. It is due long after the window.
@@ -125,7 +125,11 @@ impl Script {
             85..90 => {
                 let target = self.pick(&["to_end => true", "to_timestamp => '-infinity'"]);
                 let only = self.pick(&["NULL", "NULL", &quote(partition)]).to_owned();
-                let flush = if only == "NULL" { "" } else { flush_for_group };
+                let flush = match (target.starts_with("to_end"), only.as_str()) {
+                    (true, _) => FLUSH,
+                    (false, "NULL") => "",
+                    (false, _) => flush_for_group,
+                };
                 format!("{flush} SELECT queen.seek('{queue}', '{group}', {target}, partition => {only})")
             }
             _ => {

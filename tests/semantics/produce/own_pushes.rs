@@ -213,11 +213,11 @@ async fn a_dropped_queue_does_not_return_with_the_pushes_of_its_transaction() {
 }
 
 #[queen_tests::on_both_engines]
-async fn a_seek_to_the_end_skips_only_the_earlier_pushes_of_its_transaction() {
+async fn a_seek_to_the_end_skips_only_the_flushed_pushes_of_its_transaction() {
     let db = queue_with(&["g"]).await;
-    db.run("BEGIN; SELECT queen.push('q', '1'); SELECT queen.seek('q', 'g', to_end => true)").await;
-    db.run("SELECT queen.push('q', '2'); COMMIT").await;
-    assert_eq!(delivered(&db, "g").await, "2");
+    db.run("BEGIN; SELECT queen.push('q', '1'), queen.flush(), queen.push('q', '2')").await;
+    db.run("SELECT queen.seek('q', 'g', to_end => true); SELECT queen.push('q', '3'); COMMIT").await;
+    assert_eq!(delivered(&db, "g").await, "2 3");
 }
 
 #[queen_tests::on_both_engines]
