@@ -40,6 +40,7 @@ pub mod pool;
 pub mod relay;
 pub mod releases;
 pub mod session;
+pub mod shop;
 pub mod sidecar;
 pub mod sidecar_sql;
 pub mod stopped_commit;
@@ -710,14 +711,17 @@ fn children_of(parent: i32) -> Vec<i32> {
     pids.filter(is_child).collect()
 }
 
-/// Returns the folder of PostgreSQL's programs. `PGRX_PG_CONFIG_PATH` names the `pg_config` to ask.
+/// Returns the folder of PostgreSQL's programs.
 fn bindir() -> PathBuf {
-    static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
-        let config = std::env::var("PGRX_PG_CONFIG_PATH").unwrap_or("pg_config".to_owned());
-        let output = output(Command::new(config).arg("--bindir"));
-        PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
-    });
+    static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| server_folder("--bindir"));
     FOLDER.clone()
+}
+
+/// Returns the folder that `pg_config` prints for this option. `PGRX_PG_CONFIG_PATH` names the `pg_config` to ask.
+pub fn server_folder(option: &str) -> PathBuf {
+    let config = std::env::var("PGRX_PG_CONFIG_PATH").unwrap_or("pg_config".to_owned());
+    let output = output(Command::new(config).arg(option));
+    PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
 }
 
 /// Returns a command that runs as user `postgres` if this process runs as root, because PostgreSQL refuses root.

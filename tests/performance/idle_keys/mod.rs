@@ -6,7 +6,7 @@ mod cases;
 mod shop;
 mod sidecar_queries;
 
-use cases::{Case, Growth};
+use queen_tests::shop::{CASES, Case, Growth};
 use shop::{Reading, Shop};
 
 const FEW_KEYS: i64 = 300;
@@ -57,16 +57,11 @@ async fn only_the_listed_calls_read_more_beside_ten_times_the_idle_keys() {
         }
     }
     let (count, total) = (offenders.len(), cases.len());
-    assert!(offenders.is_empty(), "{count} of {total} cases fail, see {}:\n{}", cases::FILE, offenders.join("\n"));
+    assert!(offenders.is_empty(), "{count} of {total} cases fail, see {CASES}:\n{}", offenders.join("\n"));
 }
 
 #[tokio::test]
 async fn each_function_view_and_query_has_a_case() {
     let corrections = cases::collect().await.corrections;
-    assert!(corrections.is_empty(), "in {}:\n{}", cases::FILE, corrections.join("\n"));
-}
-
-/// Reads a file by its path in the workspace.
-fn read(file: &str) -> String {
-    std::fs::read_to_string(format!("{}/../{file}", env!("CARGO_MANIFEST_DIR"))).expect(file)
+    assert!(corrections.is_empty(), "in {CASES}:\n{}", corrections.join("\n"));
 }

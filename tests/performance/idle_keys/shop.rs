@@ -2,11 +2,10 @@
 //!
 //! Its clock stands, so no call is cut short by its limit of time, and no active key becomes idle.
 
-use super::cases::Case;
-use super::read;
 use crate::support::{Backend, cluster};
 use queen_tests::clock::Clock;
 use queen_tests::session::describe;
+use queen_tests::shop::{self, Case, Placeholders};
 use std::time::Duration;
 use tokio_postgres::SimpleQueryMessage;
 
@@ -30,8 +29,7 @@ pub struct Shop {
     /// The database, which is only copied.
     original: String,
     filled_at: i64,
-    /// Such as `<lease>`, with their values.
-    placeholders: Vec<(String, String)>,
+    placeholders: Placeholders,
     /// For the cases that are rolled back.
     shared_copy: Backend,
 }
@@ -41,12 +39,7 @@ impl Shop {
         let original = cluster().fresh_database().await;
         let clock = Clock::stop(cluster(), &original);
         let backend = Backend::open(&original).await;
-        let script = read("tests/performance/idle_keys/shop.sql").replace("<keys>", &keys.to_string());
-        for transaction in script.split("\n\n") {
-            backend.run(transaction).await;
-        }
-        let rows = backend.client.query("SELECT '<' || name || '>', value FROM placeholder", &[]).await;
-        let placeholders = rows.expect("placeholders").iter().map(|row| (row.get(0), row.get(1))).collect();
+        let placeholders = shop::fill(&backend.client, keys).await;
         disconnect(backend).await;
         let filled_at = clock.now();
         let (_, shared_copy) = open_copy(&original, filled_at).await;
@@ -88,7 +81,7 @@ impl Shop {
     }
 
     async fn first_row(&self, backend: &Backend, sql: &str) -> Result<String, String> {
-        let sql = self.placeholders.iter().fold(sql.to_owned(), |sql, (name, value)| sql.replace(name, value));
+        let sql = self.placeholders.replace_in(sql);
         let messages = backend.client.simple_query(&sql).await.map_err(|e| format!("fails: {}", describe(&e)))?;
         for message in &messages {
             if let SimpleQueryMessage::Row(row) = message {

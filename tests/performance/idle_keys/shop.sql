@@ -37,7 +37,7 @@ SELECT pg_sleep_for('1 minute');
 
 DO $$
 BEGIN
-    FOR n IN 1..120 LOOP
+    FOR n IN 1..least(120, <keys>) LOOP
         PERFORM publish('later-' || n || '-', 1, 'Placed');
         COMMIT;
     END LOOP;
