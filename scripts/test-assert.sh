@@ -65,6 +65,10 @@ trap 'rm -rf "$copy"' EXIT
 chmod 755 "$copy"
 cp -a "$built" "$copy/postgresql"
 server=$copy/postgresql/bin/pg_config
+# The layer interrupts compiles a library. Like the extension, it gets the headers of the server without assertions.
+headers=$("$server" --includedir-server)
+rm -rf "$headers"
+ln -sT "$("$pg_config" --includedir-server)" "$headers"
 if [ -e "$("$pg_config" --bindir)/pg_repack" ]; then
     cp "$("$pg_config" --bindir)/pg_repack" "$("$server" --bindir)"
     cp "$("$pg_config" --pkglibdir)/pg_repack.so" "$("$server" --pkglibdir)"

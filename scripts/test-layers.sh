@@ -19,7 +19,7 @@ export QUEEN_ADMINISTRATION_SEED=${QUEEN_ADMINISTRATION_SEED:-$QUEEN_TEST_SEED}
 hint_after_failure="To repeat the random choices, set QUEEN_TEST_SEED=$QUEEN_TEST_SEED for make, or PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED for cargo test."
 
 # The layers that exercise the extension's use of PostgreSQL's C functions.
-assertion_layers=(sql semantics races model durability twin)
+assertion_layers=(sql semantics races model durability twin interrupts)
 # The layers of the broker and of HTTP, which a long run repeats whole with the original defaults.
 original_layers=(semantics dead_letters races durability twin failover http)
 

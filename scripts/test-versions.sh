@@ -1,6 +1,7 @@
 #!/bin/bash
 # Runs the layers sql, semantics and upgrade on other major versions of PostgreSQL, which micromamba installs from
-# conda-forge. With 18, also runs the layer shards, and moves a filled database there from 15 with pg_upgrade.
+# conda-forge. With 18, also runs the layer shards and the whole layer interrupts, and moves a filled database there
+# from 15 with pg_upgrade.
 #   test-versions.sh [MAJOR...]                   default: 16 17 18, and test-library-versions.sh
 #   test-versions.sh --compile-only [MAJOR...]
 # test-layers.sh lists the variables.
@@ -75,6 +76,7 @@ for major in "${majors[@]}"; do
         step "PostgreSQL $major: layer $layer" run_layer "$servers/$major/bin/pg_config" "$layer"
     done
     if [ "$major" = 18 ]; then
+        QUEEN_LONG=1 step "PostgreSQL 18: layer interrupts" run_layer "$servers/18/bin/pg_config" interrupts
         step "PostgreSQL 18: build PL/Proxy" install_plproxy "$servers/18/bin/pg_config"
         step "PostgreSQL 18: layer shards" run_layer "$servers/18/bin/pg_config" shards
         # Debian's 15 will not do: see "Tested versions" in docs/reference/platforms.md.
