@@ -196,7 +196,8 @@ fn store_cursor(
     cursor.retries = next.retries;
     cursor.failing_since = settlement.failing_since(before.failing_since, now);
     let failures = settlement.failure_counted.then_some(next.retries);
-    cursor.not_before = failure::pause_end(consumer, settlement.delay(report.delay), failures, now);
+    let pause_end = failure::pause_end(consumer, settlement.delay(report.delay), failures, now);
+    cursor.not_before = pause_end.or(settlement.yields_turn.then_some(now));
     settlement.update_counts(&mut cursor.deliveries);
     if let Some(returned) = settlement.returned.filter(|_| cursor.not_before.is_some()) {
         cursor.deliveries.note_return(returned);

@@ -202,6 +202,9 @@ pub struct Settlement {
     pub dead_letter_retries: i32,
     /// Whether these are the failures of an earlier message, although each message has its own.
     dead_letter_was_behind: bool,
+    /// Whether the failed message has failed so often that it comes alone. Its partition then goes behind the others that wait,
+    /// even without a pause, because it would otherwise take each pop for itself.
+    pub yields_turn: bool,
     /// What the call tells about the bad message of its lease.
     clue: Option<Clue>,
     /// Whether the new cursor differs from the old one, so that the caller must store it.
@@ -339,6 +342,7 @@ pub fn settle(
         dead_letter: outcome.final_failure.filter(|_| outcome.is_dead_letter),
         dead_letter_retries: if outcome.is_dead_letter { failures } else { 0 },
         dead_letter_was_behind: narrowing.is_some() && outcome.final_failure.is_some_and(|at| at > first),
+        yields_turn: narrowing.is_some_and(|rule| rule.isolates_after(outcome.cursor.retries)),
         clue,
         cursor_changed: outcome.cursor != *cursor,
         cursor: outcome.cursor,
@@ -403,6 +407,7 @@ impl Settlement {
             dead_letter: None,
             dead_letter_retries: 0,
             dead_letter_was_behind: false,
+            yields_turn: false,
             clue: None,
             cursor_changed: false,
             results,

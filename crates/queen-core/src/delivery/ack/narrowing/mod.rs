@@ -75,11 +75,15 @@ impl Narrowing {
     /// `first` is the offset of the next message, and `failures` are its own.
     pub fn next_lease(self, first: i64, failures: i32, counts: &DeliveryCounts) -> NextLease {
         match counts.suspects().filter(|suspects| suspects.last >= first) {
-            _ if failures >= self.failures_until_alone => NextLease::Alone,
+            _ if self.isolates_after(failures) => NextLease::Alone,
             Some(suspects) if suspects.first_comes_alone && failures > 0 => NextLease::Alone,
             Some(suspects) => NextLease::AtMost(suspects.last.saturating_sub(first) / 2 + 1),
             None => NextLease::WHOLE,
         }
+    }
+
+    pub(super) fn isolates_after(self, failures: i32) -> bool {
+        failures >= self.failures_until_alone
     }
 
     /// Returns whether a call fails several messages together, and so does not say which is bad. `reports` are its offsets and
@@ -105,7 +109,7 @@ impl Narrowing {
         }
         // A consumer that cannot tell names the first message.
         let suspects = Suspects { last: if named > first { named } else { last }, first_comes_alone: was_spared };
-        let is_enough = was_spared || failures >= self.failures_until_alone;
+        let is_enough = was_spared || self.isolates_after(failures);
         (first < last || was_spared).then_some(Clue::Among { suspects, is_enough })
     }
 }
