@@ -325,6 +325,9 @@ fn suite(route: Route) -> Vec<Trial> {
             the_job_of_a_killed_worker_runs_again_as_the_same_attempt,
             a_job_that_always_kills_its_worker_becomes_a_dead_letter,
             a_job_that_kills_its_worker_spares_the_jobs_in_the_other_slots,
+            a_long_job_that_was_often_lost_ends_before_the_job_that_kills_its_worker,
+            a_job_that_was_lost_twice_holds_other_jobs_back_for_five_seconds,
+            an_event_runs_alone_until_its_timeout_before_its_last_delivery,
         },
         sessions::{
             sessions_may_be_read_only_by_default,

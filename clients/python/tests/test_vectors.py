@@ -16,6 +16,7 @@ from queen_jobs._events.outages import Outages
 from queen_jobs._worker.message import read_job
 from queen_jobs._worker.settlement import DONE, MALFORMED, Settlement
 from queen_jobs._worker.statements import Message
+from queen_jobs._worker.suspects import SUSPECT_LOSSES, count_losses, time_alone
 
 VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors"
 SECOND = 0.01
@@ -142,3 +143,9 @@ def test_only_an_outage_keeps_failed_batches_whole(vector: dict[str, Any]) -> No
         for _ in range(call.get("times", 1)):
             settlement = outages.judge(print, alone, call.get("attempt", 1), is_batch=call["of"] == "batch")
             assert settlement.after == call.get("pause"), call
+
+
+@pytest.mark.parametrize("vector", load("suspects.json"))
+def test_a_suspect_runs_alone_for_longer_after_each_loss(vector: dict[str, Any]) -> None:
+    losses = count_losses(vector["deliveries"], vector["failures"])
+    assert (time_alone(losses, vector["timeout"]) if losses >= SUSPECT_LOSSES else None) == vector["alone"]

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { factsOf, NO_ANSWER, Pool, Wait } from "../dist/once/pool.js";
 import { Shortage } from "../dist/once/shortage.js";
 import { type Stall, stallsOf } from "../dist/worker/stalls.js";
+import { countLosses, SUSPECT_LOSSES, timeAlone } from "../dist/worker/suspects.js";
 
 const vectors = (name: string) =>
   JSON.parse(readFileSync(new URL(`../../../crates/queen-jobs/vectors/${name}.json`, import.meta.url), "utf8"));
@@ -76,6 +77,13 @@ test("jobs without a connection are offered once a minute, and otherwise make ro
   time = 1000;
   assert.ok(wait.pauseAfter("refused", "no", {}));
   assert.equal(wait.pauseAfter("refused", "no", { isImpatient: true }), undefined);
+});
+
+test("a suspect runs alone for longer after each loss", () => {
+  for (const { title, deliveries, failures, timeout, alone } of vectors("suspects")) {
+    const losses = countLosses(deliveries, failures);
+    assert.equal(losses >= SUSPECT_LOSSES ? timeAlone(losses, timeout ?? undefined) : null, alone, title);
+  }
 });
 
 // With a record each, two versions in one process would together take the spare connection.

@@ -18,6 +18,7 @@ pub(crate) mod signals;
 mod stalls;
 mod start;
 mod statements;
+mod suspects;
 pub(crate) mod unknown_jobs;
 
 use crate::backend::settlement::MAX_PAUSE;

@@ -89,6 +89,11 @@ export class Run {
     this.#context = new Attempt(envelope ?? withoutJob(message), message.queue, attempts, control, delivery);
   }
 
+  /** The seconds that the attempt may take. */
+  get timeout(): number | undefined {
+    return this.#job && timeoutOf(this.#job, this.settings.defaults);
+  }
+
   async perform(): Promise<End> {
     const { envelope, message, control } = this.held;
     const job = this.#job;

@@ -14,18 +14,11 @@ import type { Settings } from "./settings.js";
 import { summary } from "./settlement.js";
 import type { Settler } from "./settler.js";
 import type { Declared } from "./setup.js";
+import { countLosses, SUSPECT_LOSSES, timeAlone } from "./suspects.js";
 import { UnknownJobs } from "./unknown-jobs.js";
 
 /** The worker takes no jobs while this many times its concurrency are not settled: they would run again after a crash. */
 const MAX_UNSETTLED = 16;
-
-/**
- * A job that was lost with its worker more than `SUSPECT_LOSSES` times may kill this process, too. The worker then takes
- * no other jobs for `SUSPECT_TIME` seconds, or until the job is settled. Otherwise the same jobs would be lost with it
- * again and again, and become dead letters like it.
- */
-const SUSPECT_LOSSES = 2;
-const SUSPECT_TIME = 5;
 
 /** The seconds after which a stuck slot is logged. */
 const STUCK_LOG_TIME = 10;
@@ -44,6 +37,7 @@ export class Slots {
   /** Those of `running` that keep their slot after their timeout. */
   readonly #overdue = new WeakSet<Run>();
   #suspect: string | undefined;
+  #suspicionTimer: NodeJS.Timeout | undefined;
   /** When to log each stuck one. */
   readonly #logTimes = new WeakMap<Run, number>();
   readonly parts: WorkerParts;
@@ -111,18 +105,27 @@ export class Slots {
   }
 
   start(held: Held): void {
-    const { message } = held;
-    if (message.deliveries > message.failures + SUSPECT_LOSSES) {
-      this.#suspect = message.id;
-      after(SUSPECT_TIME, () => {
-        if (this.#suspect === message.id) this.#suspect = undefined;
-        this.leases.changed.ring();
-      }).unref();
-    }
     const run = new Run(held, this.settings, this.parts);
+    const losses = countLosses(held.message.deliveries, held.message.failures);
+    if (losses >= SUSPECT_LOSSES) this.#beginSuspicion(run, losses);
     if (this.#turnover.noteAddition(this.running.size)) this.running = new Set(this.running);
     this.running.add(run);
     void this.#runJob(run);
+  }
+
+  /** Starts no other jobs for a while, unless this one is settled sooner. */
+  #beginSuspicion({ held, timeout }: Run, losses: number): void {
+    const seconds = timeAlone(losses, timeout);
+    this.settings.logger.warn(
+      `job ${held.envelope?.id ?? held.message.id} was lost with its worker ${losses} times, so this worker starts no ` +
+        `other job until it ends, for at most ${Math.round(seconds)} s`,
+    );
+    clearTimeout(this.#suspicionTimer);
+    this.#suspect = held.message.id;
+    this.#suspicionTimer = after(seconds, () => {
+      this.#suspect = undefined;
+      this.leases.changed.ring();
+    }).unref();
   }
 
   readonly useOwnLeases = (): void => {

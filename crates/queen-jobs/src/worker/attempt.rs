@@ -322,7 +322,7 @@ impl Shared {
 }
 
 /// Returns a message as a job, and its outcome if no handler can get it.
-fn read(message: &Delivered, origin: &Origin<'_>) -> (Envelope, Option<Outcome>) {
+pub(super) fn read(message: &Delivered, origin: &Origin<'_>) -> (Envelope, Option<Outcome>) {
     let whole = || Envelope::of_other(message.body.clone(), origin);
     let Some(event) = &message.key.event else {
         let job = Envelope::parse(message.body.get(), origin);

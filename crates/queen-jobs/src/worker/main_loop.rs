@@ -10,12 +10,13 @@
 //! A subscriber saves some of these statements: see [`EventPops`] and [`Pace`].
 
 use super::Worker;
-use super::attempt::Shared;
+use super::attempt::{Shared, read};
 use super::leases::{Held, Leases};
 use super::probe::Probe;
 use super::queue_order::QueueOrder;
 use super::settler::Settler;
 use super::setup::Setup;
+use super::suspects::{SUSPECT_LOSSES, count_losses, time_alone};
 use crate::backend::defaults::ORIGINAL_GRACE;
 use crate::backend::delivery::Delivered;
 use crate::backend::settlement::{Ended, MAX_PAUSE, Mode, Settlement};
@@ -45,12 +46,6 @@ const MAX_END_DELAY: Duration = Duration::from_millis(5);
 /// The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
 /// after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any.
 const MAX_UNSETTLED: usize = 16;
-
-/// A job that was lost with its worker this often may kill this process, too. The worker then takes no other jobs for
-/// `SUSPECT_TIME`, or until the job is settled. Otherwise the same jobs would be lost with it again and again, and become
-/// dead letters like it.
-const SUSPECT_LOSSES: u32 = 2;
-const SUSPECT_TIME: Duration = Duration::from_secs(5);
 
 /// A worker whose pool gives no connection takes no jobs for this time, so that other workers get those that it has
 /// offered.
@@ -276,7 +271,7 @@ impl Run {
                     }
                 }
             }
-            if self.jobs.len() >= *concurrency || *shared.is_stopping.borrow() {
+            if self.jobs.len() >= *concurrency || self.suspect.is_some() || *shared.is_stopping.borrow() {
                 return;
             }
         }
@@ -305,13 +300,28 @@ impl Run {
     }
 
     fn start(&mut self, message: Delivered, mode: Mode, ends: Instant) {
-        if message.deliveries > message.failures.saturating_add(SUSPECT_LOSSES) {
-            self.suspect = Some((message.key.message_id, Instant::now() + SUSPECT_TIME));
+        let losses = count_losses(message.deliveries, message.failures);
+        if losses >= SUSPECT_LOSSES {
+            self.begin_suspicion(&message, losses);
         }
         let (key, task_key, failures) = (message.key.clone(), message.key.clone(), message.failures);
         let shared = self.shared.clone();
         let task = self.jobs.spawn(async move { (task_key, shared.attempt(message, mode).await) });
         self.leases.insert(Held::new(key, task, failures, ends));
+    }
+
+    /// Starts no other jobs for a while, unless this one is settled sooner.
+    fn begin_suspicion(&mut self, message: &Delivered, losses: u32) {
+        let time = time_alone(losses, self.shared.worker.timeout);
+        let (job, _) = read(message, &message.origin());
+        warn!(
+            target: LOG_TARGET,
+            "job {} was lost with its worker {losses} times, so this worker starts no other job until it ends, for at \
+             most {:.0} s",
+            job.job_id,
+            time.as_secs_f64()
+        );
+        self.suspect = Some((message.key.message_id, Instant::now() + time));
     }
 
     /// Collects the result of a job, and of those that end right after it.

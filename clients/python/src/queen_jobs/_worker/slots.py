@@ -14,6 +14,7 @@ from uuid import UUID
 from .._common.log import logger
 from .._once.shortage import Shortage
 from .._once.watchdog import LONG_WAIT_TIME
+from ..context import Context
 from ..places import StuckError
 from .attempt import Attempts
 from .attempt_end import End
@@ -21,6 +22,7 @@ from .leases import Held, Leases
 from .settings import WorkerSettings
 from .settlement import GIVEN_BACK
 from .settler import Settler
+from .suspects import SUSPECT_LOSSES, count_losses, time_alone
 from .unknown_jobs import UnknownJobs
 
 STUCK_TIME = 10.0
@@ -32,12 +34,6 @@ TIME_TO_END = 2.0
 MAX_UNSETTLED = 16
 """The worker takes no more jobs while this many times its concurrency are not settled, because they would run again
 after a crash. Jobs that wait for a shard or a lock may use up this limit, so it is doubled while there are any."""
-
-SUSPECT_LOSSES = 2
-SUSPECT_TIME = 5.0
-"""A job that was lost with its worker more than `SUSPECT_LOSSES` times may kill this process, too. The worker then
-takes no other jobs for `SUSPECT_TIME` seconds, or until the job is settled. Otherwise the same jobs would be lost with
-it again and again, and become dead letters like it."""
 
 
 class Slots:
@@ -65,6 +61,7 @@ class Slots:
         self._shortage = Shortage(worker.concurrency)
         self._reported_at = -math.inf
         self.suspect: UUID | None = None
+        self._suspicion_timer: asyncio.TimerHandle | None = None
         self.ordered = ordered
         """The queues in which the worker is in ordered mode."""
         self.has_own_leases = has_own_leases
@@ -91,9 +88,8 @@ class Slots:
         if self.is_stopping:
             self.give_back(held)
             return
-        if message.deliveries > message.failures + SUSPECT_LOSSES:
-            self.suspect = message.message_id
-            asyncio.get_running_loop().call_later(SUSPECT_TIME, self.end_suspicion, message.message_id)
+        if (losses := count_losses(message.deliveries, message.failures)) >= SUSPECT_LOSSES:
+            self.begin_suspicion(held, losses)
         self.running.add(held)
         held.started_at = time.monotonic()
         held.is_impatient = self._shortage.lasts(held.started_at)
@@ -159,11 +155,33 @@ class Slots:
         """Let another worker have a job that has not ended."""
         self._acknowledge(held, self.attempts.decide(held, GIVEN_BACK, goes_on=held.has_thread))
 
-    def end_suspicion(self, message_id: UUID) -> None:
+    def begin_suspicion(self, held: Held, losses: int) -> None:
+        """Start no other jobs for a while, unless this one is settled sooner."""
+        seconds = time_alone(losses, self._time_limit(held.context))
+        logger.warning(
+            "job %s was lost with its worker %d times, so this worker starts no other job until it ends, "
+            "for at most %.0f s",
+            held.context.job_id,
+            losses,
+            seconds,
+        )
+        if self._suspicion_timer:
+            self._suspicion_timer.cancel()
+        self.suspect = held.message.message_id
+        self._suspicion_timer = asyncio.get_running_loop().call_later(seconds, self.end_suspicion)
+
+    def _time_limit(self, context: Context) -> float | None:
+        try:
+            job = None if context.job_type is None else self.worker.find_job(context.job_type)
+            return None if job is None else self.worker.time_limit(job.for_payload(context.payload))
+        except BaseException:
+            # The user's lookup can raise anything. The attempt repeats it, and then fails with that exception.
+            return None
+
+    def end_suspicion(self) -> None:
         """Let other jobs start, because a suspicious job has run for long enough."""
-        if self.suspect == message_id:
-            self.suspect = None
-            self.changed.set()
+        self.suspect = None
+        self.changed.set()
 
     def has_no_tasks(self) -> bool:
         """Return whether all jobs have ended, except functions in threads that were interrupted."""
