@@ -24,6 +24,8 @@
 //! A test fails if the log of its cluster shows a failed assertion, a crash, a leak or a lost delivery hint: see
 //! [`defects`]. The logs of the shared clusters are checked when the test process exits.
 
+pub mod batch_consumer;
+pub mod batch_law;
 pub mod browser;
 pub mod client_host;
 pub mod clock;

@@ -7,6 +7,7 @@ mod blocked_keys;
 mod cancel_and_timers;
 mod dead_letters;
 mod dedup;
+mod failing_batches;
 mod groups;
 mod host;
 mod idle_keys;
