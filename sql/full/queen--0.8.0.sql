@@ -1360,6 +1360,22 @@ CREATE TABLE queen.group_pace (
 ) USING heap;
 ALTER TABLE queen.group_pace SET (vacuum_truncate = off);
 
+-- The messages that housekeeping watches, because they may keep coming back.
+-- Bounded by: at most 200 rows for each group, which housekeeping replaces
+-- Dumped: no
+CREATE TABLE queen.retry_streak (
+    gid           bigint NOT NULL,
+    pid           bigint NOT NULL,
+    "offset"      bigint NOT NULL,
+    turn_at       timestamptz NOT NULL,    -- the start of its lease, or the end of its pause
+    deliveries    integer NOT NULL,        -- those that have ended, and were counted
+    changes       integer NOT NULL,        -- how often turn_at has changed
+    first_seen_at timestamptz NOT NULL,
+    seen_at       timestamptz NOT NULL,
+    CONSTRAINT retry_streak_pkey PRIMARY KEY (gid, pid, "offset")
+) USING heap;
+ALTER TABLE queen.retry_streak SET (vacuum_truncate = off);
+
 -- The message counts of all consumer groups at one time (record_counts).
 -- Bounded by: record_counts thins it out
 -- Dumped: yes
@@ -4549,7 +4565,11 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 -- a backlog, which queen.status reports as behind. A schedule is stalled if it skips its times for such a job.
 --
 -- The call looks at up to 200 partitions of a group, 20 flows, and 200 members of each. Only housekeeping notices that other jobs of a
--- group end, and that jobs are given back, or deferred in an ordered partition.
+-- group end, that jobs are given back, or deferred in an ordered partition, and that one message keeps coming back. It looks every
+-- 5 minutes, so it finds such a message about 40 minutes after its first delivery, and later among more than 400 busy partitions.
+--
+-- A group is also stalled, although other jobs end, if one message has kept coming back for 30 minutes without a failure: its consumers
+-- answer with retry, or defer it, at least every 10 minutes. A job with longer pauses, or one that reports progress, waits on purpose.
 --
 -- Arguments:
 --   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
@@ -4557,7 +4577,9 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --         cause is running, deferred (workers keep putting it off), unread (no such group reads it), or blocked (a dead letter blocks its key).
 -- Errors: None.
 -- Example: SELECT what, queue, cause, since FROM queen.stalls();
--- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace (read).
+--         For a group, message_id and name are NULL, or a message that keeps coming back and its key.
+-- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace,
+--         queen.retry_streak (read).
 -- Locks: None.
 -- Read-only: yes
 -- Router: all; queen_shards.all_shards()
@@ -11924,14 +11946,18 @@ BEGIN
     (SELECT 'warning', n.open, 2, s.since, json_build_object(
                 'kind', 'stalled', 'what', s.what, 'cause', s.cause, 'queue', s.queue, 'group', s.consumer_group, 'count', n.open,
                 'since', s.since, 'name', s.name, 'flowId', s.flow_id, 'messageId', s.message_id,
-                'text', CASE s.what WHEN 'group' THEN format('Nothing ends in queue %s. ', s.queue)
+                'text', CASE WHEN s.what = 'group' AND s.message_id IS NOT NULL THEN format(
+                        'A message of key %s in queue %s keeps coming back. Its consumers answer with retry, or defer it, so it never '
+                        'becomes a dead letter. Fix the cause, or cancel it. If it waits on purpose, let it report progress, or '
+                        'pause for more than 10 minutes.', s.name, s.queue) ELSE
+                        CASE s.what WHEN 'group' THEN format('Nothing ends in queue %s. ', s.queue)
                                     WHEN 'schedule' THEN format('Schedule %s skips its times, because its last run does not end. ', s.name)
                                     ELSE format('Flow %s cannot end. ', coalesce(s.name, s.flow_id::text)) END
                      || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
                                      WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
                                      WHEN 'blocked' THEN 'A dead letter blocks the key of its job. Replay, repair or discard that dead letter.'
                                      ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
-                                          || ' its jobs in queue ' || s.queue || '.' END)
+                                          || ' its jobs in queue ' || s.queue || '.' END END)
        FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g)) s
       CROSS JOIN LATERAL (
             SELECT CASE s.what WHEN 'group' THEN (SELECT g.total_lag FROM place g WHERE (g.queue, g.consumer_group) = (s.queue, s.consumer_group))

@@ -12,6 +12,22 @@ CREATE TABLE queen.group_pace (
 ) USING heap;
 ALTER TABLE queen.group_pace SET (vacuum_truncate = off);
 
+-- The messages that housekeeping watches, because they may keep coming back.
+-- Bounded by: at most 200 rows for each group, which housekeeping replaces
+-- Dumped: no
+CREATE TABLE queen.retry_streak (
+    gid           bigint NOT NULL,
+    pid           bigint NOT NULL,
+    "offset"      bigint NOT NULL,
+    turn_at       timestamptz NOT NULL,    -- the start of its lease, or the end of its pause
+    deliveries    integer NOT NULL,        -- those that have ended, and were counted
+    changes       integer NOT NULL,        -- how often turn_at has changed
+    first_seen_at timestamptz NOT NULL,
+    seen_at       timestamptz NOT NULL,
+    CONSTRAINT retry_streak_pkey PRIMARY KEY (gid, pid, "offset")
+) USING heap;
+ALTER TABLE queen.retry_streak SET (vacuum_truncate = off);
+
 -- The message counts of all consumer groups at one time (record_counts).
 -- Bounded by: record_counts thins it out
 -- Dumped: yes

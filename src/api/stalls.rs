@@ -1,6 +1,7 @@
 //! The SQL functions that list stalls of consumers and of producers.
 
 use crate::broker::inspect::lease_holders;
+use crate::broker::inspect::retry_loops::Watch;
 use crate::broker::inspect::stalls::{self, Stall};
 use crate::broker::outcomes::lookout::Lookouts;
 use crate::error::Result;
@@ -14,11 +15,13 @@ use crate::settings;
 use crate::tables::flows::flow;
 use crate::tables::flows::watched_job::{self, SCHEDULES};
 use crate::tables::groups::subscription;
+use crate::tables::inspect::retry_streak;
 use crate::tables::outcomes::schedule_run;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
-use queen_core::jobs::stall::STALL_TIME;
+use queen_core::jobs::stall::{Cause, STALL_TIME};
+use std::collections::BTreeMap;
 
 const MAX_FLOWS: i64 = 20;
 
@@ -48,14 +51,25 @@ pub fn stalls(call: &Call, args: StallArguments<'_>) -> Result<Datum> {
         }
         None => queue::of_tenant(tables, tenant),
     };
-    for queue in queues? {
+    let (queues, long_ago) = (queues?, clock::now() - STALL_TIME);
+    let mut streaks = if queues.is_empty() { BTreeMap::new() } else { retry_streak::begun_before(long_ago) };
+    for queue in queues {
         for group in subscription::one_per_name(tables, queue.qid) {
-            stalls::of_group(tables, &queue, &group)?
-                .into_iter()
-                .for_each(|stall| put("group", stall, None, None, None));
+            let watch = Watch { tables, queue: &queue, group: &group };
+            if let Some(stall) = stalls::of_group(tables, &queue, &group)? {
+                put("group", stall, None, None, None);
+            } else if let Some(found) = streaks.remove(&group.gid).and_then(|streaks| watch.oldest_loop(streaks)) {
+                let stall = Stall {
+                    queue: queue.name.clone(),
+                    group: Some(group.name),
+                    cause: Cause::Deferred,
+                    since: found.since,
+                };
+                put("group", stall, Some(&found.partition), None, Some(found.message_id));
+            }
         }
     }
-    let (long_ago, mut queues) = (clock::now() - STALL_TIME, Lookouts::new(tables));
+    let mut queues = Lookouts::new(tables);
     for (name, id) in schedule_run::blocking(tenant, long_ago) {
         if let Some((_, run)) = watched_job::of_watcher(tables, SCHEDULES, id..=id, 1).pop()
             && let Some(stall) = stalls::of_job(&mut queues, &run)

@@ -64,7 +64,7 @@ export function incidentScenarios({ address, assert, person, until }) {
         },
 
         async "incidents: work that does not end raises an alarm, unless it has a reason"(browser) {
-            const queues = ["exports", "on-hold", "tomorrow", "sync", "clicks", "pictures", "partner"]
+            const queues = ["exports", "on-hold", "tomorrow", "sync", "clicks", "pictures", "partner", "feeds"]
             const ago = "now() - interval '57 min'"
             // The id of a lease begins with its time.
             const runLong = queue => [`SELECT FROM queen.pop('${queue}', lease_seconds => 3600)`,
@@ -103,14 +103,20 @@ export function incidentScenarios({ address, assert, person, until }) {
             sql(...oldFlow("Thumbnails", "pictures", ", consumer_group => 'resizers'", ""), "SELECT FROM queen.pop('pictures', batch => 40, auto_ack => true)", age("pictures", "57 min"))
             // Every job puts itself off.
             sql(enqueue("partner", "call", 120), ...deferLong("partner"))
+            // One job keeps coming back, and housekeeping has watched it.
+            sql(enqueue("feeds", "fetch_feed", 1), failAll("feeds", "down", "status => 'retry', delay => '5 min'"), age("feeds", "57 min"), "SELECT queen.maintain()",
+                `UPDATE queen.retry_streak SET first_seen_at = ${ago}, changes = 11 WHERE ${inQueue("feeds")}`)
 
             await ada.page.goto(address(""))
             await ada.see("Queue “partner” is stalled")
-            assert((await shown()).sort().join() === ["Messages of queue “clicks” were deleted unread", "Queue “partner” is stalled", pause,
+            assert((await shown()).sort().join() === ["A job in queue “feeds” keeps coming back", "Messages of queue “clicks” were deleted unread", "Queue “partner” is stalled", pause,
                 "The flow “Thumbnails” is stalled", "The schedule “stock” is stalled"].join(), await shown())
             await ada.check("stalls")
             await itemOf(ada, "The schedule “stock”").getByRole("link", { name: "Look" }).click()
             await ada.see("sync_stock")
+            await ada.page.goto(address(""))
+            await itemOf(ada, "keeps coming back").getByRole("link", { name: "Look" }).click()
+            await ada.see("fetch_feed")
             await ada.page.goto(address(""))
             await itemOf(ada, "Thumbnails").getByRole("link", { name: "Look" }).click()
             await ada.see("0 of 40 ended in resizers")

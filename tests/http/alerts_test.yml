@@ -119,6 +119,20 @@ tests:
           - labels: '{alertname="QueenStalled", queue="q", severity="warning"}'
             value: 1
 
+  - name: a message that keeps coming back warns, although nothing is due for long
+    interval: 1m
+    input_series:
+      - series: 'queen_stalled{queue="q", what="group"}'
+        values: 1+0x10
+      - series: 'queen_group_due_seconds{queue="q", group="g"}'
+        values: 66+0x10
+    promql_expr_test:
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="QueenStalled", queue="q", severity="warning"}'
+            value: 1
+
   - name: messages that were deleted unread warn for an hour
     interval: 1m
     input_series:

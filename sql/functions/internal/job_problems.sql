@@ -41,14 +41,18 @@ BEGIN
     (SELECT 'warning', n.open, 2, s.since, json_build_object(
                 'kind', 'stalled', 'what', s.what, 'cause', s.cause, 'queue', s.queue, 'group', s.consumer_group, 'count', n.open,
                 'since', s.since, 'name', s.name, 'flowId', s.flow_id, 'messageId', s.message_id,
-                'text', CASE s.what WHEN 'group' THEN format('Nothing ends in queue %s. ', s.queue)
+                'text', CASE WHEN s.what = 'group' AND s.message_id IS NOT NULL THEN format(
+                        'A message of key %s in queue %s keeps coming back. Its consumers answer with retry, or defer it, so it never '
+                        'becomes a dead letter. Fix the cause, or cancel it. If it waits on purpose, let it report progress, or '
+                        'pause for more than 10 minutes.', s.name, s.queue) ELSE
+                        CASE s.what WHEN 'group' THEN format('Nothing ends in queue %s. ', s.queue)
                                     WHEN 'schedule' THEN format('Schedule %s skips its times, because its last run does not end. ', s.name)
                                     ELSE format('Flow %s cannot end. ', coalesce(s.name, s.flow_id::text)) END
                      || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
                                      WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
                                      WHEN 'blocked' THEN 'A dead letter blocks the key of its job. Replay, repair or discard that dead letter.'
                                      ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
-                                          || ' its jobs in queue ' || s.queue || '.' END)
+                                          || ' its jobs in queue ' || s.queue || '.' END END)
        FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g)) s
       CROSS JOIN LATERAL (
             SELECT CASE s.what WHEN 'group' THEN (SELECT g.total_lag FROM place g WHERE (g.queue, g.consumer_group) = (s.queue, s.consumer_group))

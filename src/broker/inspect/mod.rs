@@ -18,6 +18,7 @@ pub mod missed_events;
 pub mod partition_list;
 pub mod push_counts;
 pub mod received;
+pub mod retry_loops;
 pub mod stalls;
 pub mod status;
 pub mod tail;

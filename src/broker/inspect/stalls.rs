@@ -2,6 +2,7 @@
 
 use crate::broker::inspect::depth;
 use crate::broker::inspect::received::{self, Span};
+use crate::broker::inspect::retry_loops::{Watch, makes_progress, turn_of};
 use crate::broker::outcomes::lookout::Lookouts;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, busy_partitions};
@@ -10,12 +11,13 @@ use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::flows::watched_job::{self, Watched};
 use crate::tables::groups::subscription::{self, Subscription};
-use crate::tables::inspect::group_pace;
-use crate::tables::outcomes::{job_value, outcome};
+use crate::tables::inspect::{group_pace, retry_streak};
+use crate::tables::outcomes::outcome;
 use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
-use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME};
+use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME, Turn};
+use std::collections::BTreeSet;
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
 const MAX_SEARCHED: usize = 200;
@@ -40,40 +42,58 @@ fn is_long_ago(time: i64) -> bool {
     clock::now() - time > STALL_TIME
 }
 
-fn makes_progress(consumer: &Consumer<'_>, offset: i64) -> bool {
-    job_value::last_progress_at(consumer.tables, consumer.ids(), offset).is_some_and(|at| !is_long_ago(at))
+/// What the running and resting jobs of some partitions show.
+#[derive(Default)]
+struct Survey {
+    signs: Vec<(Cause, i64)>,
+    has_progress: bool,
+    /// The partitions and offsets of the old messages that may be in a loop.
+    turns: Vec<((i64, i64), Turn)>,
 }
 
-/// Returns the oldest sign among a group's jobs, unless one of them makes progress.
-fn oldest_sign(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<(Cause, i64)> {
-    let (now, mut signs) = (clock::now(), Vec::new());
-    let pids = (!group.paused).then(|| busy_partitions(tables, group))?;
-    for partition in pids.into_iter().take(MAX_SEARCHED).filter_map(|pid| partition::by_pid(tables, pid)) {
+fn survey(Watch { tables, queue, group }: Watch<'_>, pids: impl Iterator<Item = i64>) -> Survey {
+    let (now, mut survey) = (clock::now(), Survey::default());
+    for partition in pids.take(MAX_SEARCHED).filter_map(|pid| partition::by_pid(tables, pid)) {
         let consumer = Consumer { tables, queue, partition: &partition, group };
         let stored = || {
             let mut room = 0..MAX_SEARCHED;
             delivery::leased_and_next(tables, consumer.ids(), i64::MIN, |_| room.next().is_some())
         };
-        for span in
-            received::spans(&consumer, consumer.progress_with(now, stored)).iter().filter(|span| span.has_started())
-        {
+        let progress = consumer.progress_with(now, stored);
+        let is_ordered = progress.ordered.is_some();
+        for (n, span) in received::spans(&consumer, progress).into_iter().filter(Span::has_started).enumerate() {
             let delivery::Delivery { first, last, .. } = span.delivery;
-            if (first..=last).take(MAX_SEARCHED).any(|offset| makes_progress(&consumer, offset)) {
-                return None;
-            }
+            survey.has_progress = survey.has_progress
+                || (first..=last).take(MAX_SEARCHED).any(|offset| makes_progress(&consumer, offset));
             let old =
                 segment::at_or_before(tables, partition.pid, first).filter(|head| now - head.created_at > SUSPECT_TIME);
-            signs.extend(old.and_then(|head| sign(span, head.created_at)));
+            let Some(head) = old else { continue };
+            survey.signs.extend(sign(&span, head.created_at));
+            // The later messages of an ordered partition only come back with the first.
+            if n == 0 || !is_ordered {
+                survey.turns.push(((partition.pid, first), turn_of(&span)));
+            }
         }
     }
-    signs
-        .into_iter()
-        .filter(|&(cause, since)| cause != Cause::Running || now - since > SUSPECT_TIME)
-        .min_by_key(|&(_, since)| since)
+    survey
+}
+
+impl Survey {
+    /// Returns the oldest sign among the jobs, unless one of them makes progress.
+    fn oldest_sign(&self) -> Option<(Cause, i64)> {
+        let is_suspect =
+            |&(cause, since): &(Cause, i64)| cause != Cause::Running || clock::now() - since > SUSPECT_TIME;
+        self.signs.iter().copied().filter(is_suspect).min_by_key(|&(_, since)| since).filter(|_| !self.has_progress)
+    }
+}
+
+fn searched_partitions(tables: &Tables, group: &Subscription) -> BTreeSet<i64> {
+    if group.paused { BTreeSet::new() } else { busy_partitions(tables, group) }
 }
 
 pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<Option<Stall>> {
-    let Some((cause, since)) = oldest_sign(tables, queue, group) else { return Ok(None) };
+    let survey = survey(Watch { tables, queue, group }, searched_partitions(tables, group).into_iter());
+    let Some((cause, since)) = survey.oldest_sign() else { return Ok(None) };
     let since = match group_pace::find(group.gid) {
         Some(pace) => pace.quiet_since(since, depth::of_group(tables, queue, group)?.settled),
         None => Some(since),
@@ -86,19 +106,29 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<
     }))
 }
 
-/// Notes how far the groups are that may be stalled.
+/// Notes how far the groups are that may be stalled, and which messages keep coming back.
 pub fn record_paces() {
     group_pace::remove_old();
     let (tables, mut from) = (Tables::default(), 0);
+    let mut streaks = retry_streak::take_all();
     while let Some(qid) = queue::next_qid(&tables, from) {
         from = qid + 1;
         let Ok(Some(queue)) = queue::by_qid(&tables, qid) else { continue };
         for group in subscription::of_queue(&tables, qid) {
-            if oldest_sign(&tables, &queue, &group).is_some()
+            let (watch, pids) =
+                (Watch { tables: &tables, queue: &queue, group: &group }, searched_partitions(&tables, &group));
+            let first = survey(watch, pids.iter().copied());
+            if first.oldest_sign().is_some()
                 && let Ok(depth) = depth::of_group(&tables, &queue, &group)
             {
                 group_pace::record(group.gid, depth.settled);
             }
+            // A loop can be in any partition, so the further ones take turns.
+            let further_pages = pids.len().saturating_sub(1) / MAX_SEARCHED;
+            let page = 1 + (clock::now() / SUSPECT_TIME) as usize % further_pages.max(1);
+            let further = survey(watch, pids.into_iter().skip(page * MAX_SEARCHED));
+            let before = streaks.remove(&group.gid).unwrap_or_default();
+            retry_streak::insert(group.gid, &watch.next_streaks(before, further.turns.into_iter().chain(first.turns)));
         }
         interrupts::check();
     }

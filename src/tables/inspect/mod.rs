@@ -1,4 +1,5 @@
 //! What is stored only for people to read.
 
 pub mod group_pace;
+pub mod retry_streak;
 pub mod trace;

@@ -14,6 +14,7 @@ mod messages_of_idle_keys;
 mod queue_status;
 mod rate;
 mod redelivered;
+mod retry_loops;
 mod stalls;
 mod status;
 mod stored_position;

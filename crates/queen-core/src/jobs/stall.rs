@@ -80,3 +80,58 @@ impl Pace {
         (settled == self.settled).then(|| sign_since.min(self.first_seen_at).max(self.ended_after.unwrap_or(i64::MIN)))
     }
 }
+
+/// What housekeeping sees of a job that runs, or rests before its next run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Turn {
+    /// When its lease began, or when its pause ends.
+    pub at: i64,
+    /// Its deliveries that have ended and were counted. A job whose count grows ends by itself, or is reported as redelivered.
+    pub deliveries: i32,
+}
+
+impl Turn {
+    /// Returns false for a job for later, for a long run, and for a job that nobody takes.
+    pub fn is_near(self, now: i64) -> bool {
+        (self.at - now).abs() <= SOON
+    }
+}
+
+/// The turns that a job has had in a row, without a long pause or a counted delivery.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Streak {
+    /// The last turn that was seen.
+    pub turn: Turn,
+    /// How often the turn was another than at the look before.
+    pub changes: i32,
+    /// The time of the first look.
+    pub first_seen_at: i64,
+    /// The time of the last look.
+    pub seen_at: i64,
+}
+
+impl Streak {
+    /// Begins with the first look at a job.
+    pub fn begin(turn: Turn, now: i64) -> Option<Self> {
+        turn.is_near(now).then_some(Self { turn, changes: 0, first_seen_at: now, seen_at: now })
+    }
+
+    /// Adds a look. Returns `None` if the streak has ended, or if nobody has looked for too long.
+    pub fn extend(self, turn: Turn, now: i64) -> Option<Self> {
+        let is_watched = (0..=STALL_TIME).contains(&(now - self.seen_at));
+        let changes = self.changes.saturating_add((turn.at != self.turn.at).into());
+        (is_watched && turn.is_near(now) && turn.deliveries == self.turn.deliveries).then_some(Self {
+            turn,
+            changes,
+            seen_at: now,
+            ..self
+        })
+    }
+
+    /// Returns whether the job only ever comes back. Each return can show as two changes: to a pause, and to a lease.
+    pub fn is_loop(self, now: i64) -> bool {
+        now - self.first_seen_at > STALL_TIME
+            && self.changes >= 2 * MANY_DEFERRALS - 1
+            && (self.seen_at - self.first_seen_at) / i64::from(self.changes) <= SOON
+    }
+}

@@ -121,9 +121,10 @@ function describe(item: Attention): { title: string; error?: string; detail: Com
             action: <Link class="button" to={{ page: "jobs", params: { queue: place.queue, show: "cron" } }}>Look</Link>,
         }
         case "stalled": return {
-            title: `${item.what === "group" ? subject : `The ${item.what} ${name}`} is stalled`,
+            title: item.what === "group" && item.messageId ? `A job in ${where} keeps coming back`
+                : `${item.what === "group" ? subject : `The ${item.what} ${name}`} is stalled`,
             detail: <>For {since}. {text}</>,
-            action: <Link class="button" to={item.what === "schedule" ? { page: "job", params: { queue: place.queue, id: item.messageId! } }
+            action: <Link class="button" to={item.messageId && !item.flowId ? { page: "job", params: { queue: place.queue, id: item.messageId! } }
                 : { page: "jobs", params: item.flowId ? { show: "flows", flow: item.flowId } : { ...place, show: "all" } }}>Look</Link>,
         }
         case "unsealed_flow": return {

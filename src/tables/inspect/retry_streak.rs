@@ -1,0 +1,66 @@
+//! Remembers which messages keep coming back, because their positions do not tell since when. Only housekeeping writes it.
+
+use crate::pg::calls::spi;
+use pgrx::spi::{SpiHeapTupleData, SpiResult};
+use queen_core::jobs::stall::{Streak, Turn};
+use std::collections::BTreeMap;
+
+const TASK: &str = "watching messages that come back";
+const COLUMNS: &str = r#"gid, pid, "offset", turn_at, deliveries, changes, first_seen_at, seen_at"#;
+
+/// The streaks of a group, by partition and offset.
+pub type Streaks = BTreeMap<(i64, i64), Streak>;
+
+fn read(row: &SpiHeapTupleData<'_>) -> SpiResult<(i64, (i64, i64), Streak)> {
+    let number = |n: usize| row[n].value::<i64>().map(Option::unwrap_or_default);
+    let time = |n: usize| spi::read_time(&row[n]).map(Option::unwrap_or_default);
+    let turn = Turn { at: time(4)?, deliveries: row[5].value()?.unwrap_or_default() };
+    let streak =
+        Streak { turn, changes: row[6].value()?.unwrap_or_default(), first_seen_at: time(7)?, seen_at: time(8)? };
+    Ok((number(1)?, (number(2)?, number(3)?), streak))
+}
+
+fn by_group(rows: Vec<(i64, (i64, i64), Streak)>) -> BTreeMap<i64, Streaks> {
+    let mut groups: BTreeMap<i64, Streaks> = BTreeMap::new();
+    for (gid, place, streak) in rows {
+        groups.entry(gid).or_default().insert(place, streak);
+    }
+    groups
+}
+
+/// Returns the streaks that began before `time`, by group.
+pub fn begun_before(time: i64) -> BTreeMap<i64, Streaks> {
+    let statement = format!("SELECT {COLUMNS} FROM queen.retry_streak WHERE first_seen_at < $1");
+    by_group(spi::select(TASK, &statement, &[spi::time(time)], read))
+}
+
+/// Deletes all streaks, and returns them by group.
+pub fn take_all() -> BTreeMap<i64, Streaks> {
+    by_group(spi::query(TASK, &format!("DELETE FROM queen.retry_streak RETURNING {COLUMNS}"), &[], read))
+}
+
+pub fn insert(gid: i64, streaks: &Streaks) {
+    if streaks.is_empty() {
+        return;
+    }
+    let statement = format!(
+        "INSERT INTO queen.retry_streak ({COLUMNS}) \
+         SELECT $1, s.pid, s.place, e.epoch + s.turn * e.unit, s.deliveries, s.changes, e.epoch + s.first * e.unit, e.epoch + s.last * e.unit \
+           FROM unnest($2, $3, $4, $5, $6, $7, $8) s(pid, place, turn, deliveries, changes, first, last), \
+                (VALUES ($9, interval '1 microsecond')) e(epoch, unit)"
+    );
+    let column = |value: fn(&Streak) -> i64| streaks.values().map(value).collect::<Vec<i64>>().into();
+    let (pids, offsets): (Vec<i64>, Vec<i64>) = streaks.keys().copied().unzip();
+    let arguments = [
+        gid.into(),
+        pids.into(),
+        offsets.into(),
+        column(|streak| streak.turn.at),
+        column(|streak| streak.turn.deliveries.into()),
+        column(|streak| streak.changes.into()),
+        column(|streak| streak.first_seen_at),
+        column(|streak| streak.seen_at),
+        spi::time(0),
+    ];
+    spi::execute(TASK, &statement, &arguments);
+}
