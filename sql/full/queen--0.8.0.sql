@@ -2607,13 +2607,16 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 -- A failed operation raises no error, so the caller's transaction can continue. A push fails if it is a duplicate. An
 -- acknowledgment without leaseId looks for its lease among requiredLeases.
 --
+-- In an ordered partition, a completion behind a failed message settles nothing, and its message comes again. The call's pushes
+-- are stored all the same, with a warning. So push only for the messages before the failed one.
+--
 -- Arguments:
 --   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
 --               is {"type": "push", "items": [...]}, with items as in queen.push_batch, or {"type": "ack",
 --               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}. The object can also have
 --               a list timers, with operations as in queen.timers_json.
 -- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
---         reason and error describe the cause.
+--         reason and error describe the cause. The result of an acknowledgment has settled and noop, as in queen.ack.
 -- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
 --         status); 42501 (the caller lacks a permission, or one of the two roles).
 -- Example: SELECT queen.transaction('[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]');
@@ -4564,20 +4567,20 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 -- A job that has reported progress in that time, a paused group, a retry after a failure and a job for later are no stall. Neither is
 -- a backlog, which queen.status reports as behind. A schedule is stalled if it skips its times for such a job.
 --
+-- A group is also stalled, although other jobs end, if one message has kept coming back for 30 minutes without a failure: its consumers
+-- answer with retry, or defer it, at least every 10 minutes. A job with longer pauses, or one that reports progress, waits on purpose.
+--
 -- The call looks at up to 200 partitions of a group, 20 flows, and 200 members of each. Only housekeeping notices that other jobs of a
 -- group end, that jobs are given back, or deferred in an ordered partition, and that one message keeps coming back. It looks every
 -- 5 minutes, so it finds such a message about 40 minutes after its first delivery, and later among more than 400 busy partitions.
 --
--- A group is also stalled, although other jobs end, if one message has kept coming back for 30 minutes without a failure: its consumers
--- answer with retry, or defer it, at least every 10 minutes. A job with longer pauses, or one that reports progress, waits on purpose.
---
 -- Arguments:
 --   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
 -- Result: what is group, schedule or flow. For the last two, queue, consumer_group and message_id describe the job that holds them up.
+--         For a group, message_id and name are NULL, or a message that keeps coming back and its key.
 --         cause is running, deferred (workers keep putting it off), unread (no such group reads it), or blocked (a dead letter blocks its key).
 -- Errors: None.
 -- Example: SELECT what, queue, cause, since FROM queen.stalls();
---         For a group, message_id and name are NULL, or a message that keeps coming back and its key.
 -- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace,
 --         queen.retry_streak (read).
 -- Locks: None.
@@ -10353,7 +10356,7 @@ REVOKE ALL ON FUNCTION queen.limit_to(text, text[]) FROM PUBLIC;
 -- Result: A JSON object with leaseId and batches. Each batch is for one partition and has queue, partition,
 --         partitionId, consumerGroup, deliveryAttempt and segments. Each segment has createdAt, messages, and the
 --         offset of its first message. Each message has id, data (the payload, byte for byte) and, if present,
---         transactionId (unless it equals id), traceId, producerSub, headers and isEncrypted. The object has conflation
+--         transactionId (unless it equals id), failures (unless 0), traceId, producerSub, headers and isEncrypted. The object has conflation
 --         true if the group conflates, or will conflate once it is subscribed. The object has conflationConflict true
 --         if the argument conflation differs from the group's setting. The object has subscribed false if the group is
 --         not subscribed yet, because the partition does not exist, or because another transaction is creating the

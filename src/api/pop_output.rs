@@ -134,6 +134,9 @@ pub(super) fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
             }
             out.push_str("{\"id\":");
             push_id(&mut out, Some(frame.id));
+            if offset == batch.first && batch.failures > 0 {
+                _ = write!(out, ",\"failures\":{}", batch.failures);
+            }
             if let Some(transaction_id) = frame.transaction_id {
                 out.push_str(",\"transactionId\":");
                 push_string(&mut out, transaction_id);

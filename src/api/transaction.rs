@@ -14,7 +14,7 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
-use queen_core::request::{Operation, TransactionRequest, parse_transaction, transaction_warning};
+use queen_core::request::{Operation, TransactionRequest, parse_transaction, transaction_warnings};
 use queen_core::{id, names};
 use serde_json::json;
 
@@ -41,7 +41,7 @@ pub fn transaction(call: &Call, args: TransactionArguments<'_>) -> Result<Datum>
         Operation::Push(_) => None,
     }))?;
     let result = respond(request, None, Interface::Sql)?;
-    if let Some(warning) = transaction_warning(args.operations.0, &result) {
+    for warning in transaction_warnings(args.operations.0, &result) {
         report::warning!("{warning}");
     }
     Ok(call.value(Value::Jsonb(&result)))
@@ -81,8 +81,9 @@ fn respond(request: TransactionRequest<'_>, producer: Option<&str>, interface: I
 
 fn as_json((index, done): (usize, Done)) -> serde_json::Value {
     match done {
-        Done::Acknowledged { transaction_id, dlq } => json!({
-            "index": index, "type": "ack", "success": true, "transactionId": transaction_id, "error": null, "dlq": dlq,
+        Done::Acknowledged { transaction_id, result } => json!({
+            "index": index, "type": "ack", "success": true, "transactionId": transaction_id, "error": null,
+            "dlq": result.dlq, "settled": result.settled, "noop": result.noop,
         }),
         Done::Timer { position, applied } => {
             let mut result = timer::as_json(&applied);

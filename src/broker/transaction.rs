@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind};
 use crate::pg::process::subtransaction::{Failure, attempt};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::QUEUE_MODE;
-use queen_core::delivery::ack::{Status, UNRESOLVABLE};
+use queen_core::delivery::ack::{AckResult, Status, UNRESOLVABLE};
 use queen_core::options::Interface;
 use queen_core::request::{AckItem, Operation, PushItem, TransactionRequest};
 use queen_core::{id, names};
@@ -27,7 +27,7 @@ pub enum Done {
     },
     Acknowledged {
         transaction_id: String,
-        dlq: bool,
+        result: AckResult,
     },
     Timer {
         /// Index of this operation among the request's operations that schedule or cancel messages.
@@ -109,7 +109,7 @@ fn run_operations(
             if !result.success {
                 return Err(refused_ack(&transaction_id, result.error.unwrap_or("rejected")));
             }
-            results.push((*position, Done::Acknowledged { transaction_id, dlq: result.dlq }));
+            results.push((*position, Done::Acknowledged { transaction_id, result }));
         }
     }
     let pushed = append_behind(&tables, &pushes)?;

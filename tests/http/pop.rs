@@ -247,6 +247,22 @@ async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
     assert_eq!(http.pop(&q, "").await[0]["deliveryAttempt"], 1);
 }
 
+#[tokio::test]
+async fn failures_are_those_of_each_message() {
+    let (http, q) = (shared_sidecar(), unique_queue());
+    http.push(&q, &[json!(1), json!(2)]).await;
+    for failures in 0..2 {
+        let popped = http.pop(&q, "").await;
+        assert_eq!((&popped[0]["failures"], &popped[1]["failures"]), (&json!(failures), &json!(0)));
+        assert_eq!(popped[1]["deliveryAttempt"], failures + 1);
+        let mut ack = json!({"status": "failed", "delay": 0});
+        for name in ["transactionId", "partitionId", "leaseId"] {
+            ack[name] = popped[0][name].clone();
+        }
+        assert_eq!(http.post("/api/v1/ack", &ack).await.expect(200)[0]["success"], true);
+    }
+}
+
 // The SDKs for Python and JavaScript do not encode names in paths.
 #[tokio::test]
 async fn names_in_a_path_may_be_encoded_or_not() {

@@ -142,3 +142,19 @@ async fn payloads_of_a_transaction_are_kept_byte_for_byte() {
     let popped = http.get(&format!("/api/v1/pop/queue/{q}")).await;
     assert!(popped.text.contains(&format!("\"data\":{payload}")), "{}", popped.text);
 }
+
+#[tokio::test]
+async fn a_push_beside_a_completion_that_settles_nothing_gets_a_warning() {
+    let (http, out) = (shared_sidecar(), unique_queue());
+    for (first_status, settled, is_warned) in [("failed", 0, true), ("completed", 1, false)] {
+        let q = unique_queue();
+        http.push(&q, &[json!(1), json!(2)]).await;
+        let popped = http.pop(&q, "").await;
+        let mut first = ack(&popped[0]);
+        first["status"] = first_status.into();
+        let body = json!({"operations": [first, ack(&popped[1]), {"type": "push", "queue": out}]});
+        let answer = http.post("/api/v1/transaction", &body).await;
+        assert_eq!(answer.expect(200)["results"][1]["settled"], settled);
+        assert_eq!(answer.headers.contains_key("x-queen-warning"), is_warned, "{answer:?}");
+    }
+}

@@ -2292,6 +2292,7 @@ export interface Message {
     leaseId: string
     consumerGroup: string
     deliveryAttempt: number
+    failures: number
     offset: number
     headers?: Headers
     queue?: string
@@ -2333,6 +2334,8 @@ export interface TransactionResult {
         duplicate?: boolean
         error?: string | null
         dlq?: boolean
+        settled?: number
+        noop?: boolean
         ok?: boolean
         status?: string
         queue?: string

@@ -149,6 +149,8 @@ struct Segment<'a> {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Message<'a> {
+    #[serde(default)]
+    failures: i32,
     #[serde(borrow)]
     id: &'a RawValue,
     transaction_id: Option<&'a RawValue>,
@@ -259,7 +261,7 @@ impl PopRequest {
                 let text = |value: Option<&'_ RawValue>| value.map_or("null", RawValue::get).to_owned();
                 _ = write!(
                     body,
-                    r#"{{"id":{},"transactionId":{},"traceId":{},"producerSub":{},"createdAt":"{}","partitionId":"{}","partition":{},"leaseId":"{lease}","consumerGroup":{group},"deliveryAttempt":{},"offset":{offset}"#,
+                    r#"{{"id":{},"transactionId":{},"traceId":{},"producerSub":{},"createdAt":"{}","partitionId":"{}","partition":{},"leaseId":"{lease}","consumerGroup":{group},"deliveryAttempt":{},"failures":{},"offset":{offset}"#,
                     message.id,
                     message.transaction_id.unwrap_or(message.id),
                     text(message.trace_id),
@@ -268,6 +270,7 @@ impl PopRequest {
                     batch.partition_id,
                     batch.partition,
                     batch.delivery_attempt,
+                    message.failures,
                 );
                 if let Target::Matching { .. } = self.target {
                     _ = write!(body, ",\"queue\":{}", batch.queue);
@@ -309,12 +312,12 @@ mod tests {
 
     #[test]
     fn payloads_and_ids_are_returned_byte_for_byte() {
-        let result = r#"{"leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","batches":[{"queue":"orders","partition":"p\"1","partitionId":"i","consumerGroup":"billing","deliveryAttempt":2,"segments":[{"createdAt":"t","offset":7,"messages":[{"id":"a","data":null},{"id":"b","transactionId":"x\u0041","traceId":"r","producerSub":"s","headers":{"h" : 1},"data":{"b":1.50, "a":2}}]}]}]}"#;
+        let result = r#"{"leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","batches":[{"queue":"orders","partition":"p\"1","partitionId":"i","consumerGroup":"billing","deliveryAttempt":2,"segments":[{"createdAt":"t","offset":7,"messages":[{"id":"a","failures":1,"data":null},{"id":"b","transactionId":"x\u0041","traceId":"r","producerSub":"s","headers":{"h" : 1},"data":{"b":1.50, "a":2}}]}]}]}"#;
         let popped = request().popped(&serde_json::from_str(result).unwrap());
         assert_eq!((popped.messages, popped.lease.is_some()), (2, true));
         assert_eq!(
             popped.body.unwrap(),
-            r#"{"success":true,"queue":"orders","partition":"p\"1","partitionId":"i","leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","consumerGroup":"billing","partitionsClaimed":1,"messages":[{"id":"a","transactionId":"a","traceId":null,"producerSub":null,"createdAt":"t","partitionId":"i","partition":"p\"1","leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","consumerGroup":"billing","deliveryAttempt":2,"offset":7,"data":null},{"id":"b","transactionId":"x\u0041","traceId":"r","producerSub":"s","createdAt":"t","partitionId":"i","partition":"p\"1","leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","consumerGroup":"billing","deliveryAttempt":2,"offset":8,"headers":{"h" : 1},"data":{"b":1.50, "a":2}}]}"#
+            r#"{"success":true,"queue":"orders","partition":"p\"1","partitionId":"i","leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","consumerGroup":"billing","partitionsClaimed":1,"messages":[{"id":"a","transactionId":"a","traceId":null,"producerSub":null,"createdAt":"t","partitionId":"i","partition":"p\"1","leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","consumerGroup":"billing","deliveryAttempt":2,"failures":1,"offset":7,"data":null},{"id":"b","transactionId":"x\u0041","traceId":"r","producerSub":"s","createdAt":"t","partitionId":"i","partition":"p\"1","leaseId":"01a28418-21c0-7e52-9142-09828ab9f254","consumerGroup":"billing","deliveryAttempt":2,"failures":0,"offset":8,"headers":{"h" : 1},"data":{"b":1.50, "a":2}}]}"#
         );
     }
 

@@ -6,13 +6,16 @@
 -- A failed operation raises no error, so the caller's transaction can continue. A push fails if it is a duplicate. An
 -- acknowledgment without leaseId looks for its lease among requiredLeases.
 --
+-- In an ordered partition, a completion behind a failed message settles nothing, and its message comes again. The call's pushes
+-- are stored all the same, with a warning. So push only for the messages before the failed one.
+--
 -- Arguments:
 --   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
 --               is {"type": "push", "items": [...]}, with items as in queen.push_batch, or {"type": "ack",
 --               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}. The object can also have
 --               a list timers, with operations as in queen.timers_json.
 -- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
---         reason and error describe the cause.
+--         reason and error describe the cause. The result of an acknowledgment has settled and noop, as in queen.ack.
 -- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
 --         status); 42501 (the caller lacks a permission, or one of the two roles).
 -- Example: SELECT queen.transaction('[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]');

@@ -18,7 +18,7 @@
 -- Result: A JSON object with leaseId and batches. Each batch is for one partition and has queue, partition,
 --         partitionId, consumerGroup, deliveryAttempt and segments. Each segment has createdAt, messages, and the
 --         offset of its first message. Each message has id, data (the payload, byte for byte) and, if present,
---         transactionId (unless it equals id), traceId, producerSub, headers and isEncrypted. The object has conflation
+--         transactionId (unless it equals id), failures (unless 0), traceId, producerSub, headers and isEncrypted. The object has conflation
 --         true if the group conflates, or will conflate once it is subscribed. The object has conflationConflict true
 --         if the argument conflation differs from the group's setting. The object has subscribed false if the group is
 --         not subscribed yet, because the partition does not exist, or because another transaction is creating the

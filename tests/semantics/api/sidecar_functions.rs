@@ -91,7 +91,7 @@ async fn transaction_json_stores_the_producer_of_its_pushes() {
     let results = response["results"].as_array().unwrap();
     assert_eq!(
         results[0],
-        json!({"index": 0, "type": "ack", "success": true, "transactionId": "a", "error": null, "dlq": false})
+        json!({"index": 0, "type": "ack", "success": true, "transactionId": "a", "error": null, "dlq": false, "settled": 1, "noop": false})
     );
     assert_eq!((&results[1]["transactionId"], &results[1]["queueName"]), (&json!("x"), &json!("out")));
     assert_eq!(

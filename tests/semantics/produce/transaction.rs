@@ -257,3 +257,26 @@ async fn pop_insert_push_and_ack_in_one_sql_transaction_are_atomic() {
     assert_eq!(db.rows("SELECT id FROM effect ORDER BY id").await, "a\nb");
     assert_eq!(db.stored_ids("out").await, "out-a out-b");
 }
+
+#[queen_tests::on_both_engines]
+async fn a_push_beside_a_completion_that_settles_nothing_gets_a_warning() {
+    for (statuses, has_push, settled, is_warned) in [
+        (["failed", "completed"], true, by_engine([0, 0], [0, 1]), by_engine(true, false)),
+        (["failed", "completed"], false, by_engine([0, 0], [0, 1]), false),
+        (["completed", "failed"], true, [1, 0], false),
+        (["failed", "release"], true, [0, 0], false),
+        (["completed", "completed"], true, [1, 1], false),
+    ] {
+        let db = Db::new().await;
+        db.push("in", "a b").await;
+        let batch = db.pop("'in', 'g', batch => 2, subscription_mode => 'all'").await;
+        let mut operations = vec![ack(&batch, "a"), ack(&batch, "b")];
+        operations.iter_mut().zip(statuses).for_each(|(ack, status)| ack["status"] = status.into());
+        operations.extend(has_push.then(|| json!({"type": "push", "queue": "out"})));
+        let call = format!("queen.transaction({})", quote(&json!(operations).to_string()));
+        let notices = db.notices(&format!("CREATE TABLE answer AS SELECT {call} -> 'results' AS results"));
+        let answer = db.rows("SELECT results -> 0 -> 'settled', results -> 1 -> 'settled' FROM answer").await;
+        assert_eq!(answer, format!("{}|{}", settled[0], settled[1]), "{statuses:?}");
+        assert_eq!(notices.contains("WARNING:  a completed message comes again"), is_warned, "{statuses:?}: {notices}");
+    }
+}

@@ -22,7 +22,7 @@ pub fn duplicate_warning<'a>(items: &str, duplicates: impl IntoIterator<Item = &
 }
 
 /// Returns the warning for a transaction, given its request and its result as JSON.
-pub fn transaction_warning(request: &str, result: &str) -> Option<&'static str> {
+pub(super) fn transaction_warning(request: &str, result: &str) -> Option<&'static str> {
     #[derive(Deserialize)]
     struct Outcome {
         error: Option<String>,
