@@ -28,3 +28,19 @@ async def test_eight_consumers_work_at_once_on_one_partition(client):
     consumers = client.queue("parallel").partition("one").group("python").subscription_mode("all")
     await consumers.concurrency(CONSUMERS).batch(1).limit(1).idle_millis(20000).each().consume(handler)
     assert at_work == CONSUMERS
+
+
+@pytest.mark.asyncio
+async def test_with_batches_of_one_a_failure_delays_no_other_message(client):
+    queue = client.queue("parallel").partition("failing")
+    await queue.push([{"data": {"n": n}} for n in range(20)])
+    runs = []
+
+    async def handler(message):
+        runs.append(message["data"]["n"])
+        if len(runs) == 3:
+            raise TimeoutError
+
+    consumer = client.queue("parallel").partition("failing").group("guide").subscription_mode("all")
+    await consumer.batch(1).limit(21).idle_millis(20000).each().consume(handler)
+    assert sorted(runs) == sorted([*range(20), 2])
