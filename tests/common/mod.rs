@@ -356,10 +356,11 @@ impl Cluster {
         self.psql(TEMPLATE, "VACUUM FULL queen.reserve, pg_proc, pg_class, pg_attribute, pg_description, pg_depend, pg_type, pg_rewrite");
         self.psql(TEMPLATE, &defaults::statement(defaults::of_run()));
         // Otherwise the first queue, group and partition all have the key 1, and no test notices that code confuses them.
+        // The sequences stay uncalled, by which queen knows a database that never had a queue.
         self.psql(
             TEMPLATE,
-            "SELECT setval('queen.queue_qid_seq', 1000000), setval('queen.subscription_gid_seq', 2000000),
-                    setval('queen.partition_pid_seq', 3000000)",
+            "SELECT setval('queen.queue_qid_seq', 1000001, false), setval('queen.subscription_gid_seq', 2000001, false),
+                    setval('queen.partition_pid_seq', 3000001, false)",
         );
         // PostgreSQL cannot copy a template while a background worker is connected to it.
         self.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} WITH ALLOW_CONNECTIONS false IS_TEMPLATE true"));
