@@ -119,27 +119,25 @@ async fn batches_are_whole_again_after_the_dead_letter() {
     }
 }
 
-const POPS_PER_SECOND: usize = 100;
-
 /// Lets `failing` keys fail until each has come alone, waits `idle_seconds`, and pushes to ten healthy keys. Returns the pops until
 /// those are done.
 async fn pops_for_healthy_keys(options: &Value, failing: usize, idle_seconds: u32) -> usize {
     let db = database().await;
-    let work = format!("SELECT pg_sleep(1.0 / {POPS_PER_SECOND})");
+    let work = "SELECT pg_sleep(0.01)";
     let mut consumer =
         Consumer::of_new_queue(&db.client, options, Reporting::WholeBatch, Script::with_bad(0..failing)).await;
     consumer.keys_per_lease = 10;
     consumer.push(0..failing, |n| n).await;
     while consumer.history.failed_alone.len() < failing {
         assert!(consumer.consume_batch().await || consumer.pass_pause().await, "some keys never came alone");
-        db.run(&work).await;
+        db.run(work).await;
     }
     db.run(&format!("SELECT pg_sleep({idle_seconds})")).await;
     consumer.push(failing..failing + 100, |n| failing + n % 10).await;
     let before = consumer.history.leases.len();
     while consumer.history.completed.len() < 100 {
         assert!(consumer.consume_batch().await, "a pop is empty although messages wait");
-        db.run(&work).await;
+        db.run(work).await;
     }
     assert!(consumer.history.runs.range(failing..).all(|(_, &runs)| runs == 1), "a healthy key has shared a failure");
     consumer.history.leases.len() - before
@@ -160,8 +158,7 @@ async fn keys_that_fail_alone_without_pauses_starve_no_healthy_ones() {
     for failing in [3, 500] {
         let pops = pops_for_healthy_keys(&json!({"retryBackoff": "none", "retryLimit": 1000}), failing, 0).await;
         println!("{failing} failing keys without pauses: {pops} pops");
-        // A key keeps its place in line until its delivery hint is a second old.
-        assert!(pops <= failing + 10 + POPS_PER_SECOND, "{failing} keys: {pops} pops");
+        assert!(pops <= failing + 10, "{failing} keys: {pops} pops");
     }
 }
 
