@@ -27,7 +27,9 @@ max_wal_size = 8GB
 jit = off
 """
 # Each build gets the recommended defaults of its version.
-USE_DEFAULTS = r"SELECT queen.use_defaults(substring(extversion, '\d+\.\d+')) FROM pg_extension WHERE extname = 'queen'"
+# The newest defaults that the installed version has.
+NEWEST_DEFAULTS = "CASE WHEN extversion ~ '^0[.][4-6][.]' THEN left(extversion, 3) ELSE '0.7' END"
+USE_DEFAULTS = f"SELECT queen.use_defaults({NEWEST_DEFAULTS}) FROM pg_extension WHERE extname = 'queen'"
 
 
 async def relay(source: Path, target: Path) -> None:

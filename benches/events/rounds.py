@@ -78,7 +78,7 @@ class Row:
 def measure(case: Case, build: Build, scale: float) -> dict[str, float]:
     """Return the rate, the latencies, and the microseconds of CPU time that all processes need for an event."""
     url = f"{build.url}/events"
-    defaults = build.version.rpartition(".")[0]
+    defaults = build.version[:3] if build.version.startswith(("0.4.", "0.5.", "0.6.")) else "0.7"
     sql(build.url, "CREATE DATABASE events")
     sql(url, "CREATE EXTENSION queen", f"SELECT queen.use_defaults('{defaults}')", TABLES, "CHECKPOINT")
     events = max(1, round(case.events * scale))

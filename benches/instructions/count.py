@@ -60,7 +60,7 @@ class Cluster:
         self.run([str(bin_folder / "initdb"), "--no-sync", "--locale=C", "--encoding=UTF8", "-D", "data"])
         self.backend(["CREATE EXTENSION queen", *ROLES[role]])
         if self.has_function("use_defaults"):
-            version = r"substring(extversion, '\d+\.\d+')"
+            version = "CASE WHEN extversion ~ '^0[.][4-6][.]' THEN left(extversion, 3) ELSE '0.7' END"
             self.backend([f"SELECT queen.use_defaults({version}) FROM pg_extension WHERE extname = 'queen'"])
 
     def run(self, command: list[str], script: str = "") -> str:
