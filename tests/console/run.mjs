@@ -63,8 +63,8 @@ async function call(path, body, token = PLANNER_TOKEN) {
 }
 
 /** Pops messages of a queue, and acknowledges them with the given status. Returns their number. */
-async function consume(queue, acknowledgment) {
-    const popped = await call(`pop/queue/${encodeURIComponent(queue)}?consumerGroup=inventory&subscriptionMode=all&partitions=0`)
+async function consume(queue, acknowledgment, keys = 0) {
+    const popped = await call(`pop/queue/${encodeURIComponent(queue)}?consumerGroup=inventory&subscriptionMode=all&partitions=${keys}`)
     const messages = popped?.messages ?? []
     if (messages.length) await call("ack/batch", {
         consumerGroup: "inventory",
@@ -81,7 +81,11 @@ async function failedMessages(count, name = "orders") {
     await call("push", { items: Array.from({ length: count }, (_, n) =>
         ({ queue, partition: `customer-${n}`, transactionId: `order-${n}`, payload: { order: n, item: "lamp", exact: 0.5 } })) })
     let failed = 0
-    await until(async () => (failed += await consume(queue, { status: "failed", error: "order has no sku" })) >= count, "the messages are not delivered")
+    // One at a time, because a call that fails several messages together is not final.
+    while (failed < count) {
+        await until(() => consume(queue, { status: "failed", error: "order has no sku" }, 1), "the messages are not delivered")
+        failed += 1
+    }
     return queue
 }
 
@@ -603,7 +607,7 @@ const scenarios = {
         await bob.click(bob.button("Approve replay of 12 messages"))
         await bob.click(bob.button("Replay the first 2"))
         let failed = 0
-        await until(async () => (failed += await consume(queue, { status: "failed", error: "order has no sku" })) === 2, "the first two are not replayed")
+        await until(async () => (failed += await consume(queue, { status: "failed", error: "order has no sku" }, 1)) === 2, "the first two are not replayed")
         await bob.see("2 messages failed again.")
         assert(await bob.button("Replay the other 10").isDisabled(), "the replay could continue without a decision")
         await bob.check("failed-again")
