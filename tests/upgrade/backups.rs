@@ -201,7 +201,8 @@ fn the_update_gives_new_tables_only_to_those_who_could_dump() {
             &database,
             &format!("{} REVOKE ALL ON queen.trace FROM partial; {history}", let_read("queen", "readers, partial")),
         );
-        let tables = "SELECT count(*) FROM pg_tables WHERE schemaname = 'queen'";
+        // A dump reads no other table.
+        let tables = "SELECT cardinality(extconfig) FROM pg_extension WHERE extname = 'queen'";
         let tables_before = cluster.psql(&database, tables);
         let said = stderr(&cluster.try_psql(&database, UPDATE));
         let has_new_tables = cluster.psql(&database, tables) != tables_before;
