@@ -4878,7 +4878,8 @@ REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
 -- Without state, that includes running jobs, and without consumerGroup, all groups. In a queue without groups, it cancels
 -- for __QUEUE_MODE__. Commit soon: until then, a group gets no waiting message before the last cancelled one.
 --
--- If this transaction has pushed a job that matches, the call first stores its pushes, as queen.flush does, also in a dry run.
+-- If this transaction has pushed a job that matches, the call first stores its pushes, as queen.flush does. A dry run does
+-- not, and so does not count that job.
 --
 -- A call that changes something writes one audit event, jobs_cancelled. It hides the filter's text if the queue is
 -- encrypted or redacted.
@@ -5128,7 +5129,7 @@ REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBL
 -- for each of the dead letters in turn, so their replays keep the order.
 --
 -- If it takes waiting messages, and this transaction has pushed one that matches, the call first stores its pushes, as
--- queen.flush does.
+-- queen.flush does. A dry run does not, and so does not count that message.
 --
 -- The dead letters have the reason and the code given_up, and the message's last error. They do not count towards
 -- autoPauseCount. The call warns if the queue redacts dead letters. A call that changes something writes one audit event,
@@ -5404,7 +5405,7 @@ REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 -- to_timestamp.
 --
 -- A seek to the end does not skip the messages that this transaction has pushed, unless queen.flush has stored them. A seek
--- back stores them first if one has a new partition, or a unique key that was used before.
+-- back stores them first if one creates the queue or the named partition, or has a unique key that was used before.
 --
 -- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
 -- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once

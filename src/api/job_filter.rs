@@ -142,7 +142,7 @@ fn act(call: &Call, args: &ActionArguments<'_>, action: Action) -> Result<Datum>
     // A transaction that has flushed a unique push keeps a position locked, and may then wait for one of our rows.
     let tally = yielding(|| {
         let tables = Tables::default();
-        if action.settles_waiting_jobs(&filter) {
+        if action.settles_waiting_jobs(&filter) && !args.dry_run {
             own_pushes::before_settling_matches(&tables, settings::tenant()?, queue, &filter)?;
         }
         let search = allowed_search(&tables, &filter, args.redacted)?;

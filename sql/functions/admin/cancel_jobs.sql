@@ -3,7 +3,8 @@
 -- Without state, that includes running jobs, and without consumerGroup, all groups. In a queue without groups, it cancels
 -- for __QUEUE_MODE__. Commit soon: until then, a group gets no waiting message before the last cancelled one.
 --
--- If this transaction has pushed a job that matches, the call first stores its pushes, as queen.flush does, also in a dry run.
+-- If this transaction has pushed a job that matches, the call first stores its pushes, as queen.flush does. A dry run does
+-- not, and so does not count that job.
 --
 -- A call that changes something writes one audit event, jobs_cancelled. It hides the filter's text if the queue is
 -- encrypted or redacted.

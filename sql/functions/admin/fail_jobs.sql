@@ -5,7 +5,7 @@
 -- for each of the dead letters in turn, so their replays keep the order.
 --
 -- If it takes waiting messages, and this transaction has pushed one that matches, the call first stores its pushes, as
--- queen.flush does.
+-- queen.flush does. A dry run does not, and so does not count that message.
 --
 -- The dead letters have the reason and the code given_up, and the message's last error. They do not count towards
 -- autoPauseCount. The call warns if the queue redacts dead letters. A call that changes something writes one audit event,

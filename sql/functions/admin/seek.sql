@@ -6,7 +6,7 @@
 -- to_timestamp.
 --
 -- A seek to the end does not skip the messages that this transaction has pushed, unless queen.flush has stored them. A seek
--- back stores them first if one has a new partition, or a unique key that was used before.
+-- back stores them first if one creates the queue or the named partition, or has a unique key that was used before.
 --
 -- A warning counts the unhandled messages and blocked keys that an existing group skips, also in a seek to a past time.
 -- Others count the messages that are deleted, have open dead letters, or are older than what queen.process_once

@@ -1,9 +1,8 @@
 //! Remembers the originals of a transaction's **kept duplicates.** Such a push has `unique_until => 'started'`, and stays
 //! pending although it is a duplicate, because a consumer may get the original before the commit.
-//!
-//! A rollback to a savepoint leaves the entries, because no other push gets their ids.
 
 use crate::broker::storage::find_message::Found;
+use crate::pg::commit::transaction::nest_level;
 use crate::pg::process::out_of_memory;
 use foldhash::HashMap;
 use std::cell::RefCell;
@@ -21,20 +20,56 @@ impl From<Found> for Original {
     }
 }
 
+/// What a rollback to a savepoint must restore.
+struct Change {
+    level: i32,
+    duplicate: u128,
+    before: Option<Original>,
+}
+
 thread_local! {
     static ORIGINALS: RefCell<HashMap<u128, Original>> = RefCell::default();
+    static CHANGES: RefCell<Vec<Change>> = const { RefCell::new(Vec::new()) };
 }
 
 pub(super) fn note(duplicate: u128, original: Original) {
-    ORIGINALS.with_borrow_mut(|originals| {
-        out_of_memory::reserve(|| originals.try_reserve(1));
-        originals.insert(duplicate, original);
-    });
+    ORIGINALS.with_borrow_mut(|originals| out_of_memory::reserve(|| originals.try_reserve(1)));
+    change(duplicate, Some(original));
 }
 
 /// Makes the duplicate an ordinary push.
 pub(super) fn forget(duplicate: u128) {
-    ORIGINALS.with_borrow_mut(|originals| originals.remove(&duplicate));
+    if original_of(duplicate).is_some() {
+        change(duplicate, None);
+    }
+}
+
+fn change(duplicate: u128, original: Option<Original>) {
+    let (before, level) = (replace(duplicate, original), nest_level());
+    if level > 1 {
+        CHANGES.with_borrow_mut(|changes| changes.push(Change { level, duplicate, before }));
+    }
+}
+
+fn replace(duplicate: u128, original: Option<Original>) -> Option<Original> {
+    ORIGINALS.with_borrow_mut(|originals| match original {
+        Some(original) => originals.insert(duplicate, original),
+        None => originals.remove(&duplicate),
+    })
+}
+
+/// After the release of a savepoint, its changes belong to the enclosing one.
+pub(super) fn keep(level: i32) {
+    CHANGES.with_borrow_mut(|changes| {
+        changes.iter_mut().rev().take_while(|change| change.level >= level).for_each(|change| change.level = level - 1);
+    });
+}
+
+/// Undoes the changes since a savepoint.
+pub(super) fn discard(level: i32) {
+    while let Some(change) = CHANGES.with_borrow_mut(|changes| changes.pop_if(|change| change.level >= level)) {
+        replace(change.duplicate, change.before);
+    }
 }
 
 pub fn original_of(duplicate: u128) -> Option<Original> {
@@ -52,6 +87,7 @@ pub(super) fn clear() {
     ORIGINALS.with_borrow_mut(|originals| {
         if originals.capacity() > 0 {
             *originals = HashMap::default();
+            CHANGES.take();
         }
     });
 }

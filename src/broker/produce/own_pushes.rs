@@ -49,9 +49,14 @@ pub fn before_settling_matches(tables: &Tables, tenant: u128, queue: &str, filte
 /// snapshot and seek to the end in one transaction, and would lose that message.
 pub fn before_seek(tables: &Tables, tenant: u128, queue: &str, only: Option<&str>, time: i64) -> Result<()> {
     store_if_any(tenant, queue, |push| {
+        // The seek would fail without its queue or partition.
+        let creates_target = || match only {
+            Some(_) => Result::Ok(stored_partition(tables, push)?.is_none()),
+            None => Ok(queue::find(tables, tenant, queue)?.is_none()),
+        };
         Ok(time <= clock::now()
             && only.is_none_or(|name| name == push.partition)
-            && (stored_partition(tables, push)?.is_none() || reuses_unique_key(tables, push)?))
+            && (creates_target()? || reuses_unique_key(tables, push)?))
     })
 }
 

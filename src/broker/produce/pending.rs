@@ -287,6 +287,7 @@ pub fn content(tenant: u128, queue: &str, message_id: u128) -> Option<(String, O
 
 /// After the release of a savepoint, treats its pushes like those of the enclosing transaction or savepoint.
 pub fn keep(level: i32) {
+    kept_duplicates::keep(level);
     PENDING.with_borrow_mut(|p| {
         let (released, outer) = (p.take_savepoint(level), level - 1);
         if outer > 1 && p.savepoints.last().is_none_or(|last| last.level < outer) {
@@ -306,6 +307,7 @@ pub fn discard(level: i32) {
     // partition for other producers. In a queue without a deduplication window, a push after a rollback to a savepoint
     // may not be recognised as a duplicate of a push before the savepoint.
     forget_first_offsets();
+    kept_duplicates::discard(level);
     PENDING.with_borrow_mut(|p| {
         let Some(Savepoint { end, appended, taken, .. }) = p.take_savepoint(level) else { return };
         p.appended = appended;

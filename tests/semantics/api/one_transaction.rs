@@ -3,8 +3,9 @@
 //!
 //! These are the intended differences, as `docs/guarantees.md` lists them, and how the scripts avoid each:
 //!
-//! 1. Pops, views, lists and counts do not see pending pushes. A flush precedes each pop, and of the bulk actions that
-//!    leave waiting jobs alone, only `changed` is compared. A missing partition counts as a missing queue.
+//! 1. Pops, views, lists and counts do not see pending pushes. A flush precedes each pop and dry run, and of the bulk
+//!    actions that leave waiting jobs alone, only `changed` is compared. A missing partition counts as a missing queue,
+//!    and a seek back does not count it.
 //!    A pending push is `waiting` even for a missing group, so after a drop, a flush precedes that question.
 //! 2. The commit stores a push with the time, options and groups that apply then. A flush precedes each change of options,
 //!    each new group and each seek to the end. Other seeks go to the beginning.
@@ -130,7 +131,8 @@ impl Script {
                     (false, "NULL") => "",
                     (false, _) => flush_for_group,
                 };
-                format!("{flush} SELECT queen.seek('{queue}', '{group}', {target}, partition => {only})")
+                let part = if flush.is_empty() && only == "NULL" { " >= 0" } else { "" };
+                format!("{flush} SELECT queen.seek('{queue}', '{group}', {target}, partition => {only}){part}")
             }
             _ => {
                 let calls = [
@@ -185,7 +187,8 @@ impl Script {
         }
         let takes_waiting = action == "cancel_jobs" || (action == "fail_jobs" && filter["state"] == "waiting");
         let (is_dry_run, part) = (self.random.u8(..6) == 0, if takes_waiting { "" } else { " -> 'changed'" });
-        format!("SELECT queen.{action}('{filter}', {is_dry_run}){part}")
+        let flush = if is_dry_run && takes_waiting { FLUSH } else { "" };
+        format!("{flush} SELECT queen.{action}('{filter}', {is_dry_run}){part}")
     }
 }
 

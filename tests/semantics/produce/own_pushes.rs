@@ -271,3 +271,29 @@ async fn a_call_that_does_not_concern_a_push_leaves_it_to_the_commit() {
     db.run("SELECT queen.seek('q', 'g', to_timestamp => '-infinity'), queen.drop_consumer_group('second', 'q')").await;
     assert_eq!(db.rows("SELECT queen.flush()").await, "1");
 }
+
+#[queen_tests::on_parallel_engine]
+async fn a_call_that_changes_no_push_does_not_expose_it_to_a_later_seek() {
+    let db = Db::new().await;
+    for call in [r#"cancel_jobs('{"queue": "q"}', dry_run => true)"#, "seek('q', 'other', to_timestamp => '-infinity')"]
+    {
+        reset(&db, &["g", "other"]).await;
+        db.run(&format!("BEGIN; SELECT queen.push('q', '1'); SELECT queen.{call}")).await;
+        db.run("SELECT queen.seek('q', 'g', to_end => true); COMMIT").await;
+        assert_eq!(delivered(&db, "g").await, "1", "{call}");
+    }
+}
+
+#[queen_tests::on_parallel_engine]
+async fn a_rollback_to_a_savepoint_does_not_undo_an_earlier_cancel() {
+    let db = queue_with(&["g"]).await;
+    push(&db, "started", 0).await;
+    db.run("BEGIN").await;
+    assert_eq!(cancel(&db, &push(&db, "started", 1).await.1).await, "cancelled");
+    db.run("SAVEPOINT outer_one; SAVEPOINT inner_one").await;
+    push(&db, "started", 2).await;
+    db.run("SELECT queen.flush(); RELEASE inner_one").await;
+    push(&db, "started", 3).await;
+    db.run("ROLLBACK TO outer_one; COMMIT").await;
+    assert_eq!(delivered(&db, "g").await, "");
+}
