@@ -2,7 +2,7 @@
 //!
 //! Each backend caches the matching queues, so that a pop does not have to read all queues of the tenant.
 
-use crate::broker::consume::choose_partitions::{Priority, Search};
+use crate::broker::consume::choose_partitions::{Priority, Search, passed_over};
 use crate::broker::groups::{activity, start};
 use crate::broker::rights;
 use crate::error::Result;
@@ -100,13 +100,18 @@ impl Search<'_> {
             self.check_conflation(group)?;
         }
         activity::note_all(self.tables, &members.all);
+        for gid in passed_over::groups() {
+            if let Ok(n) = members.all.binary_search_by_key(&gid, |(_, group)| group.gid) {
+                self.first_with_hints(&members.all[n..=n], &[])?;
+            }
+        }
         let turn = TURN.get();
         TURN.set(turn.wrapping_add(1));
         for &priority in Priority::ALL {
             let members = if priority == Priority::Normal { &members.all } else { &members.with_priorities };
             let first = turn.checked_rem(members.len()).unwrap_or_default();
             for part in [&members[first..], &members[..first]] {
-                self.first_with_hints(part, priority)?;
+                self.first_with_hints(part, &[priority])?;
             }
         }
         Ok(())
@@ -114,7 +119,7 @@ impl Search<'_> {
 
     /// Claims messages from the queues in `members` in order, until the pop has enough messages. Skips queues in which
     /// the consumer group is known to have nothing to read.
-    fn first_with_hints(&mut self, mut members: &[(Queue, Subscription)], priority: Priority) -> Result<()> {
+    fn first_with_hints(&mut self, mut members: &[(Queue, Subscription)], priorities: &[Priority]) -> Result<()> {
         while let Some((_, next)) = members.first()
             && !self.is_complete()
         {
@@ -127,7 +132,7 @@ impl Search<'_> {
                 // Read the consumer group's row again, because the group may have been paused since the row was cached.
                 if let Some(group) = subscription::by_gid(self.tables, group.gid) {
                     let batches = self.found.len();
-                    self.of_group(queue, &group, &[priority])?;
+                    self.of_group(queue, &group, priorities)?;
                     if self.found.len() > batches {
                         activity::note_use(self.tables, queue, group.gid);
                     }

@@ -1,9 +1,9 @@
-//! Finds the leases that one request fails in all their partitions, as a consumer does whose bulk insert has failed.
+//! Tells what one request says about a lease in all its partitions. A consumer whose bulk insert has failed fails them all.
 
 use super::failure::Ack;
 use crate::broker::position::{self, ConsumerRows, Position};
 use crate::pg::rows::table::Tables;
-use queen_core::delivery::ack::Elsewhere;
+use queen_core::delivery::ack::{Elsewhere, Status};
 
 /// What a request says about one partition of a lease.
 pub(super) struct Part<'a> {
@@ -35,6 +35,8 @@ pub(super) fn report_on(tables: &Tables, lease: u128, parts: &[Part<'_>]) -> Els
     };
     if parts.len() > 1 && parts.iter().all(Part::fails_all) && !leaves_one_out() {
         Elsewhere::AllFail
+    } else if parts.iter().flat_map(|part| part.acks).any(|ack| ack.status == Status::Completed) {
+        Elsewhere::SomeComplete
     } else {
         Elsewhere::Unknown
     }

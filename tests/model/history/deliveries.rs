@@ -91,8 +91,11 @@ impl History {
         let position = before.position(place);
         let narrows = self.counting() == Counting::EachMessage && !before.group_at(place).conflates;
         let has_failed_one = offsets.first() == Some(&position.next_offset()) && !before.is_parallel(place);
-        if narrows && has_failed_one && !pop.auto_ack && position.failures.isolate(before.options_at(place)) {
-            ensure!(popped == 1, "limit: offset {} of {place} is not alone after its failures", offsets[0]);
+        let is_nearly_final = position.failures.are_nearly_final(before.options_at(place));
+        if narrows && has_failed_one && !pop.auto_ack && (is_nearly_final || position.failures.count >= 2) {
+            let may_meet_other_partitions = !is_nearly_final && position.told_apart == Some(offsets[0]);
+            let company = if may_meet_other_partitions { offsets.len() } else { popped } - 1;
+            ensure!(company == 0, "limit: offset {} of {place} is not alone after its failures", offsets[0]);
             self.reach("a message comes alone after its failures", pop.batch > 1);
         }
     }

@@ -83,10 +83,10 @@ impl Failures {
         self.pause_end = ack.delay.map(|delay| now.plus(delay)).or(self.pause_end);
     }
 
-    /// Returns whether the first message of an ordered partition must be the only one of its next lease, with the defaults 0.7.
-    pub fn isolate(&self, options: &Options) -> bool {
-        let second_may_be_final = options.number("retryLimit") < 2 || options.duration("maxElapsedSeconds").is_some();
-        self.count >= if second_may_be_final { 1 } else { 2 }
+    /// Returns whether the message has failed, and its next failure could be final.
+    pub fn are_nearly_final(&self, options: &Options) -> bool {
+        self.count > 0
+            && (self.count >= options.number("retryLimit") || options.duration("maxElapsedSeconds").is_some())
     }
 
     pub fn is_pausing(&self, now: Moment) -> Answer {

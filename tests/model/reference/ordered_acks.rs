@@ -107,6 +107,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     // A consumer that fails several messages together has not said which is bad.
     let blames_none = narrows
         && fails_whole_lease
+        && options.limit("maxDeliveries") != Some(1)
         && failure.is_some_and(|(offset, ack)| offset == first && ack.status == Status::Failed)
         && (first < call.last_offset || call.fails_other_partitions);
     let relies_on_deliveries =
@@ -162,6 +163,9 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
                 position.failures.add(ack, options, call.now);
                 if narrows && ack.status == Status::Failed {
                     position.failed_upto = position.failed_upto.max(Some(call.last_offset));
+                    if call.acks.iter().any(|ack| ack.status == Status::Completed) {
+                        position.told_apart = Some(first);
+                    }
                 }
             }
             Some((offset, _)) => {

@@ -40,6 +40,8 @@ pub struct Position {
     pub failures: Failures,
     /// The end of the last ordered lease that has failed. The messages up to here may come in shorter batches.
     pub failed_upto: Option<i64>,
+    /// The last offset that a call has failed while it completed another.
+    pub told_apart: Option<i64>,
     /// Whether the group has received or cancelled a message in parallel.
     pub is_parallel: bool,
     /// Whether the group has received a message or was moved here.

@@ -279,3 +279,64 @@ async fn with_conflation_keys_that_fail_together_stay_together() {
         assert_eq!(db.rows("SELECT transaction_id FROM queen.dlq() ORDER BY 1").await, "7\n8\n9");
     }
 }
+
+/// Pops from up to 100 keys, and reports `status`, an SQL expression, in one call. Returns the sorted payloads.
+async fn pop_and_report(db: &Db, pop: &str, status: &str) -> String {
+    db.run("SELECT pg_sleep(0.01)").await;
+    db.rows(&format!(
+        "WITH m AS MATERIALIZED (SELECT * FROM queen.{pop}, batch => 100, max_partitions => 100))
+         SELECT string_agg(payload::text, ' ' ORDER BY payload), (SELECT count(*) FROM queen.ack_batch((
+                    SELECT json_agg(json_build_object('leaseId', lease_id, 'partitionId', partition_id, 'error', 'no',
+                                                      'transactionId', transaction_id, 'status', {status})) FROM m))) > 0
+           FROM m"
+    ))
+    .await
+    .replace("|t", "")
+}
+
+#[tokio::test]
+async fn urgent_messages_do_not_starve_one_that_must_come_alone() {
+    for (pop, urgent_queue) in
+        [("pop('q', 'g'", "q"), ("pop_matching(namespace => 'n', consumer_group => 'g'", "other")]
+    {
+        let db = database().await;
+        for queue in ["q", "other"] {
+            db.configure(queue, r#"{"retryBackoff": "none", "namespace": "n"}"#).await;
+        }
+        db.run("SELECT queen.push('q', '1', 'k'), queen.push('q', '2', 'k')").await;
+        for _ in 0..2 {
+            assert_eq!(pop_and_report(&db, pop, "'failed'").await, "1 2");
+        }
+        let mut leases = Vec::new();
+        for _ in 0..3 {
+            db.run(&format!("SELECT queen.push('{urgent_queue}', '9', '__URGENT__')")).await;
+            leases.push(pop_and_report(&db, pop, "'completed'").await);
+        }
+        assert_eq!(leases, ["9", "1", "2 9 9"], "{pop}");
+    }
+}
+
+#[tokio::test]
+async fn the_retries_of_a_consumer_that_tells_messages_apart_take_no_pop_from_healthy_keys() {
+    let db = database().await;
+    db.configure("q", r#"{"retryBackoff": "none"}"#).await;
+    db.run("SELECT queen.push('q', '0', 'bad-' || n) FROM generate_series(1, 3) n").await;
+    let status = "CASE payload::text WHEN '0' THEN 'failed' ELSE 'completed' END";
+    for _ in 0..12 {
+        db.run("SELECT queen.push('q', '1', 'healthy')").await;
+        assert_eq!(pop_and_report(&db, "pop('q', 'g'", status).await, "0 0 0 1");
+    }
+    for _ in 0..3 {
+        assert_eq!(pop_and_report(&db, "pop('q', 'g'", status).await, "0");
+    }
+    assert_eq!(db.rows("SELECT count(*) FROM queen.dlq('q')").await, "3");
+}
+
+#[tokio::test]
+async fn without_redeliveries_the_dead_letters_of_a_whole_lease_keep_their_error() {
+    let db = database().await;
+    db.configure("q", r#"{"maxDeliveries": 1, "retryLimit": 0}"#).await;
+    db.run("SELECT queen.push('q', '1', 'a'), queen.push('q', '2', 'b')").await;
+    assert_eq!(pop_and_report(&db, "pop('q', 'g'", "'failed'").await, "1 2");
+    assert_eq!(db.rows("SELECT string_agg(error, ' ') FROM queen.dlq('q')").await, "no no");
+}

@@ -3,7 +3,7 @@
 use super::{Batch, Claim, ClaimRequest, FoundBy, Revisit, blocked};
 use crate::broker::consume::read::substitutes::{Detour, Reading};
 use crate::broker::consume::read::{Budget, Deliverable, Messages, Range, Reader};
-use crate::broker::position::Consumer;
+use crate::broker::position::{Consumer, Position};
 use crate::broker::settle::failure;
 use crate::broker::settle::last_lease::{self, LeasedFrom};
 use crate::broker::storage::delivery_hints;
@@ -35,7 +35,7 @@ pub(super) fn claim(
     }
     let next_lease = next_lease(consumer, cursor, &request.budget);
     if next_lease == NextLease::Alone && request.budget.has_messages {
-        // The message keeps its place in line, so that it comes first in one of the next pops.
+        request.has_passed_lone = true;
         return Ok(Claim::nothing(Revisit::Soon));
     }
     if let Some(expired) = &cursor.lease {
@@ -102,6 +102,11 @@ pub(super) fn claim(
         None if !matches!(found_by, FoundBy::Name) && is_growing() => Claim::nothing(Revisit::Soon),
         None => Claim::nothing(Revisit::Never),
     })
+}
+
+/// Returns whether the partition's next message has failed, and must be the only one of its lease.
+pub fn comes_alone(consumer: &Consumer<'_>, budget: &Budget) -> bool {
+    matches!(consumer.position(), Position::Ordered(cursor) if next_lease(consumer, &cursor, budget) == NextLease::Alone)
 }
 
 /// Narrows a batch that has failed. Without a lease nothing can fail, and a subscriber's library splits its batches itself.

@@ -283,20 +283,17 @@ pub fn settle(
     // The first message of a lease that fails whole may be healthy.
     let was_spared = matches!(verdict, Some((_, Verdict::DeadLetter | Verdict::Dropped)))
         && !matches!(accepted_failure, Some((_, Status::DeadLetter)))
-        && narrowing.is_some_and(|rule| rule.fails_whole(window.reports(acks), first, window.through));
+        && narrowing.is_some_and(|rule| rule.spares(window.reports(acks), first, window.through));
     if was_spared {
         verdict = Some((first, Verdict::Retried));
     }
     let outcome = Outcome::new(cursor, completed, failures, verdict);
     let clue = narrowing.zip(verdict).and_then(|(rule, verdict)| match verdict {
-        (named, Verdict::Retried) => rule.clue(&FailedLease {
-            first,
-            named,
-            last: window.through,
-            failures: outcome.cursor.retries,
-            has_other_status: window.reports(acks).any(|(_, status)| !status.is_failure()),
-            was_spared,
-        }),
+        (named, Verdict::Retried) => {
+            let failed =
+                FailedLease { first, named, last: window.through, failures: outcome.cursor.retries, was_spared };
+            rule.clue(&failed, window.reports(acks))
+        }
         _ => Some(Clue::Found),
     });
     let last_paying = match accepted_failure {

@@ -32,8 +32,19 @@ pub struct DeliveryCounts {
 pub struct Suspects {
     /// The offset of the last one.
     pub last: i64,
-    /// Whether the first unsettled message comes alone from its first failure on.
-    pub first_comes_alone: bool,
+    /// How they come.
+    pub kind: Suspicion,
+}
+
+/// What is known about [`Suspects`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Suspicion {
+    /// They come in halves.
+    Halves = 0,
+    /// The same, and the first comes alone from its first failure on.
+    FirstAlone = 1,
+    /// There is only one, and its consumer has completed other messages beside it.
+    Confirmed = 2,
 }
 
 /// A message that its consumer has given back, and whose delivery does not count.
@@ -156,7 +167,7 @@ impl DeliveryCounts {
         self.suspects.take_if(|_| self.ranges.is_empty());
     }
 
-    /// Returns the messages that come in halves.
+    /// Returns the messages among which a failing batch has its bad one.
     pub fn suspects(&self) -> Option<Suspects> {
         self.suspects
     }
@@ -240,8 +251,8 @@ impl DeliveryCounts {
         if let Some(Expiries { never_from, twice_upto }) = self.expiries.filter(|_| !bytes.is_empty()) {
             bytes.extend([never_from, twice_upto].map(i64::to_le_bytes).as_flattened());
         }
-        if let Some(Suspects { last, first_comes_alone }) = self.suspects {
-            bytes.extend(last.to_le_bytes().into_iter().chain(i16::from(first_comes_alone).to_le_bytes()));
+        if let Some(Suspects { last, kind }) = self.suspects {
+            bytes.extend(last.to_le_bytes().into_iter().chain((kind as i16).to_le_bytes()));
         }
         bytes
     }
@@ -250,8 +261,9 @@ impl DeliveryCounts {
     /// damaged counts must not prevent deliveries.
     pub fn from_bytes(bytes: &[u8]) -> Self {
         match bytes.split_last_chunk::<SUSPECTS_BYTES>() {
-            Some((counts, &[last @ .., flag @ (0 | 1), 0])) if counts.len().is_multiple_of(4) => {
-                let suspects = Suspects { last: i64::from_le_bytes(last), first_comes_alone: flag == 1 };
+            Some((counts, &[last @ .., kind @ 0..=2, 0])) if counts.len().is_multiple_of(4) => {
+                let kind = [Suspicion::Halves, Suspicion::FirstAlone, Suspicion::Confirmed][usize::from(kind)];
+                let suspects = Suspects { last: i64::from_le_bytes(last), kind };
                 Self { suspects: Some(suspects), ..Self::without_suspects(counts) }
             }
             _ => Self::without_suspects(bytes),

@@ -4,7 +4,7 @@
 //! good. If it then succeeds, the bad one is among the rest of the failed lease, the [`Suspects`], which come in halves.
 
 use super::{Counting, Status};
-use crate::delivery::delivery_counts::{DeliveryCounts, Suspects};
+use crate::delivery::delivery_counts::{DeliveryCounts, Suspects, Suspicion};
 use crate::options::QueueOptions;
 
 /// Most failures are brief outages, so a batch is repeated whole once.
@@ -13,7 +13,10 @@ const FAILURES_UNTIL_ALONE: i32 = 2;
 /// How the failing batches of a group narrow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Narrowing {
-    failures_until_alone: i32,
+    /// After so many failures, the next one can be final.
+    safe_failures: i32,
+    /// Whether `maxDeliveries` allows a second delivery.
+    may_redeliver: bool,
     /// Whether `maxDeliveries` is so low that the user relies on it, and not on `retryLimit`, to end a failing batch.
     pub(super) relies_on_deliveries: bool,
     elsewhere: Elsewhere,
@@ -24,6 +27,8 @@ pub struct Narrowing {
 pub enum Elsewhere {
     /// There are some, and it fails all their messages.
     AllFail,
+    /// It completes a message there.
+    SomeComplete,
     /// Anything else.
     Unknown,
 }
@@ -59,9 +64,9 @@ pub(super) enum Clue {
 impl Narrowing {
     /// Returns `None` if batches do not narrow: with older defaults, and for a conflating group, which gets single messages.
     pub fn of(options: &QueueOptions, counting: Counting, is_conflating: bool) -> Option<Self> {
-        let second_may_be_final = options.retry_limit < FAILURES_UNTIL_ALONE || options.max_elapsed_seconds > 0;
         (counting == Counting::PerMessage && !is_conflating).then_some(Self {
-            failures_until_alone: if second_may_be_final { 1 } else { FAILURES_UNTIL_ALONE },
+            safe_failures: if options.max_elapsed_seconds > 0 { 1 } else { options.retry_limit.max(1) },
+            may_redeliver: options.max_deliveries != 1,
             relies_on_deliveries: (1..=options.retry_limit.max(2)).contains(&options.max_deliveries),
             elsewhere: Elsewhere::Unknown,
         })
@@ -74,41 +79,58 @@ impl Narrowing {
 
     /// `first` is the offset of the next message, and `failures` are its own.
     pub fn next_lease(self, first: i64, failures: i32, counts: &DeliveryCounts) -> NextLease {
-        match counts.suspects().filter(|suspects| suspects.last >= first) {
+        let suspects = counts.suspects().filter(|suspects| suspects.last >= first);
+        match suspects.map(|Suspects { last, kind }| (kind, last)) {
+            _ if failures >= self.safe_failures => NextLease::Alone,
+            // Its consumer tells messages apart, so the retries need not take a pop from the other partitions.
+            Some((Suspicion::Confirmed, _)) if self.isolates_after(failures) => NextLease::AtMost(1),
             _ if self.isolates_after(failures) => NextLease::Alone,
-            Some(suspects) if suspects.first_comes_alone && failures > 0 => NextLease::Alone,
-            Some(suspects) => NextLease::AtMost(suspects.last.saturating_sub(first) / 2 + 1),
-            None => NextLease::WHOLE,
+            Some((Suspicion::FirstAlone, _)) if failures > 0 => NextLease::Alone,
+            Some((Suspicion::Halves | Suspicion::FirstAlone, last)) => {
+                NextLease::AtMost(last.saturating_sub(first) / 2 + 1)
+            }
+            Some((Suspicion::Confirmed, _)) | None => NextLease::WHOLE,
         }
     }
 
     pub(super) fn isolates_after(self, failures: i32) -> bool {
-        failures >= self.failures_until_alone
+        failures >= self.safe_failures.min(FAILURES_UNTIL_ALONE)
     }
 
-    /// Returns whether a call fails several messages together, and so does not say which is bad. `reports` are its offsets and
-    /// statuses in the partition, of which the messages from `first` to `last` are leased.
-    pub(super) fn fails_whole(
-        self,
-        reports: impl Iterator<Item = (i64, Status)> + Clone,
-        first: i64,
-        last: i64,
-    ) -> bool {
+    /// Returns whether a call fails several messages together, and they can come again to show which is bad. `reports` are its
+    /// offsets and statuses in the partition, of which the messages from `first` to `last` are leased.
+    pub(super) fn spares(self, reports: impl Iterator<Item = (i64, Status)> + Clone, first: i64, last: i64) -> bool {
         let names = |wanted| reports.clone().any(|(offset, _)| offset == wanted);
-        (first < last || self.elsewhere == Elsewhere::AllFail)
+        self.may_redeliver
+            && (first < last || self.elsewhere == Elsewhere::AllFail)
             && reports.clone().all(|(_, status)| status.is_failure())
             && names(first)
             && names(last)
     }
 
     /// Returns the clue of a failure that is retried.
-    pub(super) fn clue(self, failed: &FailedLease) -> Option<Clue> {
-        let FailedLease { first, named, last, failures, has_other_status, was_spared } = *failed;
+    pub(super) fn clue(
+        self,
+        failed: &FailedLease,
+        mut reports: impl Iterator<Item = (i64, Status)> + Clone,
+    ) -> Option<Clue> {
+        let FailedLease { first, named, last, failures, was_spared } = *failed;
+        let has_other_status = reports.clone().any(|(_, status)| !status.is_failure());
+        let fails_only_first = reports.clone().all(|(offset, status)| offset == first || !status.is_failure());
+        let completes =
+            self.elsewhere == Elsewhere::SomeComplete || reports.any(|(_, status)| status == Status::Completed);
+        if named == first && completes && fails_only_first && (has_other_status || first == last) {
+            return Some(Clue::Among {
+                suspects: Suspects { last: first, kind: Suspicion::Confirmed },
+                is_enough: true,
+            });
+        }
         if named == first && has_other_status {
             return Some(Clue::Found);
         }
         // A consumer that cannot tell names the first message.
-        let suspects = Suspects { last: if named > first { named } else { last }, first_comes_alone: was_spared };
+        let kind = if was_spared { Suspicion::FirstAlone } else { Suspicion::Halves };
+        let suspects = Suspects { last: if named > first { named } else { last }, kind };
         let is_enough = was_spared || self.isolates_after(failures);
         (first < last || was_spared).then_some(Clue::Among { suspects, is_enough })
     }
@@ -122,8 +144,6 @@ pub(super) struct FailedLease {
     pub last: i64,
     /// Those of the first message, with this one.
     pub failures: i32,
-    /// Whether the call has completed or given back a message of the partition.
-    pub has_other_status: bool,
     /// Whether the failure would have been final for a single message.
     pub was_spared: bool,
 }
@@ -132,7 +152,7 @@ impl Clue {
     /// Notes the suspects for the next pops.
     pub fn apply(self, counts: &mut DeliveryCounts) {
         match self {
-            Self::Found => counts.set_suspects(None),
+            Self::Found => counts.set_suspects(counts.suspects().filter(|one| one.kind == Suspicion::Confirmed)),
             Self::Among { suspects, is_enough } if is_enough || counts.suspects().is_some() => {
                 counts.set_suspects(Some(suspects));
             }

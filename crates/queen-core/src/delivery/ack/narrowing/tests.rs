@@ -157,3 +157,32 @@ fn a_dead_letter_does_not_inherit_the_failures_of_the_first_message() {
     };
     assert_eq!([0, 5].map(failures), [1, 0]);
 }
+
+#[test]
+fn a_message_that_has_failed_beside_a_success_shares_its_lease_until_its_last_try() {
+    let mut group = Group::with(4, 20);
+    group.report(9, &[(0, Completed), (1, Failed), (2, Release)]);
+    assert_eq!(group.next(), WHOLE);
+    group.report(9, &[(1, Failed), (2, Release)]);
+    for next in [AtMost(1), AtMost(1)] {
+        assert_eq!(group.next(), next);
+        group.report(1, &[(1, Failed)]);
+    }
+    assert_eq!(group.next(), Alone);
+}
+
+#[test]
+fn neither_a_release_nor_a_failed_part_of_a_batch_confirms_a_message() {
+    for reports in [&[(0, Failed), (1, Release)][..], &[(0, Completed), (1, Failed), (9, Failed)]] {
+        let mut group = Group::with(12, 20);
+        group.report(9, reports);
+        let first = group.cursor.committed + 1;
+        group.report(9, &[(first, Failed), (9, Release)]);
+        assert_eq!(group.next(), Alone);
+    }
+}
+
+#[test]
+fn a_whole_lease_fails_for_good_if_it_cannot_come_again() {
+    assert_eq!(Group::with(0, 1).report(9, &[(0, Failed), (9, Failed)]).dead_letter, Some(0));
+}

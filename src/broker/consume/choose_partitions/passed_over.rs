@@ -1,0 +1,43 @@
+//! Lets a pop begin with a message that must come alone, if this session's last pop has passed it for others.
+//!
+//! Such a message keeps its place in line. But that never makes it the first while higher priorities have a message for each pop.
+
+use super::Search;
+use crate::broker::consume::claim::{FoundBy, comes_alone};
+use crate::broker::position::Consumer;
+use crate::error::Result;
+use crate::tables::groups::subscription::Subscription;
+use crate::tables::queues::queue::Queue;
+use crate::tables::storage::partition;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+thread_local! {
+    /// The partition for each group.
+    static PASSED_OVER: RefCell<BTreeMap<i64, i64>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+pub(super) fn note(gid: i64, pid: i64) {
+    PASSED_OVER.with_borrow_mut(|partitions| _ = partitions.entry(gid).or_insert(pid));
+}
+
+/// Returns the groups for which a pop has passed such a message.
+pub fn groups() -> Vec<i64> {
+    PASSED_OVER.with_borrow(|partitions| partitions.keys().copied().collect())
+}
+
+impl Search<'_> {
+    pub(super) fn claim_passed_over(&mut self, queue: &Queue, group: &Subscription) -> Result<()> {
+        if self.request.budget.has_messages {
+            return Ok(());
+        }
+        let pid = PASSED_OVER.with_borrow_mut(|partitions| partitions.remove(&group.gid));
+        let partition = pid.and_then(|pid| partition::by_pid(self.tables, pid)).filter(|one| one.qid == queue.qid);
+        let Some(partition) = &partition else { return Ok(()) };
+        let consumer = &Consumer { tables: self.tables, queue, partition, group };
+        if comes_alone(consumer, &self.request.budget) {
+            self.try_claim(consumer, FoundBy::Name)?;
+        }
+        Ok(())
+    }
+}
