@@ -103,8 +103,9 @@ export function incidentScenarios({ address, assert, person, until }) {
             sql(...oldFlow("Thumbnails", "pictures", ", consumer_group => 'resizers'", ""), "SELECT FROM queen.pop('pictures', batch => 40, auto_ack => true)", age("pictures", "57 min"))
             // Every job puts itself off.
             sql(enqueue("partner", "call", 120), ...deferLong("partner"))
-            // One job keeps coming back, and housekeeping has watched it.
-            sql(enqueue("feeds", "fetch_feed", 1), failAll("feeds", "down", "status => 'retry', delay => '5 min'"), age("feeds", "57 min"), "SELECT queen.maintain()",
+            // One job keeps coming back, and housekeeping has watched it. Its commit is slow, like that of the members.
+            sql(`${enqueue("feeds", "fetch_feed", 1)}; SELECT pg_sleep(0.1)`,
+                failAll("feeds", "down", "status => 'retry', delay => '5 min'"), age("feeds", "57 min"), "SELECT queen.maintain()",
                 `UPDATE queen.retry_streak SET first_seen_at = ${ago}, changes = 11 WHERE ${inQueue("feeds")}`)
 
             await ada.page.goto(address(""))
