@@ -4,7 +4,7 @@ Otherwise the same jobs would be lost with it again and again, and become dead l
 """
 
 SUSPECT_LOSSES = 2
-FIRST_TIME_ALONE = 5.0
+SUSPECT_TIME = 5.0
 
 LAST_SAFE_LOSSES = 7
 """Workers set `maxDeliveries` to at least this many more than their attempts, so the next loss may be the last."""
@@ -20,7 +20,7 @@ def count_losses(deliveries: int, failures: int) -> int:
 
 def time_alone(losses: int, timeout: float | None) -> float:
     """Return the seconds for which a job with at least `SUSPECT_LOSSES` runs alone, unless it is settled sooner."""
-    doubled = FIRST_TIME_ALONE * (1 << min(losses - SUSPECT_LOSSES, MAX_DOUBLINGS))
+    doubled = SUSPECT_TIME * (1 << min(losses - SUSPECT_LOSSES, MAX_DOUBLINGS))
     if timeout is None:
         return doubled
-    return max(FIRST_TIME_ALONE, timeout if losses >= LAST_SAFE_LOSSES else min(doubled, timeout))
+    return max(SUSPECT_TIME, timeout if losses >= LAST_SAFE_LOSSES else min(doubled, timeout))
