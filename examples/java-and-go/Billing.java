@@ -43,13 +43,25 @@ public class Billing {
             db.commit();
         } catch (SQLException | RuntimeException failure) {
             db.rollback();
-            // Further lines of PostgreSQL's message can quote the row.
-            String error = failure.toString().lines().findFirst().orElseThrow();
-            System.err.println("event " + event.id() + " has failed: " + error);
+            System.err.println("event " + event.id() + " has failed: " + firstLine(failure));
+            String error = withCause(failure);
             run(db, "SELECT success FROM queen.nack(?::uuid, ?, ?)", event.lease(), event.transactionId(), error);
             db.commit();
         }
         db.setAutoCommit(true);
+    }
+
+    /** queen groups failures by this text, and a wrapper such as UncheckedIOException says little without its cause. */
+    static String withCause(Throwable failure) {
+        Throwable cause = failure;
+        for (int depth = 0; depth < 32 && cause.getCause() != null; depth++) cause = cause.getCause();
+        String error = firstLine(failure);
+        return error.contains(firstLine(cause)) ? error : error + "\ncaused by: " + firstLine(cause);
+    }
+
+    /** Further lines of PostgreSQL's message can quote the row. */
+    static String firstLine(Throwable failure) {
+        return failure.toString().lines().findFirst().orElse("");
     }
 
     static void subscribe(Connection db) throws SQLException {

@@ -30,7 +30,8 @@ func publish(tx *sql.Tx, account, cents string) error {
 	return err
 }
 
-// Your handler. It must write through this transaction, and must not commit.
+// Your handler. It must write through this transaction, and must not commit. queen groups failures by the error's
+// text, so keep the cause in it: fmt.Errorf("cannot book: %w", err).
 func book(tx *sql.Tx, e event) error {
 	if e.problem.Valid || e.kind.String != "Paid" {
 		return errors.New("this version cannot read the event")

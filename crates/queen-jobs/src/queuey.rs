@@ -385,7 +385,14 @@ impl Delivery for QueenDelivery {
     // The broker counts failures and deferrals, so the next delivery has the counts of `_next`.
     async fn retry(self: Box<Self>, _next: Envelope, delay: Duration) -> Result<()> {
         let job = self.envelope.job_type.clone();
-        self.settle(Settlement::Retried { after: delay, error: "retried".to_owned(), job, traceback: None }).await
+        self.settle(Settlement::Retried {
+            after: delay,
+            error: "retried".to_owned(),
+            cause: Default::default(),
+            job,
+            traceback: None,
+        })
+        .await
     }
 
     async fn defer(self: Box<Self>, _next: Envelope, delay: Duration) -> Result<()> {

@@ -48,16 +48,30 @@ async function transact(db: Foreign, run: Transactional<unknown>): Promise<unkno
   }
 }
 
+const STATEMENT = "Failed query: ";
+const PARAMETERS = "\nparams: ";
+
 /** Drizzle's message has only the statement. The cause goes before it, where no mask and no limit of length removes it. */
-export function withCause(message: string, error: Foreign): string {
-  const cause = message.includes("Failed query: ") && error?.cause?.message;
+export function beforeStatement(message: string, cause: unknown): string {
   if (typeof cause !== "string" || message.includes(cause)) return message;
-  return message.replace("Failed query: ", (start) => `${cause}\n${start}`);
+  return message.replace(STATEMENT, () => `${cause}\n${STATEMENT}`);
+}
+
+/** Returns the text of Drizzle's error with that of the driver, which the log needs too. Other texts stay. */
+export function withDriverMessage(message: string, error: Foreign): string {
+  return message.includes(STATEMENT) ? beforeStatement(message, error?.cause?.message) : message;
 }
 
 /** Drizzle ends the message of a failed statement with its parameters, which often come from the payload. */
 export function withoutParameters(message: string): string {
-  const query = message.indexOf("Failed query: ");
-  const start = query < 0 ? -1 : message.indexOf("\nparams: ", query);
-  return start < 0 ? message : `${message.slice(0, start)}\nparams: [REDACTED]`;
+  return hasParameters(message) ? `${message.slice(0, startOfParameters(message))}${PARAMETERS}[REDACTED]` : message;
+}
+
+export function hasParameters(message: string): boolean {
+  return startOfParameters(message) >= 0;
+}
+
+function startOfParameters(message: string): number {
+  const statement = message.indexOf(STATEMENT);
+  return statement < 0 ? -1 : message.indexOf(PARAMETERS, statement);
 }

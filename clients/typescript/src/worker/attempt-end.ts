@@ -60,7 +60,7 @@ export function endOf(state: State, own: Settlement | "abandoned", facts: Facts)
 }
 
 function byResult(own: Settlement, { isBatch, isOrdered }: Facts): End {
-  const ack = isBatch && own.status === "failed" ? splitBatch(own.error ?? "") : own;
+  const ack = isBatch && own.status === "failed" ? splitBatch(own.error ?? "", own.causes) : own;
   const hooks = outcomeOf(ack);
   // In an ordered partition, a deferral would count towards `maxDeliveries`.
   return { ack: isOrdered && hooks === "deferred" ? { ...ack, status: "release" } : ack, hooks };

@@ -167,7 +167,9 @@ export class Run {
     }
     if (own.status === "failed" && end.hooks === "retry") this.held.onFoundCompleted = () => this.#reportAfterCommit(error);
     const delay = own.status === "failed" ? this.#noteCall(job, own.dead ? "dead" : "retry") : undefined;
-    if (delay !== undefined) end = this.#decide({ status: "release", error: summary(error), delay, repeatsBatch: true });
+    if (delay !== undefined) {
+      end = this.#decide({ status: "release", error: summary(error), causes: own.causes, delay, repeatsBatch: true });
+    }
     return this.#report(end, error, isExpected(error) ? undefined : own.traceback);
   }
 

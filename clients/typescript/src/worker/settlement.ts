@@ -1,12 +1,12 @@
 // The results of attempts, with their acknowledgments and texts.
 
 import { isObject } from "../common/input.js";
-import { withCause, withoutParameters } from "../drivers/drizzle.js";
+import { withDriverMessage } from "../drivers/drizzle.js";
 import { codeOf } from "../drivers/error-codes.js";
-import { withoutArguments } from "../drivers/prisma.js";
 import { Deferred, Fatal, JobError } from "../errors.js";
 import type { Retry } from "../retry.js";
 import type { Returned } from "../values/returned.js";
+import { type Cause, masked, missingCauses, withCauses } from "./innermost-cause.js";
 import type { Envelope, Message } from "./message.js";
 
 /** The most characters of an error or a traceback that the worker sends. The broker keeps fewer. */
@@ -24,6 +24,8 @@ const NAMING_MEMBERS = ["name", "type", "code", "status", "statusCode"];
 export interface Settlement {
   status: "completed" | "failed" | "retry" | "release";
   error?: string;
+  /** Only the broker gets them, which masks them. The log does not. */
+  causes?: readonly Cause[] | undefined;
   /** The seconds before the next attempt. */
   delay?: number;
   dead?: { class: string; code: string };
@@ -84,8 +86,8 @@ export function unreadable(problem: string): Settlement {
 }
 
 /** The failure of a batch is none of any event: they come again one by one. */
-export function splitBatch(error: string): Settlement {
-  return { status: "retry", error, splitsBatch: true };
+export function splitBatch(error: string, causes?: readonly Cause[]): Settlement {
+  return { status: "retry", error, causes, splitsBatch: true };
 }
 
 function deadLetter(failureClass: string, code: string, error: string): Settlement {
@@ -96,13 +98,13 @@ function deadLetter(failureClass: string, code: string, error: string): Settleme
 export function afterError(thrown: unknown, attempt: number, retry: Retry): Settlement {
   const error = summary(thrown);
   if (thrown instanceof Deferred) return { status: "retry", error, delay: thrown.delaySeconds };
-  const traceback = tracebackOf(thrown);
-  if (thrown instanceof Fatal) return { ...deadLetter("permanent", "fatal", `fatal error: ${error}`), traceback };
+  const evidence = { traceback: tracebackOf(thrown), causes: missingCauses(error, thrown) };
+  if (thrown instanceof Fatal) return { ...deadLetter("permanent", "fatal", `fatal error: ${error}`), ...evidence };
   if (attempt < retry.attempts) {
     const chosen = thrown instanceof JobError ? thrown.delaySeconds : undefined;
-    return { status: "failed", error, delay: chosen ?? retry.pause(attempt), traceback };
+    return { status: "failed", error, delay: chosen ?? retry.pause(attempt), ...evidence };
   }
-  return { ...exhausted(error, attempt, retry), traceback };
+  return { ...exhausted(error, attempt, retry), ...evidence };
 }
 
 function exhausted(error: string, attempt: number, retry: Retry): Settlement {
@@ -128,10 +130,6 @@ export function summary(thrown: unknown): string {
   return masked(textOf(thrown)).slice(0, MAX_TEXT);
 }
 
-function masked(text: string): string {
-  return withoutArguments(withoutParameters(text));
-}
-
 /** Keeps the frames if it can tell where the message ends. */
 function stackOf({ stack = "", message }: Error): string {
   const start = message ? stack.indexOf(message) : -1;
@@ -145,7 +143,7 @@ function textOf(thrown: unknown): string {
     // Node.js throws an AggregateError without a text if no address of a host answers.
     if (thrown instanceof AggregateError && !thrown.message) return thrown.errors.join("; ");
     const text = isObject(thrown) && !("toString" in thrown) ? "[object Object]" : String(thrown);
-    return isObject(thrown) && text === "[object Object]" ? describe(thrown) : withCause(text, thrown);
+    return isObject(thrown) && text === "[object Object]" ? describe(thrown) : withDriverMessage(text, thrown);
   } catch {
     return "a value without a text was thrown";
   }
@@ -182,7 +180,7 @@ export function acknowledgment(
   if (error === undefined) return { transactionId, partitionId, leaseId, status, ...settlement.returned };
   return {
     ...{ transactionId, partitionId, leaseId, status, delay },
-    error: storable(error),
+    error: storable(withCauses(error, settlement.causes)),
     job: status === "failed" && job ? storable(job.slice(0, 255)) : undefined,
     traceback: traceback && storable(traceback),
     // With a reason, a `retry` is no deferral, and the events of a batch come one by one.

@@ -4,6 +4,7 @@
 pub(crate) mod defaults;
 pub(crate) mod delivery;
 pub(crate) mod driver;
+pub(crate) mod innermost_cause;
 pub(crate) mod once_outcome;
 pub(crate) mod progress;
 pub(crate) mod settlement;

@@ -2,6 +2,7 @@
 //! acknowledgment. All backends and drivers use these rules.
 
 use super::delivery::MessageKey;
+use super::innermost_cause::CauseLine;
 use crate::common::panic::traceback_of;
 use crate::errors::{BoxError, JobError};
 use crate::retry::Retry;
@@ -60,13 +61,13 @@ pub(crate) enum Settlement {
     /// `once` has committed the completion, so the broker needs no report.
     Committed,
     /// The attempt failed, and the job is tried again after the pause.
-    Retried { after: Duration, error: String, job: String, traceback: Option<String> },
+    Retried { after: Duration, error: String, cause: CauseLine, job: String, traceback: Option<String> },
     /// The job waits, and no attempt is counted.
     Deferred { after: Duration, reason: String },
     /// A batch has failed. That is no failure of any event: they come again one by one.
-    Split { error: String },
+    Split { error: String, cause: CauseLine },
     /// A batch has failed, and comes again whole after the pause.
-    BatchRepeated { after: Duration, error: String },
+    BatchRepeated { after: Duration, error: String, cause: CauseLine },
     /// The job comes again after the pause, as if it had not been delivered.
     Released { after: Duration, reason: Option<String> },
     /// The same for a job that this worker cannot run. Only the broker gets `detail`, which can name an unknown
@@ -128,7 +129,7 @@ impl Settlement {
     pub fn reason(&self) -> Option<&str> {
         match self {
             Self::Completed | Self::Committed | Self::CompletedByHandler(_) | Self::Released { .. } => None,
-            Self::Retried { error, .. } | Self::Split { error } | Self::BatchRepeated { error, .. } => Some(error),
+            Self::Retried { error, .. } | Self::Split { error, .. } | Self::BatchRepeated { error, .. } => Some(error),
             Self::Deferred { reason, .. } | Self::Dead(Death { reason, .. }) => Some(reason),
             Self::LeftToOthers { reason, .. } => Some(reason),
         }
@@ -146,6 +147,7 @@ impl Settlement {
         match self {
             Self::Released { reason, .. } => reason.clone(),
             Self::LeftToOthers { reason, detail, .. } => Some(format!("{reason}: {detail}")),
+            Self::BatchRepeated { error, cause, .. } => Some(cause.after(error)),
             other => other.reason().map(str::to_owned),
         }
     }
@@ -168,6 +170,7 @@ pub(crate) struct Death {
     pub code: &'static str,
     /// The cause and the error text.
     pub reason: String,
+    pub cause: CauseLine,
     /// The name of the job type. Empty if the message is not a job.
     pub job: String,
     /// `None` without a handler.
@@ -179,11 +182,12 @@ pub(crate) struct Death {
 
 impl Death {
     fn new(class: &'static str, code: &'static str, reason: String) -> Self {
-        Self { class, code, reason, job: String::new(), retry: None, traceback: None, events: Vec::new() }
+        let cause = CauseLine::default();
+        Self { class, code, reason, cause, job: String::new(), retry: None, traceback: None, events: Vec::new() }
     }
 
     fn caused_by(self, error: &BoxError) -> Self {
-        Self { traceback: traceback_of(&**error), ..self }
+        Self { cause: CauseLine::of(&**error), traceback: traceback_of(&**error), ..self }
     }
 
     /// Returns the cause that a reason of the crate `queuey` names. Its texts are the same as those of this module.
@@ -216,8 +220,9 @@ pub(crate) fn settle(outcome: Outcome, attempt: u32, retry: &Retry, random: f64)
         let max = retry.max_attempts();
         if attempt < max {
             let after = after.unwrap_or_else(|| retry.pause(attempt, random));
+            let cause = CauseLine::of(&*error);
             let traceback = traceback_of(&*error);
-            return Settlement::Retried { after, error: error.to_string(), job: String::new(), traceback };
+            return Settlement::Retried { after, error: error.to_string(), cause, job: String::new(), traceback };
         }
         let reason = format!("max attempts ({max}) exhausted after attempt {attempt}: {error}");
         Settlement::Dead(Death::new("transient", "retries_exhausted", reason).caused_by(&error))
@@ -286,12 +291,12 @@ pub(crate) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
     let seconds = |pause: &Duration| serde_json::Value::from((*pause).min(MAX_PAUSE).as_secs_f64());
     match settlement.for_broker() {
         Settlement::Completed | Settlement::Committed | Settlement::CompletedByHandler(_) => {}
-        Settlement::Retried { after, error, job, traceback } => {
+        Settlement::Retried { after, error, cause, job, traceback } => {
             set("job", text(job));
             set("traceback", traceback.as_deref().map(text).into());
             set("status", "failed".into());
             set("delay", seconds(after));
-            set("error", text(error));
+            set("error", text(&cause.after(error)));
         }
         Settlement::Deferred { after, reason } => {
             set("status", "retry".into());
@@ -302,9 +307,9 @@ pub(crate) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
                 set("reason", "undone".into());
             }
         }
-        Settlement::Split { error } => {
+        Settlement::Split { error, cause } => {
             set("status", "retry".into());
-            set("error", text(error));
+            set("error", text(&cause.after(error)));
         }
         Settlement::Released { after, .. }
         | Settlement::LeftToOthers { after, .. }
@@ -321,7 +326,7 @@ pub(crate) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
             set("job", text(&death.job));
             set("traceback", death.traceback.as_deref().map(text).into());
             set("status", "failed".into());
-            set("error", text(&death.reason));
+            set("error", text(&death.cause.after(&death.reason)));
             set("class", death.class.into());
             set("code", death.code.into());
             set("reason", death.reason.replace('\0', " ").into());

@@ -119,9 +119,20 @@ fn without_value(text: &str) -> String {
     format!("{}[REDACTED]{reason}", &text[..quote])
 }
 
+/// Returns the sources of an error from the outside in, each once.
+pub(crate) fn sources(error: &dyn Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    let mut seen = Vec::new();
+    std::iter::successors(error.source(), |&source| source.source()).take(MAX_SOURCES).take_while(move |&source| {
+        // A source can have the address of the error that contains it, so its type must be compared too.
+        let is_new = !seen.iter().any(|&earlier| std::ptr::eq(earlier, source));
+        seen.push(source);
+        is_new
+    })
+}
+
 fn describe(error: &dyn Error) -> Option<String> {
-    let sources = std::iter::successors(error.source(), |&source| source.source()).take(MAX_SOURCES);
-    let lines: Vec<String> = sources.map(|source| format!("{CAUSED_BY}{source}")).chain(backtrace(error)).collect();
+    let lines: Vec<String> =
+        sources(error).map(|source| format!("{CAUSED_BY}{source}")).chain(backtrace(error)).collect();
     (!lines.is_empty()).then(|| format!("{error}\n{}", lines.join("\n")))
 }
 

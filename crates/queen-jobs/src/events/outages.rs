@@ -90,9 +90,9 @@ impl Outages {
             history.outage = None;
         }
         match &settlement {
-            Settlement::Retried { error, .. } if is_batch => {
+            Settlement::Retried { error, cause, .. } if is_batch => {
                 if let Some(after) = history.note_failed_batch() {
-                    return Settlement::BatchRepeated { after, error: error.clone() };
+                    return Settlement::BatchRepeated { after, error: error.clone(), cause: cause.clone() };
                 }
             }
             Settlement::Retried { .. } | Settlement::Dead(_) if !is_batch && attempt == 1 => history.failed_events += 1,
@@ -119,7 +119,13 @@ mod tests {
                 let alone = match call["outcome"].as_str().unwrap() {
                     "done" => Settlement::Completed,
                     "dead" => Settlement::committed_early(),
-                    _ => Settlement::Retried { after: FIRST_PAUSE, error: "".into(), job: "".into(), traceback: None },
+                    _ => Settlement::Retried {
+                        after: FIRST_PAUSE,
+                        error: "".into(),
+                        cause: Default::default(),
+                        job: "".into(),
+                        traceback: None,
+                    },
                 };
                 let attempt = number("attempt", 1).try_into().unwrap();
                 for _ in 0..number("times", 1) {

@@ -280,10 +280,10 @@ impl Shared {
             Settlement::LeftToOthers { after, reason, detail } => {
                 log_text!(info, job, key, ?after, "job waits for another worker: {reason}: {}", Escaped(detail))
             }
-            Settlement::Split { error } => {
+            Settlement::Split { error, .. } => {
                 log_text!(warn, job, "the batch has failed, and its events come again one by one: {}", explain(error))
             }
-            Settlement::BatchRepeated { after, error } => {
+            Settlement::BatchRepeated { after, error, .. } => {
                 log_text!(warn, job, "this batch has failed too, and comes again in {after:?}: {}", explain(error))
             }
             Settlement::Released { .. } => {}

@@ -68,9 +68,13 @@ fn undone(facts: &Facts) -> Settlement {
 
 fn for_batch(own: Settlement) -> Settlement {
     match own {
-        Settlement::Retried { error, .. } => Settlement::Split { error },
-        Settlement::Dead(death) => Settlement::Split { error: death.reason_without_payload().to_owned() },
-        Settlement::LeftToOthers { reason, .. } => Settlement::Split { error: reason.to_owned() },
+        Settlement::Retried { error, cause, .. } => Settlement::Split { error, cause },
+        Settlement::Dead(death) => {
+            Settlement::Split { error: death.reason_without_payload().to_owned(), cause: death.cause }
+        }
+        Settlement::LeftToOthers { reason, .. } => {
+            Settlement::Split { error: reason.to_owned(), cause: Default::default() }
+        }
         other => other,
     }
 }
@@ -108,7 +112,7 @@ mod tests {
             "failed" => failed(JobError::retryable("no")),
             "fatal" => failed(JobError::fatal("no")),
             "deferred" => failed(JobError::deferred(after, "no")),
-            "outage" => Settlement::BatchRepeated { after, error: "no".into() },
+            "outage" => Settlement::BatchRepeated { after, error: "no".into(), cause: Default::default() },
             "unknown" => Settlement::LeftToOthers { after, reason: "no", detail: String::new() },
             "stopped" | "abandoned" => Settlement::GIVEN_BACK,
             other => panic!("{other}"),

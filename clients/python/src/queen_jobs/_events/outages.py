@@ -78,7 +78,7 @@ class Outages:
             history.pause = 0.0
         if is_batch:
             if has_failed and not settlement.dead and (pause := history.note_failed_batch(self._clock())):
-                return Settlement("release", settlement.error, after=pause, repeats_batch=True)
+                return Settlement("release", settlement.error, after=pause, repeats_batch=True, cause=settlement.cause)
         elif has_succeeded:
             history.note_single_success(self._clock())
         elif has_failed and attempt == 1:

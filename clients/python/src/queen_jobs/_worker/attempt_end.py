@@ -69,7 +69,7 @@ def _settlement(state: State, own: Settlement, context: Context, defaults: Defau
             return undone(context.attempt, context.retry or defaults.retry, uses_attempt=uses_attempt)
     if own.status == "failed" and context.is_batch:
         # This is no failure of any event: they come again one by one.
-        return Settlement("retry", own.error, splits_batch=True)
+        return Settlement("retry", own.error, splits_batch=True, cause=own.cause)
     return own
 
 

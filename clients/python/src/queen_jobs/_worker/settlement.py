@@ -3,7 +3,7 @@
 import logging
 import re
 from dataclasses import dataclass, replace
-from traceback import format_exception, format_exception_only
+from traceback import format_exception
 from typing import Any
 
 from .._common.exceptions import causes, is_own_frame
@@ -11,6 +11,7 @@ from .._common.input import MAX_PAUSE
 from .._drivers.sqlalchemy import hide_parameters
 from .._values.returned import KeptResult
 from ..policy import CommittedEarlyError, Deferred, Fatal, JobError, Retry
+from .innermost_cause import cause_lines, summary
 from .statements import Message
 
 MAX_TEXT = 65_536
@@ -43,6 +44,13 @@ class Settlement:
     """Tells the broker that a `retry` with a pause is no deferral, so that the events of a batch come one by one."""
     needs_ack: bool = True
     """False if the lease has ended, so that there is nothing to report."""
+    cause: str = ""
+    """The lines that follow `error` for the broker, which masks them. Logs and hooks do not get them."""
+
+    @property
+    def stored_error(self) -> str | None:
+        """The error with its cause."""
+        return None if self.error is None else _storable(self.error[:MAX_TEXT] + self.cause[:MAX_TEXT])
 
     def log_entry(self) -> tuple[int, str]:
         """Return the level and the text for the log."""
@@ -73,7 +81,7 @@ class Settlement:
             "status": self.status,
         }
         if self.error is not None:
-            acknowledgment["error"] = _storable(self.error[:MAX_TEXT])
+            acknowledgment["error"] = self.stored_error
         if self.status == "failed" and job:
             acknowledgment["job"] = _storable(job[:255])
         if self.reason:
@@ -188,24 +196,22 @@ def _settle(error: BaseException, attempt: int, retry: Retry) -> Settlement:
         return Settlement("failed", str(error), dead=COMMITTED_EARLY)
     inner = causes(error)
     if fatal := [cause for cause in inner if isinstance(cause, Fatal)]:
-        return Settlement("failed", f"fatal error: {fatal[0]}", dead=("permanent", "fatal"))
+        text = f"{fatal[0]}"
+        lines = cause_lines(text, fatal[0])
+        return Settlement("failed", f"fatal error: {text}", dead=("permanent", "fatal"), cause=lines)
     failures = [cause for cause in inner if not isinstance(cause, Deferred)]
     if not failures:
         after, text = max((cause.after or 0.0, str(cause)) for cause in inner if isinstance(cause, Deferred))
         return Settlement("retry", text, after=after)
     cause = failures[0]
-    text, pause = (str(cause), cause.after) if isinstance(cause, JobError) else (_summary(cause), None)
+    text, pause = (str(cause), cause.after) if isinstance(cause, JobError) else (summary(cause), None)
     if cause is not error:
-        text = f"{_summary(error)}: {text}"
+        text = f"{summary(error)}: {text}"
+    lines = cause_lines(text, cause)
     if attempt < retry.attempts:
-        return Settlement("failed", text, after=float(retry.pause(attempt) if pause is None else pause))
+        return Settlement("failed", text, after=float(retry.pause(attempt) if pause is None else pause), cause=lines)
     text = f"max attempts ({retry.attempts}) exhausted after attempt {attempt}: {text}"
-    return Settlement("failed", text, dead=("transient", "retries_exhausted"))
-
-
-def _summary(error: BaseException) -> str:
-    """Return the type and the text of an exception. Before them, a `SyntaxError` has indented lines with its place."""
-    return next(part for part in format_exception_only(error) if not part.startswith(" ")).strip()
+    return Settlement("failed", text, dead=("transient", "retries_exhausted"), cause=lines)
 
 
 def _traceback(error: BaseException) -> str | None:

@@ -421,7 +421,7 @@ impl MemoryBackend {
             }
             Settlement::Dead(death) => {
                 queues.dead_letters.push((job.envelope(), death.reason.clone()));
-                queues.record(&job).error = Some(death.reason.clone());
+                queues.record(&job).error = Some(death.cause.after(&death.reason));
                 queues.end(&job, JobOutcome::Dead);
                 queues.block_key_of(&job);
             }
@@ -431,8 +431,8 @@ impl MemoryBackend {
             | Settlement::BatchRepeated { after, .. } => {
                 queues.waiting.push(Stored { due: due(after), is_deferred: true, ..job })
             }
-            Settlement::Retried { after, error, .. } => {
-                queues.record(&job).error = Some(error.clone());
+            Settlement::Retried { after, error, cause, .. } => {
+                queues.record(&job).error = Some(cause.after(error));
                 job.failures += 1;
                 queues.waiting.push(Stored { due: due(after), is_deferred: false, ..job });
             }
