@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 source scripts/cluster.sh
 
 here=$root/tests/causes build=$root/target/causes port=${QUEEN_TEST_PORT:-26140}
-if [ $# = 0 ]; then set -- python typescript; fi
+if [ $# = 0 ]; then set -- python typescript rust java go; fi
 mkdir -p "$build"
 
 # Each of these runs in the shop's folder, and prints its failures.
@@ -36,6 +36,23 @@ run_typescript() {
     ln -s "$build/typescript/node_modules" node_modules
     esbuild "$here/typescript/fail.ts" --bundle --packages=external --platform=node --format=esm --log-level=warning --outfile=worker.mjs
     node worker.mjs
+}
+
+run_rust() {
+    (cd "$here/rust" && CARGO_TARGET_DIR=$build/rust CARGO_PROFILE_DEV_DEBUG=false "${CARGO:-cargo}" build --quiet) >&2
+    env -u RUST_BACKTRACE "$build/rust/debug/failing-shop"
+}
+
+run_java() {
+    "$root/scripts/prerequisites.sh" java >&2
+    javac -Xlint:all,-path -Werror -encoding UTF-8 -d "$build/java" "$here/java/Fail.java" "$root/examples/java-and-go/Billing.java"
+    java -cp "$build/java:/usr/share/java/postgresql.jar" Fail
+}
+
+run_go() {
+    "$root/scripts/prerequisites.sh" go >&2
+    GO111MODULE=off GOPATH=/usr/share/gocode go build -o "$build/fail-in-go" "$here/go/fail.go"
+    "$build/fail-in-go"
 }
 
 cluster=$(mktemp -u /tmp/queen-causes-XXXXXX) shop=$(mktemp -d /tmp/shop-XXXXXX)
