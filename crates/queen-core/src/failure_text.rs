@@ -5,9 +5,33 @@ use crate::options::{DeadLetterPayload, QueueOptions};
 use crate::secrets::mask;
 use std::borrow::Cow;
 
+/// Begins the line in which a consumer names the cause of its error.
+pub const CAUSED_BY: &str = "\ncaused by: ";
+/// How much of a stored error is kept for its cause, if the text before it could fill all.
+const CAUSE_BYTES: usize = 1024;
+const CAUSE_LINES: usize = 10;
+
 /// Masks and cuts an error or a reason.
 pub fn error(options: &QueueOptions, text: &str) -> String {
-    mask::error_text(&without_protected_values(options, text))
+    let text = without_protected_values(options, text);
+    error_with_cause(&text).unwrap_or_else(|| mask::error_text(&text))
+}
+
+/// Masks an error and its cause each by itself, because some patterns need the end of their text, and others reach to it.
+fn error_with_cause(text: &str) -> Option<String> {
+    // A parameter can contain the words that begin a cause.
+    let text = text.contains(CAUSED_BY).then(|| mask::parameters(text))?;
+    let (outer, cause) = text.split_at(text.find(CAUSED_BY)?);
+    let [outer, cause] = [outer, cause].map(mask::error_text);
+    let max_bytes = names::MAX_ERROR_TEXT_BYTES - cause.len().min(CAUSE_BYTES);
+    let max_lines = mask::MAX_LINES - cause.matches('\n').count().min(CAUSE_LINES);
+    let whole = [start_of(&outer, max_bytes, max_lines), &cause].concat();
+    Some(start_of(&whole, names::MAX_ERROR_TEXT_BYTES, mask::MAX_LINES).to_owned())
+}
+
+fn start_of(text: &str, max_bytes: usize, max_lines: usize) -> &str {
+    let end_of_lines = text.match_indices('\n').nth(max_lines - 1).map_or(text.len(), |(at, _)| at);
+    &text[..text.floor_char_boundary(max_bytes).min(end_of_lines)]
 }
 
 /// Masks and cuts a traceback. A blank one is none.
@@ -44,4 +68,58 @@ pub fn last_reported(
 fn without_protected_values<'t>(options: &QueueOptions, text: &'t str) -> Cow<'t, str> {
     let is_protected = options.encryption_enabled || options.dead_letter_payload != DeadLetterPayload::Keep;
     if is_protected { mask::refused_values(text) } else { Cow::Borrowed(text) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CAUSE: &str = "\ncaused by: OSError: connection refused";
+
+    fn stored(text: &str) -> String {
+        error(&QueueOptions::default(), text)
+    }
+
+    #[test]
+    fn a_cause_does_not_change_how_the_text_before_it_is_masked() {
+        for outer in
+            ["no token", "no bearer", "no header Authorization:", "got {\"token\": \"hunter2", "-----BEGIN KEY-----a"]
+        {
+            assert_eq!(stored(&format!("{outer}{CAUSE}")), stored(outer) + CAUSE);
+        }
+    }
+
+    #[test]
+    fn a_long_error_leaves_room_for_its_cause() {
+        for outer in ["é".repeat(3000), "word ".repeat(20_000), "line\n".repeat(100)] {
+            let text = stored(&format!("{outer}{CAUSE}"));
+            assert!(outer.starts_with(text.strip_suffix(CAUSE).expect(&text)));
+            assert!(text.len() > 4090 || text.lines().count() == mask::MAX_LINES, "{text}");
+
+            let text = stored(&format!("{outer}{CAUSE} {outer}"));
+            assert!(text.contains(CAUSE), "{text}");
+            assert!(text.len() <= names::MAX_ERROR_TEXT_BYTES && text.lines().count() <= mask::MAX_LINES);
+        }
+    }
+
+    #[test]
+    fn an_error_that_fits_stays_whole() {
+        for text in [format!("no rate{CAUSE}{}", "\nword".repeat(38)), format!("{}no rate{CAUSE}", "word\n".repeat(38))]
+        {
+            assert_eq!(stored(&text), text);
+        }
+    }
+
+    #[test]
+    fn a_cause_is_masked_and_a_value_cannot_pose_as_one() {
+        let protected = QueueOptions { encryption_enabled: true, ..QueueOptions::default() };
+        for text in [
+            "no rate\ncaused by: password=hunter2",
+            "no rate\ncaused by: invalid type: string \"hunter2\", expected i64",
+            "Failed query: select $1\nparams: a\ncaused by: hunter2",
+            "Failing row contains (a\ncaused by: hunter2).",
+        ] {
+            assert!(!error(&protected, text).contains("hunter2"), "{text}");
+        }
+    }
 }
