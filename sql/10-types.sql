@@ -220,7 +220,7 @@ COMMENT ON COLUMN queen.dlq_failure.consumer_group IS 'The consumer group that c
 COMMENT ON COLUMN queen.dlq_failure.failure_class IS 'Class of the failure.';
 COMMENT ON COLUMN queen.dlq_failure.error_code IS 'Code of the failure. Empty if there is none.';
 COMMENT ON COLUMN queen.dlq_failure.fingerprint IS 'Failures with the same cause have the same fingerprint.';
-COMMENT ON COLUMN queen.dlq_failure.error IS 'The first 500 characters of the newest error.';
+COMMENT ON COLUMN queen.dlq_failure.error IS 'The newest error with its cause, cut to 500 characters.';
 COMMENT ON COLUMN queen.dlq_failure.pending IS 'Dead letters that are neither approved, replayed nor discarded.';
 COMMENT ON COLUMN queen.dlq_failure.approved IS 'Dead letters that are approved for a replay.';
 COMMENT ON COLUMN queen.dlq_failure.replayed IS 'Dead letters whose message was replayed.';

@@ -5,7 +5,7 @@ import { test } from "node:test"
 import { gzipSync } from "node:zlib"
 import { addressOf, viewOf } from "./src/address.ts"
 import { pauseCommands, planCommands, pushCommands } from "./src/commands.ts"
-import { doneIn, duration, failedSpan, localTime, momentName, placePhrase, retention, shortId, size, trackPosition, visible, visibleName } from "./src/format.ts"
+import { doneIn, duration, errorHeadline, failedSpan, localTime, momentName, placePhrase, retention, shortError, shortId, size, trackPosition, visible, visibleName } from "./src/format.ts"
 import { timeInZone } from "./src/job-texts.ts"
 import { argumentsOf, jobTypeOf, parseKeeping, payloadProblem, pretty, pushBody } from "./src/json.ts"
 import { endingSentence } from "./src/outcomes.ts"
@@ -16,6 +16,14 @@ test("a headline says which name is the group and which the queue", () => {
     assert.equal(placePhrase("releases", "feed"), "group “feed” of queue “releases”")
     assert.equal(placePhrase("default", "__QUEUE_MODE__"), "queue “default”")
     assert.equal(placePhrase("orders ", null), "queue “orders‹space›”")
+})
+
+test("a shortened error keeps its last cause", () => {
+    const error = "could not sync\nthe customer\ncaused by: unreachable\ncaused by: refused\nDETAIL: none"
+    assert.equal(errorHeadline(error), "could not sync …, caused by: refused …")
+    assert.equal(shortError(error, 7), "could n…, caused by: refused…")
+    assert.equal(errorHeadline(" no rate\n"), "no rate")
+    assert.equal(shortError("no rate", 7), "no rate")
 })
 
 test("an address leads back to its view", () => {

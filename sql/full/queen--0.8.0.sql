@@ -404,7 +404,7 @@ COMMENT ON COLUMN queen.dlq_failure.consumer_group IS 'The consumer group that c
 COMMENT ON COLUMN queen.dlq_failure.failure_class IS 'Class of the failure.';
 COMMENT ON COLUMN queen.dlq_failure.error_code IS 'Code of the failure. Empty if there is none.';
 COMMENT ON COLUMN queen.dlq_failure.fingerprint IS 'Failures with the same cause have the same fingerprint.';
-COMMENT ON COLUMN queen.dlq_failure.error IS 'The first 500 characters of the newest error.';
+COMMENT ON COLUMN queen.dlq_failure.error IS 'The newest error with its cause, cut to 500 characters.';
 COMMENT ON COLUMN queen.dlq_failure.pending IS 'Dead letters that are neither approved, replayed nor discarded.';
 COMMENT ON COLUMN queen.dlq_failure.approved IS 'Dead letters that are approved for a replay.';
 COMMENT ON COLUMN queen.dlq_failure.replayed IS 'Dead letters whose message was replayed.';
@@ -6243,7 +6243,8 @@ BEGIN
                       GROUP BY w.kind, w.minute) t ON t.kind = p.kind AND t.minute = m.at
          GROUP BY p.kind)
     SELECT p.queue::text, p.consumer_group::text, p.failure_class::text, p.error_code::text, p.fingerprint::text,
-           left(newest.error, 500), p.pending, p.approved, p.replayed, p.discarded, oldest.failed_at, newest.failed_at,
+           queen.short_error(newest.error, 500),
+           p.pending, p.approved, p.replayed, p.discarded, oldest.failed_at, newest.failed_at,
            h.filed,
            newest.id, coalesce(q.options::json ->> 'owner', ''), coalesce(q.options::json ->> 'runbook', ''),
            p.failures, p.messages, p.selected || '-' || p.kind,
@@ -6374,7 +6375,8 @@ BEGIN
         SELECT k.kind, date_trunc('minute', k.failed_at) AS at, count(*) AS filed
           FROM of_key k WHERE k.failed_at > this_minute - interval '1 hour' GROUP BY 1, 2)
     SELECT shared.queue, shared.consumer_group, shared.failure_class, shared.error_code, shared.fingerprint,
-           left(newest.error, 500), p.pending, p.approved, p.replayed, p.discarded, p.first_failed_at, newest.failed_at,
+           queen.short_error(newest.error, 500),
+           p.pending, p.approved, p.replayed, p.discarded, p.first_failed_at, newest.failed_at,
            ARRAY(SELECT coalesce(t.filed, 0)
                    FROM generate_series(this_minute - interval '59 minutes', this_minute, interval '1 minute') m(at)
                    LEFT JOIN recent t ON t.kind = p.kind AND t.at = m.at ORDER BY m.at),
@@ -10885,7 +10887,7 @@ BEGIN
                      CROSS JOIN LATERAL (SELECT * FROM queen.cursor w
                                           WHERE w.gid = of_gid AND w.pid = failed.pid AND w.retries > 0 OFFSET 0) c
                      LIMIT 200) m
-             CROSS JOIN LATERAL (SELECT left(a.error, 200) AS error, a.job, a.failed_at FROM queen.failed_attempt a
+             CROSS JOIN LATERAL (SELECT queen.short_error(a.error, 200) AS error, a.job, a.failed_at FROM queen.failed_attempt a
                                   WHERE (a.gid, a.pid, a.failures) = (of_gid, m.pid, m.failures) AND a.error IS NOT NULL
                                     AND a.at_offset BETWEEN m.first_offset AND m.last_offset ORDER BY a.at_offset LIMIT 1) f
              -- Words with a digit are mostly ids.
@@ -10957,12 +10959,12 @@ BEGIN
                'since', f.first_failed_at,
                'perMinute', round(f.recent / 10, 1), 'planId', replay.plan_id,
                'fingerprint', f.fingerprint, 'class', f.failure_class, 'code', f.error_code, 'job', f.job,
-               'text', queen.common_error(left(f.error, 200) || oldest.errors), 'owner', f.owner, 'runbook', f.runbook)
+               'text', queen.common_error(queen.short_error(f.error, 200) || oldest.errors), 'owner', f.owner, 'runbook', f.runbook)
       FROM failure f
      CROSS JOIN LATERAL (
            SELECT array_agg(o.error) AS errors, (array_agg(o.id ORDER BY o.failed_at))[1] AS id
              FROM unnest('{pending, approved}'::text[]) s(status)
-            CROSS JOIN LATERAL (SELECT r.id, r.failed_at, left(r.error, 200) AS error FROM queen.dead_letter_record r
+            CROSS JOIN LATERAL (SELECT r.id, r.failed_at, queen.short_error(r.error, 200) AS error FROM queen.dead_letter_record r
                                  WHERE r.kind = (SELECT n.kind FROM queen.dead_letter_record n WHERE n.id = f.newest_id)
                                    AND r.status = s.status ORDER BY r.failed_at, r.id LIMIT 10) o) oldest
       -- Two dead letters stand for all, because a plan can have a million.
@@ -13465,6 +13467,30 @@ COMMENT ON FUNCTION queen.setup_problems(uuid, timestamptz, text[]) IS
 'Part of status: returns the problems that come from an option or a mistaken name.
 Example: SELECT * FROM queen.setup_problems(queen.current_tenant(), CURRENT_TIMESTAMP, ''{}'');';
 REVOKE ALL ON FUNCTION queen.setup_problems(uuid, timestamptz, text[]) FROM PUBLIC;
+
+-- functions/internal/short_error.sql
+
+-- Part of dlq_failures and status: cuts an error so that its cause stays.
+--
+-- Arguments:
+--   error      A stored error. Its cause is in a line that begins with "caused by: ".
+--   max_chars  The most characters of the result. If both parts are long, each gets half.
+-- Example: SELECT queen.short_error(E'could not sync the customer\ncaused by: refused', 40);
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.short_error(error text, max_chars int)
+    RETURNS text
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT left(left(p.start, greatest($2 / 2, $2 - length($1) + length(p.start))) || substr($1, length(p.start) + 1), $2)
+      FROM split_part($1, E'\ncaused by: ', 1) p(start)
+$$;
+
+COMMENT ON FUNCTION queen.short_error(text, int) IS
+'Part of dlq_failures and status: cuts an error so that its cause stays.
+Example: SELECT queen.short_error(E''could not sync the customer\ncaused by: refused'', 40);';
+REVOKE ALL ON FUNCTION queen.short_error(text, int) FROM PUBLIC;
 
 -- functions/internal/storage_problems.sql
 

@@ -161,6 +161,24 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
             await ada.leave()
         },
 
+        async "the lists show the cause of an error, also after a long text"(browser) {
+            const start = "max attempts (3) exhausted after attempt 3: Error: could not sync the customer"
+            const errors = [`${start}\ncaused by: Error: connect ECONNREFUSED`, `${start}\n${"an answer ".repeat(60)}\ncaused by: Error: other side closed`]
+            const queue = await failedPayloads(["1", "2"], {}, n => ({ error: errors[n] }))
+            const ada = await person(browser, PLANNER_TOKEN)
+            for (const path of [`dead-letters?queue=${queue}`, `dead-letters?queue=${queue}&show=messages`]) {
+                await ada.page.goto(address(path))
+                await ada.see("could not sync the customer")
+                const shown = await ada.page.locator("main table").first().innerText()
+                assert(shown.includes("caused by: Error: connect ECONNREFUSED") && shown.includes("caused by: Error: other side closed"), shown)
+            }
+            await ada.check("causes")
+            await ada.page.goto(address(""))
+            await ada.see("other side closed")
+            await ada.leave()
+            await call("dlq/discard", { filter: { queue }, cause: "test", note: "later scenarios need short lists" })
+        },
+
         async "a message that was delivered too often shows its last reported failure"(browser) {
             const queue = await failedPayloads(['{"invoice":7}'], { maxDeliveries: 1, retryLimit: 0 },
                 () => ({ status: "failed", delay: 0, error: "KeyError: total", job: "invoice", traceback: TRACE }))

@@ -91,6 +91,17 @@ export const eventName = (action: string) => capitalized(EVENTS[action] ?? words
 /** Returns the beginning of a long text. Transaction ids can have 65,535 bytes. */
 export const short = (text: string, length = 100) => (text.length > length ? `${text.slice(0, length)}…` : text)
 
+/** Cuts an error and its last cause each by itself, because only the cause tells some failures apart. */
+function cutWithCause(error: string, cut: (part: string) => string): string {
+    const [start = "", ...causes] = error.split("\ncaused by: ")
+    return [start, ...causes.slice(-1)].map(cut).join(", caused by: ")
+}
+
+export const shortError = (error: string, length: number) => cutWithCause(error, part => short(part, length))
+
+/** Returns the first lines of an error and of its cause. A consumer may report a whole stack trace. */
+export const errorHeadline = (error: string) => cutWithCause(error, part => part.trim().replace(/\r?\n.*/s, " …"))
+
 /** Cuts a long id in the middle, because the ids of one batch begin alike. */
 export const shortId = (id: string) => (id.length > 28 ? `${id.slice(0, 13)}…${id.slice(-12)}` : id)
 

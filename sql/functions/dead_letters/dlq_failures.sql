@@ -98,7 +98,8 @@ BEGIN
                       GROUP BY w.kind, w.minute) t ON t.kind = p.kind AND t.minute = m.at
          GROUP BY p.kind)
     SELECT p.queue::text, p.consumer_group::text, p.failure_class::text, p.error_code::text, p.fingerprint::text,
-           left(newest.error, 500), p.pending, p.approved, p.replayed, p.discarded, oldest.failed_at, newest.failed_at,
+           queen.short_error(newest.error, 500),
+           p.pending, p.approved, p.replayed, p.discarded, oldest.failed_at, newest.failed_at,
            h.filed,
            newest.id, coalesce(q.options::json ->> 'owner', ''), coalesce(q.options::json ->> 'runbook', ''),
            p.failures, p.messages, p.selected || '-' || p.kind,

@@ -87,7 +87,8 @@ BEGIN
         SELECT k.kind, date_trunc('minute', k.failed_at) AS at, count(*) AS filed
           FROM of_key k WHERE k.failed_at > this_minute - interval '1 hour' GROUP BY 1, 2)
     SELECT shared.queue, shared.consumer_group, shared.failure_class, shared.error_code, shared.fingerprint,
-           left(newest.error, 500), p.pending, p.approved, p.replayed, p.discarded, p.first_failed_at, newest.failed_at,
+           queen.short_error(newest.error, 500),
+           p.pending, p.approved, p.replayed, p.discarded, p.first_failed_at, newest.failed_at,
            ARRAY(SELECT coalesce(t.filed, 0)
                    FROM generate_series(this_minute - interval '59 minutes', this_minute, interval '1 minute') m(at)
                    LEFT JOIN recent t ON t.kind = p.kind AND t.at = m.at ORDER BY m.at),

@@ -23,7 +23,7 @@ BEGIN
                      CROSS JOIN LATERAL (SELECT * FROM queen.cursor w
                                           WHERE w.gid = of_gid AND w.pid = failed.pid AND w.retries > 0 OFFSET 0) c
                      LIMIT 200) m
-             CROSS JOIN LATERAL (SELECT left(a.error, 200) AS error, a.job, a.failed_at FROM queen.failed_attempt a
+             CROSS JOIN LATERAL (SELECT queen.short_error(a.error, 200) AS error, a.job, a.failed_at FROM queen.failed_attempt a
                                   WHERE (a.gid, a.pid, a.failures) = (of_gid, m.pid, m.failures) AND a.error IS NOT NULL
                                     AND a.at_offset BETWEEN m.first_offset AND m.last_offset ORDER BY a.at_offset LIMIT 1) f
              -- Words with a digit are mostly ids.

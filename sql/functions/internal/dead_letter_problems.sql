@@ -30,12 +30,12 @@ BEGIN
                'since', f.first_failed_at,
                'perMinute', round(f.recent / 10, 1), 'planId', replay.plan_id,
                'fingerprint', f.fingerprint, 'class', f.failure_class, 'code', f.error_code, 'job', f.job,
-               'text', queen.common_error(left(f.error, 200) || oldest.errors), 'owner', f.owner, 'runbook', f.runbook)
+               'text', queen.common_error(queen.short_error(f.error, 200) || oldest.errors), 'owner', f.owner, 'runbook', f.runbook)
       FROM failure f
      CROSS JOIN LATERAL (
            SELECT array_agg(o.error) AS errors, (array_agg(o.id ORDER BY o.failed_at))[1] AS id
              FROM unnest('{pending, approved}'::text[]) s(status)
-            CROSS JOIN LATERAL (SELECT r.id, r.failed_at, left(r.error, 200) AS error FROM queen.dead_letter_record r
+            CROSS JOIN LATERAL (SELECT r.id, r.failed_at, queen.short_error(r.error, 200) AS error FROM queen.dead_letter_record r
                                  WHERE r.kind = (SELECT n.kind FROM queen.dead_letter_record n WHERE n.id = f.newest_id)
                                    AND r.status = s.status ORDER BY r.failed_at, r.id LIMIT 10) o) oldest
       -- Two dead letters stand for all, because a plan can have a million.

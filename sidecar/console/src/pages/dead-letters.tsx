@@ -2,7 +2,7 @@ import { useState } from "preact/hooks"
 import { type Params, change, view } from "../address.ts"
 import { DEFAULT_MAX_RECORDS, type FailureGroup, type Selection, getDeadLetter, getDeadLetters, getFailures, setNote, tryPlan } from "../api.ts"
 import type { DeadLetterFilter as Filter } from "../dead-letter-api.ts"
-import { count, errorText, groupName, number, placePhrase, quoted, visible, visibleName } from "../format.ts"
+import { count, errorHeadline, errorText, groupName, number, placePhrase, quoted, visible, visibleName } from "../format.ts"
 import { person } from "../people.ts"
 import { type Reload, useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -36,7 +36,7 @@ function selectionOf({ group, status, ...others }: Filter): Selection {
 }
 
 /** An error can be a whole stack trace, which the page of its dead letter shows. */
-const errorLine = ({ job, error }: Parameters<typeof errorText>[0]) => errorText({ job, error: error?.trim().replace(/\r?\n.*/s, " …") ?? null })
+const errorLine = ({ job, error }: Parameters<typeof errorText>[0]) => errorText({ job, error: error && errorHeadline(error) })
 
 const keyOf = (failure: FailureGroup) => JSON.stringify([failure.fingerprint, failure.queue, failure.group])
 const isBlocking = (filter: Filter) => filter.status === "blocking"

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { view } from "../address.ts"
 import { type Job, getMessages } from "../api.ts"
-import { DEFAULT_GROUP, groupName, number, quoted, short, shortId, visible, visibleName } from "../format.ts"
+import { DEFAULT_GROUP, groupName, number, quoted, short, shortError, shortId, visible, visibleName } from "../format.ts"
 import { type JobFilter, getJobCounts, getJobs } from "../job-api.ts"
 import { jobName } from "../job-texts.ts"
 import { argumentsOf } from "../json.ts"
@@ -127,7 +127,7 @@ function LastError({ job: { state, error, waitReason, traceback } }: { job: Job 
     const text = error ?? waitReason
     const [open, setOpen] = useState(false)
     return <>
-        {text ? visible(short(text, 300)) : state === "retrying" && <span class="quiet">no error text</span>}
+        {text ? visible(shortError(text, 300)) : state === "retrying" && <span class="quiet">no error text</span>}
         {traceback && <details onToggle={event => setOpen(event.currentTarget.open)}>
             <summary data-unfold>Traceback</summary>
             {open && <Traceback text={traceback} />}

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact"
 import { type View, view } from "../address.ts"
 import { type DeadLetterPage, type Job, type Message, getDeadLetters, getMessages } from "../api.ts"
-import { short, visible, visibleName } from "../format.ts"
+import { short, shortError, visible, visibleName } from "../format.ts"
 import { getJobs } from "../job-api.ts"
 import { jobName } from "../job-texts.ts"
 import { argumentsOf, jobTypeOf } from "../json.ts"
@@ -25,7 +25,7 @@ interface Found {
     states: [group: string | null, state: ComponentChildren][]
 }
 
-const errorOf = (error: string | null) => error && <small>{visible(short(error, 200))}</small>
+const errorOf = (error: string | null) => error && <small>{visible(shortError(error, 200))}</small>
 
 const ofJob = (job: Job): Found => ({
     id: job.messageId, queue: job.queue, name: jobName(job), to: viewOfJob(job), text: job.arguments,

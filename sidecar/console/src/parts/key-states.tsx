@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { getFailures } from "../api.ts"
-import { count, groupPhrase, number, short, visible } from "../format.ts"
+import { count, groupPhrase, number, shortError, visible } from "../format.ts"
 import { changeJobs } from "../job-api.ts"
 import { REASONS, leftText } from "../job-texts.ts"
 import { type KeyHistory, viewOfDeadLetter, viewOfMessage } from "../key-api.ts"
@@ -71,7 +71,7 @@ function Cause({ of: { group, blockedBy, deadLetter, current }, queue, partition
     return <>
         {blockedBy && <Facts of={[
             ["Blocked by", <Link to={viewOfDeadLetter(blockedBy)}>{deadLetter ? `the dead letter of offset ${number(deadLetter.offset)}` : "a dead letter"}</Link>],
-            ["Last error", deadLetter?.error && <span class="error">{visible(short(deadLetter.error, 300))}</span>],
+            ["Last error", deadLetter?.error && <span class="error">{visible(shortError(deadLetter.error, 300))}</span>],
             ["Since", deadLetter && <><At at={deadLetter.failedAt} />, for <Since at={deadLetter.failedAt} /></>],
         ]} />}
         {current && <>
