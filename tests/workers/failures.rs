@@ -1,9 +1,14 @@
 //! Jobs fail.
 
 use crate::Language;
-use crate::scene::{Scene, job, task};
-use queen_tests::defaults;
-use serde_json::json;
+use crate::process::wait_for;
+use crate::scene::{QUEUE, Scene, job, task};
+use queen_tests::sidecar::program;
+use queen_tests::{SUPERUSER, defaults};
+use serde_json::{Value, json};
+use std::collections::HashSet;
+use std::process::Command;
+use tokio::net::TcpSocket;
 
 pub async fn a_later_worker_with_more_attempts_gets_all_of_them(language: Language) {
     defaults::pin_original("three times a worker's attempts");
@@ -53,4 +58,68 @@ pub async fn the_same_error_in_two_job_types_is_two_failures(language: Language)
             assert!(traceback.contains(place), "{traceback}");
         }
     }
+}
+
+/// Runs `queen dlq`, and returns its answer.
+fn dlq(scene: &Scene<'_>, arguments: &[&str]) -> Value {
+    let (folder, port) = (scene.cluster.socket_dir().display(), scene.cluster.port());
+    let url = format!("host={folder} port={port} dbname={} user={SUPERUSER}", scene.database);
+    let mut command = Command::new(program());
+    let output =
+        command.arg("dlq").args(arguments).arg("--json").env_clear().env("DATABASE_URL", url).output().unwrap();
+    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    serde_json::Deserializer::from_slice(&output.stdout).into_iter().last().unwrap().unwrap()
+}
+
+pub async fn the_victims_of_a_refused_connection_are_found_and_replayed_alone(language: Language) {
+    let scene = Scene::new(language).await;
+    // It holds its port without listening.
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let refused = format!("sync:refused:{}", closed.local_addr().unwrap().port());
+    let causes = [refused.as_str(), "sync:missing", "sync:leak"];
+    scene.push((0..6).map(|n| task(&n.to_string(), &[causes[n % 3]]))).await;
+    let _worker = scene.worker(json!({"attempts": 3}));
+    scene.settled().await;
+
+    let filter = ["--queue", QUEUE, "--error", "refused"];
+    let list = dlq(&scene, &[&["list"][..], &filter].concat());
+    let mut found: Vec<_> =
+        list["records"].as_array().unwrap().iter().map(|one| one["transactionId"].as_str()).collect();
+    found.sort();
+    assert_eq!(found, [Some("0"), Some("3")], "{:?}", scene.dead_letters("error").await);
+    let fingerprints = scene.dead_letters("fingerprint").await;
+    assert_eq!(fingerprints[..3], fingerprints[3..]);
+    assert_eq!(HashSet::<_>::from_iter(&fingerprints).len(), 3);
+    assert_eq!(scene.dead_letters("starts_with(error, reason || E'\\ncaused by: ')").await, ["t"; 6]);
+
+    scene.open_gate();
+    let plan = dlq(&scene, &[&["plan", "--reason", "outage", "--remediation", "restart"][..], &filter].concat());
+    dlq(&scene, &["run", plan["planId"].as_str().unwrap()]);
+    scene.event("done", "0").await;
+    scene.event("done", "3").await;
+    scene.settled().await;
+    assert_eq!(scene.all("done").len(), 2);
+    let pending = format!(
+        "SELECT string_agg(transaction_id, ' ' ORDER BY transaction_id) FROM queen.dlq_list('{QUEUE}', status => 'pending')"
+    );
+    assert_eq!(scene.session.one(&pending).await, "1 2 4 5");
+}
+
+pub async fn a_cause_is_masked_in_failed_attempts_and_dead_letters(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.configure(json!({"deadLetterPayload": "redact"})).await;
+    scene.push([task("a", &["sync:leak", "gate fail"])]).await;
+    let mut worker = scene.worker(json!({"attempts": 2}));
+    wait_for("the second attempt", async || scene.attempts("a").len() == 2).await;
+    let of_attempt = format!("SELECT error FROM queen.jobs('running', '{QUEUE}')");
+    let of_attempt = scene.session.one(&of_attempt).await;
+    scene.push([task("b", &["sync:leak"])]).await;
+    wait_for("the dead letter", async || !scene.dead_letters("error").await.is_empty()).await;
+    for error in [of_attempt, scene.dead_letters("error").await.remove(0)] {
+        assert!(error.contains("could not sync the token\ncaused by: "), "{error}");
+        assert!(error.ends_with("postgres://[REDACTED]db/x: Key (email)=([REDACTED]) already exists."), "{error}");
+    }
+    scene.open_gate();
+    worker.stop().await;
 }

@@ -373,6 +373,8 @@ fn suite(route: Route) -> Vec<Trial> {
             a_later_worker_with_more_attempts_gets_all_of_them,
             a_panic_or_a_garbled_error_is_a_failed_attempt,
             the_same_error_in_two_job_types_is_two_failures,
+            the_victims_of_a_refused_connection_are_found_and_replayed_alone,
+            a_cause_is_masked_in_failed_attempts_and_dead_letters,
         },
     ];
     // The worker in Rust closes its connection instead, and the wait ends at its timeout.

@@ -27,6 +27,8 @@ CLIENT_ERRORS = (OSError, httpx.HTTPError, urllib3.exceptions.HTTPError, psycopg
 
 
 class Cause(Exception):
+    """Has no text if its argument is `None`."""
+
     __module__ = "builtins"
 
     def __str__(self) -> str:

@@ -1,6 +1,7 @@
 // The worker for the suite in tests/workers, whose README describes its settings, jobs and events.
 
 import { appendFileSync, closeSync, existsSync, fstatSync, openSync, writeSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { SpanStatusCode, trace } from "@opentelemetry/api";
 import type { ReadableSpan } from "@opentelemetry/sdk-trace-node";
@@ -85,6 +86,12 @@ async function withClient<T>(action: (client: pg.Client) => Promise<T>): Promise
 }
 
 /** A `thread` ignores its signal. */
+async function sync(cause?: string, port?: string): Promise<void> {
+  if (cause === "refused") await fetch(`http://127.0.0.1:${port}`);
+  if (cause === "missing") await readFile(`${settings.folder}/missing`);
+  throw new Error("postgres://u:hunter2secret@db/x: Key (email)=(ada@example.com) already exists.");
+}
+
 async function act(action: string, id: string, context: Context): Promise<unknown> {
   const signal = context.name === "thread" ? undefined : context.signal;
   const [name, argument] = action.split(":");
@@ -109,6 +116,11 @@ async function act(action: string, id: string, context: Context): Promise<unknow
       throw new RangeError("no rate for €");
     case "leak":
       throw new Error("postgres://u:hunter2secret@db/x");
+    case "sync":
+      if (existsSync(`${settings.folder}/gate`)) return;
+      return sync(...action.split(":").slice(1)).catch((cause) => {
+        throw new Error("could not sync the token", { cause });
+      });
     case "again":
       return withClient((client) => task.enqueue(client, { id, runs: ["done"] }, { delay: PAUSE }));
     case "garble":

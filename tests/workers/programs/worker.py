@@ -6,6 +6,7 @@ import logging
 import os
 import signal
 import time
+import urllib.request
 from datetime import timedelta
 from pathlib import Path
 
@@ -20,6 +21,18 @@ RETRY = Retry(attempts=SETTINGS["attempts"], first_pause=PAUSE, max_pause=PAUSE)
 
 class Panic(BaseException):
     """Like the panic of an extension in Rust."""
+
+
+class SyncError(Exception):
+    """An error of the application, which wraps another."""
+
+
+def sync(cause: str, port: str = "") -> None:
+    if cause == "refused":
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}", timeout=60)
+    if cause == "missing":
+        (FOLDER / "missing").read_text()
+    raise ValueError("postgres://u:hunter2secret@db/x: Key (email)=(ada@example.com) already exists.")
 
 
 def report(event: str, id: str) -> None:
@@ -58,6 +71,12 @@ async def act(action: str, id: str) -> None:
             raise KeyError("no rate for €")
         case ["leak"]:
             raise ValueError("postgres://u:hunter2secret@db/x")
+        case ["sync", *cause]:
+            try:
+                if not (FOLDER / "gate").exists():
+                    await asyncio.to_thread(sync, *cause)
+            except (OSError, ValueError) as error:
+                raise SyncError("could not sync the token") from error
         case ["again"]:
             async with await psycopg.AsyncConnection.connect(SETTINGS["database"]) as connection:
                 await task.with_options(after=PAUSE).enqueue(connection, id, ["done"])

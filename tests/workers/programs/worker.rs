@@ -1,6 +1,7 @@
 //! The worker in Rust. `../README.md` describes its settings, jobs and events.
 
 use crate::rust_telemetry::Lines;
+use anyhow::Context as _;
 use opentelemetry::trace::{TraceContextExt, TracerProvider};
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use queen_jobs::{Context, Job, JobError, Pool, Retry, State, Worker};
@@ -12,6 +13,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
+use tokio_postgres::NoTls;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -114,6 +116,8 @@ impl Run {
             ("first_time", _) => self.report(if self.context.first_time(pool).await? { "first" } else { "repeated" }),
             ("fail", _) => Err(std::io::Error::other("no rate for €"))?,
             ("leak", _) => Err(std::io::Error::other("postgres://u:hunter2secret@db/x"))?,
+            ("sync", _) if SETTINGS.folder.join("gate").exists() => {}
+            ("sync", cause) => sync(cause).await.context("could not sync the token")?,
             ("again", _) => {
                 let again = Task(Script { id: self.id.clone(), runs: vec!["done".to_owned()] });
                 queen_jobs::enqueue_with(pool, &again, queen_jobs::Options::default().after(PAUSE)).await?;
@@ -247,4 +251,15 @@ pub fn main() -> ! {
             1
         }
     })
+}
+
+async fn sync(cause: &str) -> anyhow::Result<()> {
+    match cause.split_once(':').unwrap_or((cause, "")) {
+        ("refused", port) => {
+            _ = tokio_postgres::connect(&format!("host=127.0.0.1 port={port} user=crm"), NoTls).await?
+        }
+        ("missing", _) => _ = std::fs::read(SETTINGS.folder.join("missing"))?,
+        _ => {}
+    }
+    anyhow::bail!("postgres://u:hunter2secret@db/x: Key (email)=(ada@example.com) already exists.")
 }
