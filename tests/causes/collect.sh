@@ -31,7 +31,7 @@ run_typescript() {
         cp package-lock.json installed.json
     ) >&2
     # Generating the client needs no schema engine, so this names a stand-in instead of downloading one.
-    (cd "$build/typescript" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true prisma generate --no-hints) >/dev/null
+    (cd "$build/typescript" && CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true prisma generate --no-hints) >&2
     # Prisma quotes the path of the program, so the program must not run in the checkout.
     ln -s "$build/typescript/node_modules" node_modules
     esbuild "$here/typescript/fail.ts" --bundle --packages=external --platform=node --format=esm --log-level=warning --outfile=worker.mjs

@@ -86,7 +86,7 @@ public class Fail {
                 try {
                     cause.getValue().handle(Values.of(rows.get(next++ % rows.size())));
                 } catch (Exception failure) {
-                    String error = failure.toString().lines().findFirst().orElseThrow();
+                    String error = Billing.withCause(failure);
                     System.out.println("{\"cause\": " + json("java/" + cause.getKey()) + ", \"error\": " + json(error) + "}");
                     continue;
                 }

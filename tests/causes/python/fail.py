@@ -257,6 +257,6 @@ for label, job in CAUSES.items():
         try:
             job(values)
         except Exception as error:
-            print(json.dumps({"cause": f"python/{label}", "error": settle(error, retry.attempts, retry).error}))
+            print(json.dumps({"cause": f"python/{label}", "error": settle(error, retry.attempts, retry).stored_error}))
         else:
             raise SystemExit(f"{label} has not failed")

@@ -14,7 +14,7 @@ import pg from "pg";
 import { z } from "zod";
 import { Fatal } from "../../../clients/typescript/src/errors.js";
 import { Retry } from "../../../clients/typescript/src/retry.js";
-import { afterError } from "../../../clients/typescript/src/worker/settlement.js";
+import { acknowledgment, afterError } from "../../../clients/typescript/src/worker/settlement.js";
 
 const COLUMNS = ["id", "uuid", "snowflake", "email", "name", "cents", "sku", "file", "count", "reference", "day"] as const;
 type Values = Record<(typeof COLUMNS)[number], string>;
@@ -124,7 +124,8 @@ for (const [label, job] of Object.entries(causes)) {
     try {
       await job(rows[next++ % rows.length]);
     } catch (thrown) {
-      console.log(JSON.stringify({ cause: `typescript/${label}`, error: afterError(thrown, retry.attempts, retry).error }));
+      const { error } = acknowledgment(afterError(thrown, retry.attempts, retry), { message: {}, envelope: undefined });
+      console.log(JSON.stringify({ cause: `typescript/${label}`, error }));
       continue;
     }
     throw new Error(`${label} has not failed`);
