@@ -260,3 +260,29 @@ async fn life_of_a_message_does_not_read_the_payload_of_its_dead_letter() {
         .await;
     report.assert_within_limits();
 }
+
+#[tokio::test]
+async fn moving_all_dead_letters_takes_a_few_statements_and_appends_for_a_thousand() {
+    let backend = Backend::open(&cluster().fresh_database().await).await;
+    backend.run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+    backend.run("SELECT queen.push_many('q', array_fill('1'::jsonb, ARRAY[1000]))").await;
+    backend
+        .run(
+            "SELECT queen.nack(m.lease_id, m.transaction_id, 'no', 'dlq')
+               FROM queen.pop('q', 'g', 1000, subscription_mode => 'all') m",
+        )
+        .await;
+    backend
+        .run(
+            "CREATE SEQUENCE statements;
+             CREATE FUNCTION count_statement() RETURNS trigger LANGUAGE plpgsql
+                 AS 'BEGIN PERFORM nextval(''public.statements''); RETURN NULL; END';
+             CREATE TRIGGER counting AFTER INSERT ON queen.dlq_event EXECUTE FUNCTION count_statement();
+             CREATE TRIGGER counting AFTER DELETE ON queen.dead_letter_record EXECUTE FUNCTION count_statement()",
+        )
+        .await;
+    assert_eq!(backend.number("SELECT (queen.dlq_move_all('q') -> 'moved')::bigint", &[]).await, 1000);
+    let statements = backend.number("SELECT last_value FROM statements", &[]).await;
+    let appends = backend.number("SELECT count(*) FROM queen.segment WHERE base >= 1000", &[]).await;
+    assert!(statements <= 10 && appends <= 10, "{statements} statements and {appends} appends");
+}

@@ -58,6 +58,31 @@ async fn lists_of_4_and_40_large_messages_need_the_same_memory() {
     assert!(above_limit.is_empty(), "above the limit of 1.3:\n{}", above_limit.join("\n"));
 }
 
+/// A redacted dead letter is small, but its replay has the size of the original.
+#[tokio::test]
+async fn moving_8_and_80_large_dead_letters_needs_the_same_memory() {
+    for mode in ["keep", "redact"] {
+        let mut peaks = Vec::new();
+        for count in [8, 80] {
+            let database = cluster().fresh_database().await;
+            let backend = Backend::open(&database).await;
+            backend.run(&format!(r#"SELECT queen.configure('q', '{{"deadLetterPayload": "{mode}"}}')"#)).await;
+            for _ in 0..count {
+                backend.run("SELECT queen.push('q', to_jsonb(repeat('x', 1 << 20)))").await;
+                let pop = "queen.pop('q', 'g', subscription_mode => 'all', jsonb_payload => false)";
+                backend
+                    .run(&format!("SELECT queen.nack(m.lease_id, m.transaction_id, 'no', 'dlq') FROM {pop} m"))
+                    .await;
+            }
+            peaks.push(
+                peak_memory(&database, "generate_series(1, (queen.dlq_move_all('q') -> 'moved')::int)", count).await,
+            );
+        }
+        println!("memory/dlq_move_all/{mode}: {peaks:?} kB");
+        assert!(peaks[1] / peaks[0] < 1.3, "{mode}: {peaks:?} kB");
+    }
+}
+
 #[tokio::test]
 async fn needed_keys_keeps_no_memory_for_each_segment() {
     let database = cluster().fresh_database().await;

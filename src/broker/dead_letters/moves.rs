@@ -1,18 +1,25 @@
 //! Moves dead letters: replays them, and deletes their records.
 
 use crate::broker::dead_letters::order;
-use crate::broker::dead_letters::replay::{Destination, Replayed, replay};
+use crate::broker::dead_letters::replay::{Destination, Prepared, append_all, prepare, replay};
 use crate::broker::groups::gaps;
 use crate::broker::groups::gaps::decisions::Decisions;
 use crate::broker::rights::operate;
 use crate::error::Result;
-use crate::pg::process::report;
+use crate::pg::process::memory_context::TemporaryContext;
+use crate::pg::process::{interrupts, report};
+use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
 use queen_core::id;
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::HashSet;
+
+/// A batch ends with the dead letter that reaches one of these limits. They hold for the records that it reads, and again
+/// for the messages that it appends, because a redacted dead letter is smaller than its message.
+const BATCH_LETTERS: usize = 256;
+const BATCH_BYTES: usize = 2 << 20;
 
 /// Returns the answer of `dlq_move_v1`.
 pub fn move_one(tenant: u128, dlq_id: u128, to: Destination<'_>) -> Result<Value> {
@@ -20,10 +27,11 @@ pub fn move_one(tenant: u128, dlq_id: u128, to: Destination<'_>) -> Result<Value
     let Some(record) = dead_letter::lock(tenant, dlq_id) else { return unmoved("gone") };
     operate::require_for_dead_letter(&record.queue, &record.group)?;
     let warning = order::warning(&record, to)?;
-    let Some(replayed) = move_locked(&record, to)? else { return unmoved("redacted") };
+    let Some(replayed) = replay(&record, to, None)? else { return unmoved("redacted") };
     if replayed.duplicate {
         return Ok(replayed.json(&record, "duplicate"));
     }
+    close(vec![(&record, replayed.lineage(&record))])?;
     let mut answer = replayed.json(&record, "moved");
     order::report(warning, &mut answer);
     gaps::tell_in(&mut answer, replayed.warnings(&record, None));
@@ -45,26 +53,19 @@ pub struct Counts {
 /// Moves the pending dead letters that match a plan's filter back into their partitions.
 pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
     operate::require_for_filter(filter)?;
-    let ids = dead_letter_place::lock_in_order(tenant, &filter.to_string());
-    let overtaken: HashMap<u128, i64> = order::overtaken(tenant, &ids)?.into_iter().collect();
-    let to = Destination { queue: None, partition: None, group_queues: None };
-    let mut counts = Counts::default();
-    let mut decisions = Decisions::default();
-    for id in ids {
-        let Some(record) = dead_letter::lock(tenant, id) else {
-            counts.gone += 1;
-            continue;
-        };
-        match move_locked(&record, to)? {
-            None => counts.redacted += 1,
-            Some(replayed) if replayed.duplicate => counts.duplicate += 1,
-            Some(replayed) => {
-                replayed.add_to(&mut decisions, &record, None);
-                counts.moved += 1;
-                counts.overtaken += i64::from(overtaken.contains_key(&id));
-            }
+    let (ids, sizes): (Vec<_>, Vec<_>) =
+        dead_letter_place::lock_in_order(tenant, &filter.to_string()).into_iter().unzip();
+    let overtaken = order::overtaken(tenant, &ids)?.into_iter().map(|(id, _)| id).collect();
+    let mut mover = Mover { tenant, overtaken, counts: Counts::default(), decisions: Decisions::default() };
+    let (mut start, mut bytes, memory) = (0, 0, TemporaryContext::new());
+    for (end, size) in (1..).zip(sizes) {
+        bytes += size;
+        if bytes >= BATCH_BYTES || end - start == BATCH_LETTERS || end == ids.len() {
+            memory.run(|| mover.move_batch(&ids[start..end]))?;
+            (start, bytes) = (end, 0);
         }
     }
+    let Mover { mut counts, decisions, .. } = mover;
     if counts.overtaken > 0 {
         let count = counts.overtaken;
         report::warning!(
@@ -76,11 +77,59 @@ pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
     Ok(counts)
 }
 
-fn move_locked(record: &Record, to: Destination<'_>) -> Result<Option<Replayed>> {
-    let replayed = replay(record, to, None)?;
-    if let Some(replayed) = replayed.as_ref().filter(|replayed| !replayed.duplicate) {
-        dead_letter::delete_row(record.tenant, record.id, dead_letter::Deletable::All)?;
-        dlq_event::note("moved", Some(record.id), Some(&record.queue), &replayed.lineage(record));
+struct Mover {
+    tenant: u128,
+    overtaken: HashSet<u128>,
+    counts: Counts,
+    decisions: Decisions,
+}
+
+impl Mover {
+    fn move_batch(&mut self, ids: &[u128]) -> Result<()> {
+        let records = dead_letter::lock_all(self.tenant, ids);
+        self.counts.gone += (ids.len() - records.len()) as i64;
+        let position = |id| records.binary_search_by_key(id, |record| record.id).ok();
+        let mut rest = ids.iter().filter_map(position).map(|at| &records[at]).peekable();
+        let memory = TemporaryContext::new();
+        while rest.peek().is_some() {
+            memory.run(|| self.move_first(&mut rest))?;
+        }
+        Ok(())
     }
-    Ok(replayed)
+
+    /// Takes records until their messages fill a batch, and moves them with one append for each partition.
+    fn move_first<'r>(&mut self, records: &mut impl Iterator<Item = &'r Record>) -> Result<()> {
+        let to = Destination { queue: None, partition: None, group_queues: None };
+        let tables = Tables::default();
+        let (mut ready, mut bytes): (Vec<(&Record, Prepared)>, _) = (Vec::new(), 0);
+        while bytes < BATCH_BYTES
+            && let Some(record) = records.next()
+        {
+            interrupts::check();
+            let Some(prepared) = prepare(&tables, record, to, None)? else {
+                self.counts.redacted += 1;
+                continue;
+            };
+            bytes += prepared.bytes();
+            ready.push((record, prepared));
+        }
+        append_all(&tables, &mut ready.iter_mut().map(|(_, prepared)| prepared).collect::<Vec<_>>())?;
+        self.counts.duplicate += ready.extract_if(.., |(_, prepared)| prepared.replayed.duplicate).count() as i64;
+        close(ready.iter().map(|(record, prepared)| (*record, prepared.replayed.lineage(record))).collect())?;
+        for (record, prepared) in ready {
+            prepared.replayed.add_to(&tables, &mut self.decisions, record, None);
+            self.counts.moved += 1;
+            self.counts.overtaken += i64::from(self.overtaken.contains(&record.id));
+        }
+        Ok(())
+    }
+}
+
+/// Deletes dead letters whose messages are appended, and writes the lineage of each into the audit log.
+fn close(moved: Vec<(&Record, Value)>) -> Result<()> {
+    if !moved.is_empty() {
+        dead_letter::delete_rows(moved.iter().map(|(record, _)| record.id), dead_letter::Deletable::All)?;
+        dlq_event::note_each("moved", moved.into_iter().map(|(record, lineage)| (record.id, &*record.queue, lineage)));
+    }
+    Ok(())
 }

@@ -87,16 +87,16 @@ pub struct Replayed {
 
 impl Replayed {
     /// Counts what the groups repeat or lack because of this replay.
-    pub fn add_to(&self, decisions: &mut Decisions, record: &Record, repaired: Option<&str>) {
+    pub fn add_to(&self, tables: &Tables, decisions: &mut Decisions, record: &Record, repaired: Option<&str>) {
         let audience = if self.only_for.is_some() { ReplayTo::Group } else { ReplayTo::All };
         let repair = repaired.map(|payload| (record, payload));
         let replay = Replay { queue: &self.queue, partition: &self.partition, audience, repair };
-        decisions.add_replay(&Tables::default(), &Source::of(record), replay);
+        decisions.add_replay(tables, &Source::of(record), replay);
     }
 
     pub fn warnings(&self, record: &Record, repaired: Option<&str>) -> Vec<String> {
         let mut decisions = Decisions::default();
-        self.add_to(&mut decisions, record, repaired);
+        self.add_to(&Tables::default(), &mut decisions, record, repaired);
         decisions.warnings()
     }
 
@@ -216,7 +216,7 @@ pub struct Prepared {
 
 impl Prepared {
     pub fn bytes(&self) -> usize {
-        self.push.as_ref().map_or(0, |push| push.payload.len())
+        self.push.as_ref().map_or(0, |push| push.payload.len() + push.headers.as_deref().map_or(0, str::len))
     }
 }
 

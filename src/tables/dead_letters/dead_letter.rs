@@ -448,6 +448,10 @@ pub fn delete_row(tenant: u128, id: u128, deletable: Deletable) -> Result<Delete
     delete("tenant = $1 AND id = $2", &[uuid(tenant).into(), uuid(id).into()], deletable)
 }
 
+pub fn delete_rows(ids: impl Iterator<Item = u128>, deletable: Deletable) -> Result<Deleted> {
+    delete("id = ANY (ARRAY(SELECT unnest($1)))", &[ids.map(uuid).collect::<Vec<Uuid>>().into()], deletable)
+}
+
 /// Deletes every consumer group's dead letter for one message.
 pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str, deletable: Deletable) -> Result<Deleted> {
     delete(
@@ -470,10 +474,9 @@ pub fn purge(tenant: u128, queue: &str, group: Option<&str>, deletable: Deletabl
     let mut ids =
         spi::query("listing dead letters", statement, &args, |row| Ok(spi::read_id(&row[1])?.unwrap_or_default()));
     ids.sort_unstable();
-    let batches = ids.chunks(BATCH).map(|ids| ids.iter().copied().map(uuid).collect::<Vec<Uuid>>());
     let mut all = Deleted::default();
-    for ids in batches {
-        let deleted = delete("id = ANY (ARRAY(SELECT unnest($1)))", &[ids.into()], deletable)?;
+    for ids in ids.chunks(BATCH) {
+        let deleted = delete_rows(ids.iter().copied(), deletable)?;
         all.count += deleted.count;
         all.maybe_blocking.extend(deleted.maybe_blocking);
     }

@@ -50,14 +50,18 @@ pub fn of(ids: &[u128]) -> Vec<Place> {
     })
 }
 
-/// Locks the pending dead letters that match a plan's filter. Returns them in the order in which all transactions lock
-/// partitions, and within a partition in the order of a plan.
-pub fn lock_in_order(tenant: u128, filter: &str) -> Vec<u128> {
-    let statement = "SELECT r.id FROM (SELECT * FROM queen.dlq_select($1, NULL, $2::jsonb, NULL) ORDER BY id OFFSET 0) s \
-          CROSS JOIN LATERAL (SELECT id, partition FROM queen.dead_letter_record WHERE id = s.id OFFSET 0 FOR UPDATE) r \
+/// Locks the pending dead letters that match a plan's filter. Returns their ids and sizes in bytes, in the order in which all
+/// transactions lock partitions, and within a partition in the order of a plan.
+pub fn lock_in_order(tenant: u128, filter: &str) -> Vec<(u128, usize)> {
+    let statement = "SELECT r.id, r.size FROM (SELECT * FROM queen.dlq_select($1, NULL, $2::jsonb, NULL) ORDER BY id OFFSET 0) s \
+          CROSS JOIN LATERAL (SELECT id, partition, octet_length(payload)::bigint + coalesce(octet_length(headers), 0) \
+                                                    + coalesce(octet_length(traceback), 0) AS size \
+                                FROM queen.dead_letter_record WHERE id = s.id OFFSET 0 FOR UPDATE) r \
           ORDER BY r.partition, s.n";
     let args = [uuid(tenant).into(), filter.into()];
-    spi::query("locking dead letters", statement, &args, |row| Ok(read_id(&row[1])?.unwrap_or_default()))
+    spi::query("locking dead letters", statement, &args, |row| {
+        Ok((read_id(&row[1])?.unwrap_or_default(), row[2].value::<i64>()?.unwrap_or_default() as usize))
+    })
 }
 
 /// Asks `queen.first_place`, also about the replays of the running statement.

@@ -1,12 +1,23 @@
 //! The audit log of actions on dead letters and consumer groups. Its rows never change, and only some can expire.
 
 use crate::pg::calls::spi::{self, uuid};
+use queen_core::id;
 use serde_json::Value;
 
 /// Adds an action of the session's user to the audit log. The audit log takes the user's name from the setting
 /// `queen.actor`, or from the PostgreSQL login if that setting is empty.
 pub fn note(action: &str, dlq_id: Option<u128>, queue: Option<&str>, detail: &Value) {
     insert(None, action, dlq_id, queue, detail);
+}
+
+/// Like [`note`], for several dead letters in this order. Takes the id, the queue and the detail of each.
+pub fn note_each<'a>(action: &str, events: impl Iterator<Item = (u128, &'a str, Value)>) {
+    let statement = "INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail) \
+         SELECT (SELECT queen.current_tenant()), (SELECT queen.actor()), $1, (e ->> 0)::uuid, e ->> 1, \
+                e -> 2 ->> 'consumerGroup', e -> 2 FROM jsonb_array_elements($2::jsonb) e";
+    let events: Value =
+        events.map(|(dlq_id, queue, detail)| vec![id::format(dlq_id).into(), queue.into(), detail]).collect();
+    spi::execute("writing the audit log", statement, &[action.into(), events.to_string().into()]);
 }
 
 /// Records an action of queen itself in the audit log, which shows `queen` as the actor.

@@ -17,6 +17,7 @@ mod jobs;
 mod key_blocks;
 mod last_failure;
 mod list;
+mod move_all;
 mod moves;
 mod numeric_keys;
 mod one_key;
