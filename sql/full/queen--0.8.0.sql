@@ -1025,6 +1025,21 @@ CREATE INDEX group_replay_idx ON queen.group_replay (qid, pid, at_offset);
 ALTER TABLE queen.group_replay SET (vacuum_truncate = off);
 ALTER TABLE queen.group_replay REPLICA IDENTITY FULL;
 
+-- The failure of the dead letter behind a replay that has a deadline. If the replay expires, its dead letter shows that failure.
+-- Bounded by: ends after its message
+-- Dumped: no
+CREATE TABLE queen.replayed_failure (
+    pid            bigint NOT NULL,
+    at_offset      bigint NOT NULL,        -- of the replay
+    consumer_group text COLLATE "C",       -- the group that has failed; NULL in another queue, where it counts for all groups
+    job            text,
+    error          text,                   -- these two are masked as in dead letters
+    traceback      text
+) USING heap;
+CREATE INDEX replayed_failure_idx ON queen.replayed_failure (pid, at_offset);
+ALTER TABLE queen.replayed_failure SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.replayed_failure REPLICA IDENTITY FULL;
+
 -- What a group gets in the place of a message whose dead letter has blocked its key. See docs/internals/blocked-keys.md.
 -- Bounded by: ends after its message and its replay
 -- Dumped: yes
@@ -6493,7 +6508,9 @@ REVOKE ALL ON FUNCTION queen.dlq_list_v2(text, text, text, text, text, text, tim
 -- Replays all pending dead letters of a queue, and keeps their order within each key.
 --
 -- It moves each one as queen.dlq_move_v1 does, in one transaction. A message that has failed again after a replay keeps
--- the place of its original. For thousands of dead letters, prefer queen.dlq_plan, which has a rate and a canary.
+-- the place of its original. The call works in batches, and costs about as much as a plan for the same dead letters. But pushes
+-- to their partitions wait until the transaction ends, which takes seconds for tens of thousands. If producers cannot wait
+-- that long, use queen.dlq_plan, which commits each batch, and has a rate and a canary.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -6532,6 +6549,9 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
 -- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that
 -- blocks its key is delivered before the newer messages.
 --
+-- The new message keeps its deadline. If that has passed, the call warns, because a group with the option deadlines does not
+-- get the message. Its new dead letter has the old error as its last reported failure.
+--
 -- The name has a version number, because programs depend on the form of the result. Another form would get a new
 -- function.
 --
@@ -6552,7 +6572,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_all(text, text, jsonb) FROM PUBLIC;
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
 --         paused or canary_done).
 -- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list_v2('orders', max_rows => 1);
--- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
+-- Tables: queen.dead_letter_record (deleted from); queen.dlq_event, queen.replayed_failure (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no
 -- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])

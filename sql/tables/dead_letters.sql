@@ -281,6 +281,21 @@ CREATE INDEX group_replay_idx ON queen.group_replay (qid, pid, at_offset);
 ALTER TABLE queen.group_replay SET (vacuum_truncate = off);
 ALTER TABLE queen.group_replay REPLICA IDENTITY FULL;
 
+-- The failure of the dead letter behind a replay that has a deadline. If the replay expires, its dead letter shows that failure.
+-- Bounded by: ends after its message
+-- Dumped: no
+CREATE TABLE queen.replayed_failure (
+    pid            bigint NOT NULL,
+    at_offset      bigint NOT NULL,        -- of the replay
+    consumer_group text COLLATE "C",       -- the group that has failed; NULL in another queue, where it counts for all groups
+    job            text,
+    error          text,                   -- these two are masked as in dead letters
+    traceback      text
+) USING heap;
+CREATE INDEX replayed_failure_idx ON queen.replayed_failure (pid, at_offset);
+ALTER TABLE queen.replayed_failure SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.replayed_failure REPLICA IDENTITY FULL;
+
 -- What a group gets in the place of a message whose dead letter has blocked its key. See docs/internals/blocked-keys.md.
 -- Bounded by: ends after its message and its replay
 -- Dumped: yes

@@ -71,6 +71,7 @@ async fn the_command_stops_at_a_failed_canary_and_frees_all_keys_after_a_good_on
     let failed = incident.run(&replay(&["--canary", "1"]), "dlq").await;
     let plan = incident.text(PLAN).await;
     assert!(failed.expect(1).contains("2 remaining") && failed.err.contains(&format!("queen dlq cancel {plan}")));
+    assert!(!failed.err.contains("deadline"), "{failed:?}");
     assert_eq!(incident.text(BLOCKED).await, "3");
     queen(&["cancel", &plan]).expect(0);
 

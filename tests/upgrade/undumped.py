@@ -35,6 +35,10 @@ def fill_undumped(db, facts):
         for _ in range(2):
             db.rows("SELECT queen.push('unique', '1', transaction_id => 'k', unique_until => 'started')")
 
+        db.push("late", "Default", "offer", 1, {"x-deadline": "2200-01-01T00:00:00Z"})
+        db.bury("late", "g", "Default", "declined")
+        db.rows("SELECT queen.dlq_move_v1(id) FROM queen.dlq('late')")
+
         db.configure("watched", groupIdleSeconds=2_000_000_000)
         db.pop("watched", "g")
 

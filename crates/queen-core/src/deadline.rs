@@ -7,6 +7,9 @@ use serde_json::value::RawValue;
 /// Name of the header that contains the deadline of a message.
 pub const HEADER: &str = "x-deadline";
 
+/// The beginning of the error of a dead letter whose deadline has passed.
+pub const NOT_DELIVERED: &str = "not delivered: the deadline";
+
 /// The error for a header `x-deadline` that is not a valid timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the header x-deadline must be an ISO 8601 timestamp with an offset, such as \"2030-01-31T12:00:00Z\"")]

@@ -10,6 +10,8 @@ pub const CAUSED_BY: &str = "\ncaused by: ";
 /// How much of a stored error is kept for its cause, if the text before it could fill all.
 const CAUSE_BYTES: usize = 1024;
 const CAUSE_LINES: usize = 10;
+/// The beginning of the text of [`last_reported`].
+pub const HEADING: &str = "Last reported failure";
 
 /// Masks and cuts an error or a reason.
 pub fn error(options: &QueueOptions, text: &str) -> String {
@@ -48,7 +50,6 @@ pub fn last_reported(
     text: Option<&str>,
     trace: Option<&str>,
 ) -> Option<String> {
-    const HEADING: &str = "Last reported failure";
     let mut report = HEADING.to_owned();
     if let Some(job) = job.and_then(names::clean_job_name) {
         report.push_str(&format!(" of {job}"));

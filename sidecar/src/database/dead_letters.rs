@@ -42,6 +42,10 @@ pub const PLAN_RECORDS: Statement = r#"
            SELECT o.outcome, o.is_ignored FROM queen.message_endings(r.to_partition_id, r.to_offset) o
             WHERE r.progress IN ('processed', 'failed_again') AND r.failed_again_as IS NULL AND o.consumer_group = r.consumer_group
               AND (r.progress = 'processed' OR o.outcome IN ('cancelled', 'skipped', 'expired')) OFFSET 0) e ON true"#;
+/// Counts the replays that have expired among the first `$2` dead letters of the plan `$1`.
+pub const EXPIRED_REPLAYS: Statement = "SELECT count(*)::text FROM queen.dlq_plan_records($1, NULL, NULL, $2) r \
+      WHERE r.progress = 'failed_again' AND EXISTS (SELECT FROM queen.message_endings(r.to_partition_id, r.to_offset) o \
+                                                     WHERE o.consumer_group = r.consumer_group AND o.outcome = 'expired')";
 pub const PLAN: Statement = "SELECT queen.dlq_plan_status($1)::text";
 /// Shows what the repair of the plan `$1` changes, redacted if `$2` is true. Returns no row for another kind of plan.
 pub const PLAN_REPAIR: Statement = "SELECT json_build_object('dlqId', r.dlq_id, 'original', r.original, 'repaired', r.repaired, \

@@ -2,7 +2,7 @@
 
 use crate::cli_flags::integer;
 use crate::database::dead_letter_actions::NewPlan;
-use crate::database::dead_letters::{PLAN, RUN, WIDEN};
+use crate::database::dead_letters::{EXPIRED_REPLAYS, PLAN, RUN, WIDEN};
 use crate::dlq_cli::arguments::word;
 use crate::dlq_cli::filter::Selection;
 use crate::dlq_cli::list::remove_payloads;
@@ -121,7 +121,7 @@ impl Replay {
         while depends_on_canary(&status) {
             if let Some(advice) = obstacle(&status, deadline) {
                 print_status(db, &status).await?;
-                return Err(Failure::failed(advice));
+                return Err(Failure::failed(advice + &advice_on_deadlines(db, plan, &status).await));
             }
             let reported = retried.len();
             retried.extend(rows(&status, "canaryRetries").iter().map(|retry| text(&retry["dlqId"])));
@@ -163,4 +163,16 @@ fn obstacle(status: &Value, deadline: Instant) -> Option<String> {
     let timeout = || "the canary was not processed in time: its consumers are stopped, busy or retrying".to_owned();
     let cause = paused_groups(status).or_else(|| has_timed_out.then(timeout))?;
     Some(format!("{cause}\nto wait for the canary again: queen dlq replay --plan {plan}"))
+}
+
+/// No fix of the consumer helps a replay that has never reached it. Returns further lines for [`obstacle`], if any.
+async fn advice_on_deadlines(db: &Session, plan: Uuid, status: &Value) -> String {
+    let size = i32::try_from(count(&status["canary"], "size")).unwrap_or(i32::MAX);
+    match db.call(EXPIRED_REPLAYS, &[&plan, &size]).await.ok().and_then(|expired| expired.as_u64()) {
+        Some(expired @ 1..) => format!(
+            "\n{expired} message(s) of the canary have expired, and a replay keeps its deadline\n\
+             to deliver them after their deadline, first set \"deadlines\": false for the group with queen.configure_group"
+        ),
+        _ => String::new(),
+    }
 }

@@ -1,7 +1,9 @@
 -- Replays all pending dead letters of a queue, and keeps their order within each key.
 --
 -- It moves each one as queen.dlq_move_v1 does, in one transaction. A message that has failed again after a replay keeps
--- the place of its original. For thousands of dead letters, prefer queen.dlq_plan, which has a rate and a canary.
+-- the place of its original. The call works in batches, and costs about as much as a plan for the same dead letters. But pushes
+-- to their partitions wait until the transaction ends, which takes seconds for tens of thousands. If producers cannot wait
+-- that long, use queen.dlq_plan, which commits each batch, and has a rate and a canary.
 --
 -- Arguments:
 --   queue           Queue name.

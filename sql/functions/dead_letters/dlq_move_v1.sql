@@ -8,6 +8,9 @@
 -- messages of an ordered partition, the call warns, and its result has the key `warning`. The replay of a dead letter that
 -- blocks its key is delivered before the newer messages.
 --
+-- The new message keeps its deadline. If that has passed, the call warns, because a group with the option deadlines does not
+-- get the message. Its new dead letter has the old error as its last reported failure.
+--
 -- The name has a version number, because programs depend on the form of the result. Another form would get a new
 -- function.
 --
@@ -28,7 +31,7 @@
 --         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
 --         paused or canary_done).
 -- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq_list_v2('orders', max_rows => 1);
--- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
+-- Tables: queen.dead_letter_record (deleted from); queen.dlq_event, queen.replayed_failure (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 -- Read-only: no
 -- Router: one; queen_shards.of_dead_letters(ARRAY[{dlq_id}])

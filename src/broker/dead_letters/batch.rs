@@ -63,7 +63,7 @@ fn replay_together(letters: &[Letter<'_>], to: Destination<'_>) -> Result<Vec<Ou
     to.check()?;
     let (tables, end) = (Tables::default(), clock::steady() + MAX_TIME);
     let (mut outcomes, mut bytes) = (Vec::new(), 0);
-    let mut ready: Vec<(i32, &Record, Prepared)> = Vec::new();
+    let mut ready: Vec<(i32, &Record, Prepared<'_>)> = Vec::new();
     for (taken, &(n, record)) in letters.iter().enumerate() {
         if bytes >= MAX_BYTES || (taken >= FEW && clock::steady() >= end) {
             break;

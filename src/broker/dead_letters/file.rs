@@ -20,6 +20,7 @@ use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::dead_letter::{self, Deletable};
 use crate::tables::dead_letters::dead_letter_record::{ENCRYPTED, NOT_REDACTED, PENDING, REDACTED, Record};
 use crate::tables::dead_letters::dead_letter_state::{self, Status};
+use crate::tables::dead_letters::replayed_failure;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::settle::failed_attempt::FailedAttempt;
@@ -134,16 +135,24 @@ pub fn file(
     file_with_traceback(&Consumer { tables, queue, partition, group }, failure, found, traceback)
 }
 
-/// Like [`file()`], for a message that no pop may deliver. Its traceback tells of the `last` failure that a consumer has reported.
+/// Like [`file()`], for a message that no pop may deliver. Its traceback tells of the `last` failure that a consumer has reported,
+/// or else of the one for which the message was replayed.
 pub fn file_undeliverable(
     consumer: &Consumer<'_>,
     failure: &Failure<'_>,
     last: Option<FailedAttempt>,
 ) -> Result<Option<u128>> {
-    let traceback = last.and_then(|FailedAttempt { job, error, traceback, .. }| {
-        failure_text::last_reported(&consumer.queue.options, job.as_deref(), error.as_deref(), traceback.as_deref())
+    let Consumer { tables, queue, partition, group } = *consumer;
+    let own = last.and_then(|FailedAttempt { job, error, traceback, .. }| {
+        failure_text::last_reported(&queue.options, job.as_deref(), error.as_deref(), traceback.as_deref())
     });
-    file_with_traceback(consumer, failure, None, traceback)
+    let before_replay = || {
+        replayed_failure::find(tables, partition.pid, failure.offset, &group.name, |earlier| {
+            failure_text::last_reported(&queue.options, earlier.job, earlier.error, earlier.traceback)
+        })?
+    };
+    let is_expired = failure.class == Some(Class::Expired);
+    file_with_traceback(consumer, failure, None, own.or_else(|| is_expired.then(before_replay)?))
 }
 
 fn file_with_traceback(

@@ -101,7 +101,7 @@ impl Mover {
     fn move_first<'r>(&mut self, records: &mut impl Iterator<Item = &'r Record>) -> Result<()> {
         let to = Destination { queue: None, partition: None, group_queues: None };
         let tables = Tables::default();
-        let (mut ready, mut bytes): (Vec<(&Record, Prepared)>, _) = (Vec::new(), 0);
+        let (mut ready, mut bytes): (Vec<(&Record, Prepared<'_>)>, _) = (Vec::new(), 0);
         while bytes < BATCH_BYTES
             && let Some(record) = records.next()
         {

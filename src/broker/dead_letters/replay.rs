@@ -13,6 +13,7 @@
 //!   (`crates/queen-core/src/replay/replay_plan/mod.rs`). The people who plan and approve a replay are identified by the
 //!   setting `queen.actor` or, if it is not set, by their PostgreSQL login.
 
+use crate::broker::dead_letters::expiry;
 use crate::broker::dead_letters::file::{Replayable, replayable_payload};
 use crate::broker::dead_letters::unblock::{self, Closing};
 use crate::broker::groups::gaps::decisions::{Decisions, Replay};
@@ -25,7 +26,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dead_letter_state::{Address, Source};
-use crate::tables::dead_letters::{dead_letter, group_replay, planned_repair, replay_plan};
+use crate::tables::dead_letters::{dead_letter, group_replay, planned_repair, replay_plan, replayed_failure};
 use crate::tables::flows::flow;
 use crate::tables::flows::flow_member::{self, Listed};
 use crate::tables::groups::subscription;
@@ -33,6 +34,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::jobs::flow::{flow_of, member_headers};
 use queen_core::options::{Interface, ReplayTo};
+use queen_core::replay::earlier_failure::EarlierFailure;
 use queen_core::replay::replay_headers;
 use queen_core::replay::replay_plan::Plan;
 use queen_core::secrets::redact::payload_hash;
@@ -205,23 +207,23 @@ pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> R
 }
 
 /// A replay that has passed all checks. `replayed` is complete after [`append_all`].
-pub struct Prepared {
+pub struct Prepared<'r> {
     pub replayed: Replayed,
     /// `None` for a duplicate.
     push: Option<Push<'static>>,
     /// The flows that keep the dead message as a member.
     listed: Vec<Listed>,
-    letter: Address,
+    record: &'r Record,
 }
 
-impl Prepared {
+impl Prepared<'_> {
     pub fn bytes(&self) -> usize {
         self.push.as_ref().map_or(0, |push| push.payload.len() + push.headers.as_deref().map_or(0, str::len))
     }
 }
 
 /// Appends the messages of several replays together. The caller closes the dead letters of all but the duplicates.
-pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> {
+pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared<'_>]) -> Result<()> {
     let (pushes, results): (Vec<_>, Vec<_>) =
         replays.iter_mut().filter_map(|one| Some((one.push.take()?, &mut one.replayed))).unzip();
     let mut marks = Vec::new();
@@ -235,27 +237,41 @@ pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> 
         }
     }
     group_replay::insert(tables, &marks);
-    for Prepared { replayed, listed, letter, .. } in
+    for Prepared { replayed, listed, record, .. } in
         replays.iter().map(|one| &**one).filter(|one| !one.replayed.duplicate)
     {
         listed.iter().for_each(|dead| flow_member::add_replay(tables, dead, &replayed.queue, replayed.message_id));
         let closing = match replayed.partition_id {
-            same if same == letter.partition_id => Closing::Replayed(replayed.offset),
+            same if same == record.partition_id => Closing::Replayed(replayed.offset),
             partition_id if replayed.only_for.is_some() => Closing::Moved { partition_id, offset: replayed.offset },
             _ => Closing::Skipped,
         };
-        unblock::after_closing(tables, letter, closing);
+        unblock::after_closing(tables, &Address::of(record), closing);
+        keep_failure(tables, record, replayed);
     }
     Ok(())
 }
 
+/// A replay with a deadline may never run, now or after a wait, and its dead letter may be gone by then.
+fn keep_failure(tables: &Tables, record: &Record, replayed: &Replayed) {
+    let [job, error, traceback] = [&record.job, &record.error, &record.traceback].map(Option::as_deref);
+    if expiry::deadline_of(record.headers.as_deref()).is_some()
+        && let Some(failure) = (EarlierFailure { job, error, traceback }).of_dead_letter(&record.reason)
+        && let Some(partition) = partition::by_id(tables, replayed.partition_id)
+    {
+        // The other groups of the queue may belong to services that must not read this group's errors.
+        let group = (replayed.queue == record.queue).then_some(&*record.group);
+        replayed_failure::insert(tables, partition.pid, replayed.offset, group, failure);
+    }
+}
+
 /// The part of [`replay`] that changes nothing.
-pub fn prepare(
+pub fn prepare<'r>(
     tables: &Tables,
-    record: &Record,
+    record: &'r Record,
     to: Destination<'_>,
     repaired: Option<&str>,
-) -> Result<Option<Prepared>> {
+) -> Result<Option<Prepared<'r>>> {
     let stays = to.queue.is_none_or(|queue| queue == record.queue);
     let only_for =
         (check_approval(tables, record, to, repaired)? == ReplayTo::Group && stays).then(|| record.group.clone());
@@ -321,7 +337,7 @@ pub fn prepare(
     {
         replayed.partition_id = partition.id;
         (replayed.message_id, replayed.offset) = (found.message_id, found.offset);
-        return Ok(Some(Prepared { replayed, push: None, listed, letter: Address::of(record) }));
+        return Ok(Some(Prepared { replayed, push: None, listed, record }));
     }
     let push = Push {
         tenant: record.tenant,
@@ -337,5 +353,5 @@ pub fn prepare(
         interface: Interface::Sql,
         id: None,
     };
-    Ok(Some(Prepared { replayed, push: Some(push), listed, letter: Address::of(record) }))
+    Ok(Some(Prepared { replayed, push: Some(push), listed, record }))
 }

@@ -25,7 +25,7 @@ use crate::settings;
 use crate::tables::consume::rate_window;
 use crate::tables::database::hold::{self, Hold};
 use crate::tables::database::{compatible_release, restored_table};
-use crate::tables::dead_letters::{dlq_tally, group_replay, setup_event};
+use crate::tables::dead_letters::{dlq_tally, group_replay, replayed_failure, setup_event};
 use crate::tables::groups::early_loss;
 use crate::tables::groups::{event_type, first_poll, group_activity, missed_count};
 use crate::tables::housekeeping::maintenance_bookmarks::{Bookmarks, LeftoverSearch, Pass};
@@ -333,6 +333,7 @@ const TIDY: [fn() -> i64; 5] = [
         missed_count::merge();
         stored_time::remove_unused();
         group_replay::remove_unused();
+        replayed_failure::remove_unused();
         duplicate_commit::remove_seen();
         first_poll::remove_orphans();
         event_type::remove_orphans();

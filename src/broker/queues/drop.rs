@@ -91,6 +91,8 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
                JOIN queen.subscription s USING (gid) WHERE s.qid = $1 FOR UPDATE OF f SKIP LOCKED))",
             "DELETE FROM queen.wait_reason WHERE ctid = ANY (ARRAY(SELECT w.ctid FROM queen.wait_reason w \
                JOIN queen.subscription s USING (gid) WHERE s.qid = $1 FOR UPDATE OF w SKIP LOCKED))",
+            "DELETE FROM queen.replayed_failure WHERE ctid = ANY (ARRAY(SELECT f.ctid FROM queen.replayed_failure f \
+               JOIN queen.partition p USING (pid) WHERE p.qid = $1 FOR UPDATE OF f SKIP LOCKED))",
             "DELETE FROM queen.segment s USING queen.partition p WHERE p.qid = $1 AND s.pid = p.pid",
             "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",

@@ -133,6 +133,7 @@ layouts! {
     stored_time: [INT8, INT8, TIME], [c"stored_time_idx"];
     missed_count: [INT8, TEXT, TIME, INT8], [c"missed_count_gid_idx"];
     group_replay: [INT8, INT8, INT8, TEXT], [c"group_replay_idx"];
+    replayed_failure: [INT8, INT8, TEXT, TEXT, TEXT, TEXT], [c"replayed_failure_idx"];
     substitute: [INT8, INT8, INT8, INT8, UUID, BOOL, TEXT], [c"substitute_place_idx", c"substitute_replay_idx"];
     event_type: [INT8, TEXT], [c"event_type_gid_idx"];
     ignored_event: [INT8, INT8, INT8, INT8], [c"ignored_event_idx"];

@@ -120,6 +120,9 @@ impl<'s> Row<'s> {
         // page.
         unsafe { bytes_of(self.values[column]) }
     }
+    pub fn is_null(&self, column: usize) -> bool {
+        self.nulls[column]
+    }
     pub fn opt_bytes(&self, column: usize) -> Option<&'s [u8]> {
         (!self.nulls[column]).then(|| self.bytes(column))
     }

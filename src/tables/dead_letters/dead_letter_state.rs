@@ -98,9 +98,11 @@ pub fn find(tables: &Tables, id: u128) -> Option<State> {
     table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::LatestSnapshot).forward().map(|row| from_row(&row))
 }
 
-/// Where and when the message of a dead letter was stored.
+/// Where and when the message of a dead letter was stored, and with which headers.
 pub struct Source {
     pub address: Address,
+    pub tenant: u128,
+    pub headers: Option<Vec<u8>>,
     pub queue: String,
     pub partition: String,
     pub enqueued_at: i64,
@@ -111,6 +113,8 @@ impl Source {
         let Record { queue, partition, enqueued_at, .. } = record;
         Self {
             address: Address::of(record),
+            tenant: record.tenant,
+            headers: record.headers.clone(),
             queue: queue.clone(),
             partition: partition.clone(),
             enqueued_at: *enqueued_at,
@@ -121,6 +125,8 @@ impl Source {
         let table = tables.dead_letter_record().borrow();
         table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::LatestSnapshot).forward().map(|row| Self {
             address: from_row(&row).address,
+            tenant: row.uuid(1),
+            headers: (!row.is_null(11)).then(|| row.copy_bytes(11)),
             queue: row.text(3).to_owned(),
             partition: row.text(4).to_owned(),
             enqueued_at: row.int8(17),

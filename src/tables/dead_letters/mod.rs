@@ -14,5 +14,6 @@ pub mod group_replay;
 pub mod planned_repair;
 pub mod replay_item;
 pub mod replay_plan;
+pub mod replayed_failure;
 pub mod setup_event;
 pub mod substitute;

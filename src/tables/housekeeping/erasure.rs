@@ -97,7 +97,7 @@ impl<'a> Scope<'a> {
     /// Deletes the errors of failed attempts, reasons of waits, results, progress and traces. Returns the number of traces.
     pub fn delete_notes(self) -> i64 {
         kept_outcome::erase_results(self.tenant, self.queue, self.partition);
-        for table in ["failed_attempt", "wait_reason", "job_value"] {
+        for table in ["failed_attempt", "replayed_failure", "wait_reason", "job_value"] {
             self.execute(&format!(
                 "DELETE FROM queen.{table} t USING queen.queue q JOIN queen.partition p USING (qid) \
                   WHERE q.tenant = $1 AND q.name = $2 AND ($3 IS NULL OR p.name = $3) AND t.pid = p.pid"

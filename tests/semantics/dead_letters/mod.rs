@@ -8,6 +8,7 @@ mod decide;
 mod discard_approval;
 mod effect;
 mod evidence;
+mod expired_replays;
 mod export;
 mod failures;
 mod filing;

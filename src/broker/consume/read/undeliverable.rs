@@ -3,19 +3,19 @@
 
 use super::substitutes::{Detour, Reading};
 use super::{Messages, Range, Reader};
+use crate::broker::dead_letters::expiry;
 use crate::broker::dead_letters::file::{self, Failure};
 use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
 use crate::broker::storage::segment_cache;
 use crate::error::Result;
 use crate::pg::commit::transaction;
-use crate::pg::process::clock;
 use crate::pg::values::timestamp::iso;
 use crate::tables::database::compatible_release;
 use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::outcomes::outcome;
 use crate::tables::settle::failed_attempt;
-use queen_core::deadline;
+use queen_core::deadline::NOT_DELIVERED;
 use queen_core::defaults::Rule;
 use queen_core::delivery::limit::Allowed;
 use queen_core::failure::classify::Class;
@@ -97,15 +97,8 @@ impl Reader<'_> {
 
     fn cause(&self, range: &Range<'_>, offset: i64, headers: Option<&[u8]>) -> Option<Cause> {
         let options = self.consumer.options();
-        if options.deadlines
-            // Ignore an invalid deadline, which can exist if the message was pushed while the queue's option
-            // `deadlines` was off.
-            && let Some(deadline) = headers.and_then(|h| deadline::from_headers(h).ok().flatten())
-        {
-            let deadline = deadline.saturating_sub(clock::EPOCH_SHIFT);
-            if deadline <= self.now {
-                return Some(Cause::Expired(deadline));
-            }
+        if let Some(deadline) = expiry::missed_deadline(&options, headers, self.now) {
+            return Some(Cause::Expired(deadline));
         }
         let history = range.counts.history_of(offset);
         (history.allowed(options.max_deliveries) == Allowed::NotAgain).then_some(Cause::Deliveries(history.deliveries))
@@ -121,7 +114,7 @@ impl Reader<'_> {
         if queue.options.dead_letter_enabled() {
             let (text, reason, class) = match cause {
                 Cause::Expired(deadline) => {
-                    (format!("not delivered: the deadline {} has passed", iso(deadline)), "expired", Class::Expired)
+                    (format!("{NOT_DELIVERED} {} has passed", iso(deadline)), "expired", Class::Expired)
                 }
                 Cause::Deliveries(n) => {
                     (compatible_release::read().max_deliveries_error(n), "max_deliveries", Class::Poison)

@@ -1,8 +1,8 @@
 //! What groups repeat or lack when dead letters are replayed, repaired, discarded or deleted.
 
-use super::{marks, the_group};
+use super::expiries::Expiries;
+use super::{marks, the_group_if_known};
 use crate::broker::position::blocked;
-use crate::broker::rights;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter_record::Record;
@@ -41,6 +41,7 @@ pub struct Replay<'a> {
 pub struct Decisions {
     /// By id. `None` if the queue is gone or damaged.
     queues: BTreeMap<i64, Option<(Queue, Vec<Tally>)>>,
+    expiries: Expiries,
 }
 
 struct Tally {
@@ -70,11 +71,7 @@ impl Tally {
 
     fn warnings(&self, queue: &Queue) -> [Option<String>; 4] {
         let Tally { deleted_followers, keys_with_gap, unfollowed, forgotten, .. } = *self;
-        let subject = if rights::may_know_group(&queue.name, &self.group.name) {
-            the_group(&queue.name, &self.group.name)
-        } else {
-            "a group of another service".to_owned()
-        };
+        let subject = the_group_if_known(&queue.name, &self.group.name);
         [
             (keys_with_gap > 0).then(|| {
                 format!(
@@ -132,6 +129,7 @@ impl Decisions {
         if let Some((record, payload)) = replay.repair.filter(|_| stays) {
             self.add_repair(tables, record, payload);
         }
+        self.expiries.add(tables, letter, replay);
     }
 
     /// Counts a replay that also reaches the other groups of its queue, which have had the original since `stored_at`.
@@ -160,7 +158,8 @@ impl Decisions {
 
     pub fn warnings(&self) -> Vec<String> {
         let queues = self.queues.values().flatten();
-        queues.flat_map(|(queue, tallies)| tallies.iter().flat_map(|tally| tally.warnings(queue))).flatten().collect()
+        let of_groups = queues.flat_map(|(queue, tallies)| tallies.iter().flat_map(|tally| tally.warnings(queue)));
+        of_groups.flatten().chain(self.expiries.warnings()).collect()
     }
 }
 

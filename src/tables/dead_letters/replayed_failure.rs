@@ -1,0 +1,36 @@
+//! Keeps the failure of a dead letter beside its replay. It is no header, because consumers and other groups would get that.
+
+use crate::pg::calls::spi;
+use crate::pg::rows::index_scan::{Visibility, eq};
+use crate::pg::rows::table::Tables;
+use crate::pg::values::datum::Value;
+use queen_core::replay::earlier_failure::EarlierFailure;
+
+/// Takes a message that this transaction has appended. Without a `group`, the failure counts for all groups.
+pub fn insert(tables: &Tables, pid: i64, offset: i64, group: Option<&str>, failure: EarlierFailure<'_>) {
+    let [group, job, error, traceback] = [group, failure.job, failure.error, failure.traceback].map(Value::opt_text);
+    tables.replayed_failure().borrow().insert(&[Value::Int8(pid), Value::Int8(offset), group, job, error, traceback]);
+}
+
+/// Passes the group's failure before the replay at `offset` to `read`.
+pub fn find<T>(
+    tables: &Tables,
+    pid: i64,
+    offset: i64,
+    group: &str,
+    read: impl FnOnce(EarlierFailure<'_>) -> T,
+) -> Option<T> {
+    let table = tables.replayed_failure().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid)), eq(2, Value::Int8(offset))], Visibility::CommittedNow);
+    let row = scan.forward().filter(|row| row.opt_text(2).is_none_or(|failed| failed == group))?;
+    Some(read(EarlierFailure { job: row.opt_text(3), error: row.opt_text(4), traceback: row.opt_text(5) }))
+}
+
+/// Deletes the failures whose messages are gone.
+pub fn remove_unused() {
+    let statement = "DELETE FROM queen.replayed_failure WHERE ctid = ANY (ARRAY( \
+         SELECT f.ctid FROM queen.replayed_failure f \
+          WHERE (SELECT s.base FROM queen.segment s WHERE s.pid = f.pid AND s.base <= f.at_offset ORDER BY s.base DESC LIMIT 1) IS NULL \
+            FOR UPDATE OF f SKIP LOCKED))";
+    spi::execute("deleting the failures of replayed messages", statement, &[]);
+}
