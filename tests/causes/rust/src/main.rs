@@ -2,12 +2,14 @@
 
 use anyhow::{Context, anyhow};
 use queen_jobs::testing::Harness;
-use queen_jobs::{Job, JobError, Retry, Worker, enqueue};
+use queen_jobs::{Job, JobError, ResultOf, Retry, Worker, enqueue};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::time::Duration;
 use tokio_postgres::NoTls;
 use tokio_postgres::types::ToSql;
+
+const JOB_TIMEOUT: Duration = Duration::from_secs(300);
 
 const CAUSES: &[&str] = &[
     "postgres/duplicate-email",
@@ -115,6 +117,7 @@ async fn fail(job: Fail) -> Result<(), JobError> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
+    // The intended panics would fill the terminal.
     std::panic::set_hook(Box::new(|panic| {
         if !panic.to_string().contains("index out of bounds") {
             eprintln!("{panic}");
@@ -124,13 +127,14 @@ async fn main() -> anyhow::Result<()> {
     let mut rows = values.lines().cycle();
     for cause in CAUSES {
         let harness = Harness::start(Worker::new().handle(fail));
+        let mut ids = Vec::new();
         for values in rows.by_ref().take(8) {
-            enqueue(&harness.backend, &Fail { cause: (*cause).to_owned(), values: values.to_owned() }).await?;
+            ids.push(enqueue(&harness.backend, &Fail { cause: (*cause).to_owned(), values: values.to_owned() }).await?);
         }
-        harness.wait_for(cause, || harness.backend.dead_letters(Fail::QUEUE).len() == 8).await;
-        let mut dead_letters = harness.backend.dead_letters(Fail::QUEUE);
-        dead_letters.sort_by_key(|(job, _)| job.job_id);
-        for (_, error) in dead_letters {
+        for id in ids {
+            // The result has the error of the acknowledgment. A dead letter in memory has only the reason.
+            let result = ResultOf::<()>::new(Fail::QUEUE, id).wait(&harness.backend, JOB_TIMEOUT).await?;
+            let error = result.error.with_context(|| format!("{cause} has not failed"))?;
             println!("{}", json!({"cause": format!("rust/{cause}"), "error": error}));
         }
     }
