@@ -3,14 +3,16 @@
 //! A text that only may be a secret is masked, too, because a stored password is worse than a masked id. But paths,
 //! URLs and plain words stay, because they are the evidence. Searching a text for credentials takes linear time.
 
+mod cards;
+mod evidence;
 mod paths;
 mod pattern;
 mod prose;
 mod quoted_data;
 mod traceback;
 
-use crate::names::{MAX_ERROR_TEXT_BYTES, clean_error_text};
-use pattern::{Edited, Pattern, Searched};
+use crate::names::{MAX_ERROR_TEXT_BYTES, clean_text};
+use pattern::{Edited, Found, Pattern, Searched};
 pub use quoted_data::{parameters, refused_values};
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -19,16 +21,19 @@ pub use traceback::{MAX_TRACEBACK_BYTES, traceback};
 
 /// The text that replaces a credential.
 pub const REDACTED: &str = "[REDACTED]";
+/// Begins the line of a cause, which the libraries for jobs append to an error text.
+pub const CAUSED_BY: &str = "\ncaused by: ";
 /// Maximum number of lines of a stored error text, such as a stack trace.
 pub const MAX_LINES: usize = 40;
+/// How much of a stored error text is kept for its causes, if they need it.
+const CAUSE_LINES: usize = 10;
+const CAUSE_BYTES: usize = 1024;
 /// Maximum length of an error text that is searched for credentials, in bytes. Longer texts are cut before the search.
 /// The limit is higher than for a stored error text, because masking makes texts shorter.
 const MAX_MASKED_BYTES: usize = 4 * MAX_ERROR_TEXT_BYTES;
-/// The possible numbers of digits in a card number.
-const CARD_DIGITS: std::ops::RangeInclusive<usize> = 13..=19;
 
 /// Words that mark a name as the name of a secret, also as a part of a name such as `db_password`.
-const NAMES: &str = r"passw(?:or)?[dt]|passwd|passphrase|passcode|pwd|secret|token|api[\x20_-]?key|access[\x20_-]?key|auth[_-]?key|private[\x20_-]?key|account[\x20_-]?key|shared[_-]?key|credential|session[_-]?id|sessid|signature|card[_-]?(?:number|no)|cvv2?|cvc|ssn|iban";
+const NAMES: &str = r"passw(?:or)?[dt]|passwd|passphrase|passcode|pwd|secret|token|api[\x20_-]?key|access[\x20_-]?key|auth[_-]?key|private[\x20_-]?key|account[\x20_-]?key|shared[_-]?key|credential|session[_-]?id|sessid|signature|card[_-]?(?:number|no)|cvv2?|cvc|(?-i:ssn|Ssn|SSN)|iban";
 /// Short words that mark a name as the name of a secret only if they are a whole word, because they have other meanings
 /// in longer words such as `passenger`.
 const SHORT_NAMES: &str = "pass|pw|pin|otp|sig|sid|jwt";
@@ -37,7 +42,7 @@ const SHORT_NAMES: &str = "pass|pw|pin|otp|sig|sid|jwt";
 ///
 /// If a pattern has groups, the first group is the name of the credential, such as `password=`, which is not masked.
 /// The other groups of a pattern are opening quotes, which are kept around the replacement.
-static PATTERNS: LazyLock<[Pattern; 15]> = LazyLock::new(|| {
+static PATTERNS: LazyLock<[Pattern; 17]> = LazyLock::new(|| {
     let name = format!(r"\b(?:[\w.-]*(?:{NAMES})[\w.-]*|(?:[\w.-]*[_.-])?(?:{SHORT_NAMES}))");
     // The value of a credential is quoted text, a text in brackets, a YAML block or a word. A text in brackets ends
     // with its line or, if the line ends with an opening bracket, at the closing bracket. `(?-i:` saves the slow
@@ -65,6 +70,11 @@ static PATTERNS: LazyLock<[Pattern; 15]> = LazyLock::new(|| {
         // Matches user and password in a URL or connection string.
         Pattern::new(r"(?i)(\b[a-z][a-z0-9+.-]*://)[^\s\x22'<>]*@"),
         Pattern::new(r"(\b[\w.+%-]{1,64}:)[^\s@:/\x22'<>()\[\]]+@").requiring(r":[^\s@:/]+@"),
+        Pattern::new(r"(\bjdbc:oracle:[a-z0-9]+:)[^\s@]+@"),
+        // Matches the password among the arguments of a command.
+        Pattern::new(
+            r"(\b(?:mysql|mariadb)[a-z-]*\b[^\r\n]*?[\s\x22']-p)(?:[\x22'][^\s\x22',\]][^\r\n\x22']*|[^\s\x22']+)",
+        ),
         Pattern::new(r"((?:^|\s)(?:-u|--user)[\s=]+[\x22']?[^\s:\x22']+:)[^\s\x22'\[]+"),
         // Matches a secret's name and value as name=value, name: value or "name":"value". The quotes can be escaped, or
         // doubled as in CSV.
@@ -98,13 +108,6 @@ static ESCAPED: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(r"(?i)(?:\\+u0
 
 /// Matches long words that could be secret keys in hexadecimal or base64.
 static LONG_WORDS: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(r"[A-Za-z0-9+/_-]{32,}={0,2}"));
-/// Matches digits that could be a card number, with or without separators. Also matches UUIDs, so that the search skips
-/// their digits.
-static DIGITS: LazyLock<Pattern> = LazyLock::new(|| {
-    Pattern::new(
-        r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b|\b[0-9]{4}(?:[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{4}){3}[0-9]{0,3}|\b[0-9]{4}[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{6}[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{4,5}|[0-9](?:[ .-]?[0-9]){12,}",
-    )
-});
 
 /// Replaces everything in a text that looks like a credential or a card number.
 ///
@@ -159,26 +162,28 @@ fn ascii_of(c: char) -> char {
     }
 }
 
-fn unescaped(groups: &[&str]) -> String {
-    u8::from_str_radix(groups[1], 16).map(|n| char::from(n).to_string()).unwrap_or_default()
+fn unescaped(found: Found<'_>) -> Option<String> {
+    Some(u8::from_str_radix(found.groups[1], 16).map(|n| char::from(n).to_string()).unwrap_or_default())
 }
 
 fn mask_patterns(text: &str) -> Option<Cow<'_, str>> {
     let mut masked = Edited::new(text);
     for pattern in PATTERNS.iter() {
-        masked.replace(pattern, |groups| {
+        masked.replace(pattern, |Found { groups, after, .. }| {
             let name = groups.get(1).copied().unwrap_or_default();
-            if is_no_credential(name, &groups[0][name.len()..]) {
-                return groups[0].to_owned();
+            if evidence::is_no_credential(name, &groups[0][name.len()..], after) {
+                return None;
             }
-            let separator = if name.is_empty() || name.ends_with(|c: char| !c.is_alphanumeric()) { "" } else { ": " };
+            let is_header = name.ends_with(char::is_alphanumeric) && !name.ends_with("-p");
+            let separator = if is_header { ": " } else { "" };
             let quote = groups.iter().skip(2).copied().find(|quote| !quote.is_empty()).unwrap_or_default();
-            format!("{name}{separator}{quote}{REDACTED}{quote}")
+            Some(format!("{name}{separator}{quote}{REDACTED}{quote}"))
         })?;
     }
-    let mask_if = |is_secret: bool, found: &str| if is_secret { REDACTED.to_owned() } else { found.to_owned() };
-    masked.replace(&LONG_WORDS, |found| if is_key(found[0]) { paths::mask(found[0]) } else { found[0].to_owned() })?;
-    masked.replace(&DIGITS, |found| mask_if(has_card_number(found[0]), found[0]))?;
+    masked.replace(&LONG_WORDS, |Found { groups, .. }| is_key(groups[0]).then(|| paths::mask(groups[0])))?;
+    masked.replace(&cards::DIGITS, |Found { groups, before, .. }| {
+        Some(if cards::has_card_number(groups, before) { REDACTED } else { groups[0] }.to_owned())
+    })?;
     let mut masked = masked.text;
     // Mask secrets in sentences after card numbers, because this step would mask only the first group of digits in a
     // card number with spaces.
@@ -188,8 +193,28 @@ fn mask_patterns(text: &str) -> Option<Cow<'_, str>> {
     Some(masked)
 }
 
-/// Masks an error text, and cuts it to at most 40 lines and 4 KiB, so that it can be stored.
+/// Masks an error text, and cuts it to at most 40 lines and 4 KiB, so that it can be stored. A long text makes room
+/// for its causes.
 pub fn error_text(text: &str) -> String {
+    if !text.contains(CAUSED_BY) {
+        return cut(&mask_start(text), MAX_LINES, MAX_ERROR_TEXT_BYTES);
+    }
+    // A parameter can contain the words that begin a cause.
+    let text = quoted_data::parameters(text);
+    let (outer, causes) = text.split_at(text.find(CAUSED_BY).unwrap_or(text.len()));
+    let causes = mask_start(causes);
+    let reserved = cut(&causes, 1 + CAUSE_LINES, CAUSE_BYTES);
+    let lines = MAX_LINES - reserved.matches('\n').count();
+    let outer = cut(&mask_start(outer), lines, MAX_ERROR_TEXT_BYTES - reserved.len());
+    cut(&(outer + &causes), MAX_LINES, MAX_ERROR_TEXT_BYTES)
+}
+
+fn cut(text: &str, max_lines: usize, max_bytes: usize) -> String {
+    let end = text.match_indices('\n').nth(max_lines - 1).map_or(text.len(), |(at, _)| at);
+    clean_text(&text[..end], max_bytes)
+}
+
+fn mask_start(text: &str) -> String {
     let mut end = text.len().min(MAX_MASKED_BYTES);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -201,43 +226,13 @@ pub fn error_text(text: &str) -> String {
         let boundary = start.rfind(char::is_whitespace).unwrap_or(0);
         start = &start[..boundary];
     }
-    let mut masked = mask(&quoted_data::parameters(start)).into_owned();
-    if let Some((at, _)) = masked.match_indices('\n').nth(MAX_LINES - 1) {
-        masked.truncate(at);
-    }
-    clean_error_text(&masked)
-}
-
-/// Returns whether a match is ordinary text: `Basic validation`, or `password_reset: SMTPServerDisconnected:`.
-fn is_no_credential(name: &str, value: &str) -> bool {
-    if ["basic", "digest", "negotiate"].iter().any(|scheme| scheme.eq_ignore_ascii_case(name.trim_end())) {
-        return paths::is_word(value.trim_end_matches('.'));
-    }
-    let class = value.strip_suffix(':').filter(|_| name.ends_with(": ")).unwrap_or_default();
-    class.bytes().all(|b| b.is_ascii_alphabetic() || b == b'.')
-        && class.bytes().filter(u8::is_ascii_uppercase).count() > 1
+    mask(&quoted_data::parameters(start)).into_owned()
 }
 
 fn is_key(word: &str) -> bool {
     let digit = word.bytes().any(|b| b.is_ascii_digit());
     let letter = word.bytes().any(|b| b.is_ascii_alphabetic());
     digit && letter && crate::id::parse_canonical(word).is_none()
-}
-
-/// Returns whether a sequence of digits contains a card number, recognised by its length and its check digit.
-/// Separators between digits are ignored.
-fn has_card_number(text: &str) -> bool {
-    if crate::id::parse_canonical(text).is_some() {
-        return false;
-    }
-    let digits: Vec<u32> = text.chars().filter_map(|c| c.to_digit(10)).collect();
-    CARD_DIGITS.into_iter().any(|length| digits.windows(length).any(has_luhn_checksum))
-}
-
-fn has_luhn_checksum(digits: &[u32]) -> bool {
-    let doubled = |d: u32| if d > 4 { 2 * d - 9 } else { 2 * d };
-    let sum: u32 = digits.iter().rev().enumerate().map(|(n, &d)| if n % 2 == 1 { doubled(d) } else { d }).sum();
-    sum.is_multiple_of(10)
 }
 
 #[cfg(test)]

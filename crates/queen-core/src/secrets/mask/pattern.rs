@@ -25,6 +25,19 @@ pub struct Pattern {
     regex: OnceLock<Option<Regex>>,
 }
 
+/// A match, in the original text.
+pub struct Found<'t> {
+    /// The match, and its groups, of which unused ones are empty.
+    pub groups: &'t [&'t str],
+    pub before: &'t str,
+    pub after: &'t str,
+}
+
+/// Returns the replacement of a match, or `None` to keep it. The search then continues after the match's first group,
+/// if it has one, because the rest can begin another match.
+pub trait Replacer: Fn(Found<'_>) -> Option<String> {}
+impl<F: Fn(Found<'_>) -> Option<String>> Replacer for F {}
+
 impl Pattern {
     pub fn new(source: impl Into<String>) -> Self {
         Self { source: source.into(), required: None, regex: OnceLock::new() }
@@ -44,26 +57,27 @@ impl Pattern {
         self.regex.get_or_init(|| Regex::new(&narrow(&self.source)).ok()).as_ref()
     }
 
-    /// Replaces each match. `with` gets the match and its groups, of which unused ones are empty. Returns the borrowed
-    /// text if nothing matches, and `None` if the pattern does not compile.
-    pub fn replace_all<'t>(&self, text: &'t str, with: impl Fn(&[&str]) -> String) -> Option<Cow<'t, str>> {
+    /// Replaces matches, of which none may be empty. Returns the borrowed text if it replaces nothing, and `None` if the
+    /// pattern does not compile.
+    pub fn replace_all<'t>(&self, text: &'t str, with: impl Replacer) -> Option<Cow<'t, str>> {
         self.replace_in(text, &Searched::new(text), with)
     }
 
-    fn replace_in<'t>(
-        &self,
-        text: &'t str,
-        searched: &Searched<'_>,
-        with: impl Fn(&[&str]) -> String,
-    ) -> Option<Cow<'t, str>> {
+    fn replace_in<'t>(&self, text: &'t str, searched: &Searched<'_>, with: impl Replacer) -> Option<Cow<'t, str>> {
         if !self.may_match(searched) {
             return Some(Cow::Borrowed(text));
         }
-        let (mut changed, mut copied) = (None::<String>, 0);
-        for found in self.regex()?.captures_iter(&searched.0) {
+        let regex = self.regex()?;
+        let (mut changed, mut copied, mut at) = (None::<String>, 0, 0);
+        while let Some(found) = regex.captures_at(&searched.0, at) {
             let groups: Vec<&str> = found.iter().map(|group| group.map_or("", |group| &text[group.range()])).collect();
-            changed.get_or_insert_default().extend([&text[copied..found.get_match().start()], &with(&groups)]);
-            copied = found.get_match().end();
+            let (start, end) = (found.get_match().start(), found.get_match().end());
+            if let Some(replacement) = with(Found { groups: &groups, before: &text[..start], after: &text[end..] }) {
+                changed.get_or_insert_default().extend([&text[copied..start], &replacement]);
+                (copied, at) = (end, end);
+            } else {
+                at = found.get(1).filter(|first| !first.is_empty()).map_or(end, |first| first.end());
+            }
         }
         Some(changed.map_or(Cow::Borrowed(text), |changed| Cow::Owned(changed + &text[copied..])))
     }
@@ -100,7 +114,7 @@ impl<'t> Edited<'t> {
     }
 
     /// As [`Pattern::replace_all`].
-    pub fn replace(&mut self, pattern: &Pattern, with: impl Fn(&[&str]) -> String) -> Option<()> {
+    pub fn replace(&mut self, pattern: &Pattern, with: impl Replacer) -> Option<()> {
         if let Cow::Owned(changed) = pattern.replace_in(&self.text, &self.searched, with)? {
             self.searched = Searched(Cow::Owned(Searched::new(&changed).0.into_owned()));
             self.text = Cow::Owned(changed);

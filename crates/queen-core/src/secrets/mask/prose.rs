@@ -3,7 +3,7 @@
 //! The word after a keyword such as `password` or `token` is masked, unless it is in a list of ordinary words, as in
 //! "password expired".
 
-use super::{Pattern, REDACTED, Searched};
+use super::{Pattern, REDACTED, Searched, evidence};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
@@ -82,7 +82,8 @@ pub fn mask(text: &str) -> Option<Cow<'_, str>> {
         } else {
             Keyword::Clear
         };
-        if is_secret(&text[start..end], keyword) {
+        let begins_cause = text[end..].starts_with(": ") && evidence::is_exception(&text[start..end]);
+        if !begins_cause && is_secret(&text[start..end], keyword) {
             out.push_str(&text[copied..between.start()]);
             // Also mask the words between the keyword and the secret, because they can contain another secret.
             out.push_str(&mask(&text[between.start()..start])?);
@@ -141,7 +142,7 @@ fn is_secret(value: &str, keyword: Keyword) -> bool {
     }
 }
 
-fn is_ordinary(word: &str) -> bool {
+pub(super) fn is_ordinary(word: &str) -> bool {
     const NAMES: [&str; 9] = ["api", "jwt", "passphrase", "passwd", "password", "pwd", "secret", "session", "token"];
     let word = word.to_ascii_lowercase();
     let word = word.as_str();

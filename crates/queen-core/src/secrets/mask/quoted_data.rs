@@ -4,7 +4,7 @@
 //! second group also matches its end.
 
 use super::REDACTED;
-use super::pattern::{Edited, Pattern};
+use super::pattern::{Edited, Found, Pattern};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
@@ -56,7 +56,10 @@ pub fn refused_values(text: &str) -> Cow<'_, str> {
 fn between<'t>(text: &'t str, patterns: &[Pattern]) -> Cow<'t, str> {
     let mut masked = Edited::new(text);
     for pattern in patterns {
-        if masked.replace(pattern, |found| format!("{}{REDACTED}{}", found[1], found[2])).is_none() {
+        if masked
+            .replace(pattern, |Found { groups, .. }| Some(format!("{}{REDACTED}{}", groups[1], groups[2])))
+            .is_none()
+        {
             return Cow::Borrowed(REDACTED);
         }
     }

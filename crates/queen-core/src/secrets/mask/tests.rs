@@ -77,13 +77,37 @@ const TEXTS_WITH_SECRETS: &[(&str, &str)] = &[
     ),
     ("\u{ff50}\u{ff41}\u{ff53}\u{ff53}\u{ff57}\u{ff4f}\u{ff52}\u{ff44}\u{ff1d}hunter2", "hunter2"),
     ("---- BEGIN SSH2 ENCRYPTED PRIVATE KEY ----\nP2/56wAA\n---- END SSH2", "P2/56wAA"),
+    ("InvalidPasswordError: letmein", "letmein"),
+    ("InvalidPasswordError: Letmein", "Letmein"),
+    ("InvalidPasswordError: Letmein1 is wrong", "Letmein1"),
+    ("InvalidPasswordError: let.me.in", "let.me.in"),
+    ("InvalidTokenError: expired (hunter2)", "hunter2"),
+    ("InvalidCvvError: 123", "123"),
+    ("password: 404", "404"),
+    ("password: Letmein is wrong", "Letmein"),
+    ("token: 5034", "5034"),
+    ("cannot fetch token: InvalidPasswordError: letmein", "letmein"),
+    ("https://app:hun/ter?2=x@shop.example/users?email=ada@example.com", "hun/ter"),
+    ("https://app:12/hunter?2=@shop.example", "hunter"),
+    ("https://shop.example/go?next=https://app:hunter2@db.example", "hunter2"),
+    ("https://shop.example/go?password=hunter2&email=ada@example.com", "hunter2"),
+    ("userSsn=078051120", "078051120"),
+    ("SSN: 078051120", "078051120"),
+    ("ref 7 4111111111111111 123", "4111111111111111"),
+    ("ref 0004111111111111111", "4111111111111111"),
+    ("ref 8600313260861293", "8600313260861293"),
+    ("ref 4111 1111 1111 1112", "1111 1111"),
+    ("card 41111111111111111227", "4111111111111111"),
+    ("jdbc:oracle:thin:scott/hunter2@//db:1521/shop", "hunter2"),
+    ("Command '['mysql', '-uapp', '-phunter2', 'shop']' returned non-zero exit status 1.", "hunter2"),
+    ("Command failed: mysqldump -h db -phunter2 shop", "hunter2"),
 ];
 
 fn all_patterns() -> impl Iterator<Item = &'static Pattern> {
     PATTERNS.iter().chain(&*quoted_data::PARAMETERS).chain(&*quoted_data::VALUES).chain([
         &*ESCAPED,
         &*LONG_WORDS,
-        &*DIGITS,
+        &*cards::DIGITS,
         &*prose::PROSE,
         &*traceback::PLACES,
     ])
@@ -184,6 +208,39 @@ fn texts_without_secrets_are_unchanged() {
 }
 
 #[test]
+fn evidence_that_only_resembles_a_credential_stays() {
+    for text in [
+        "java.lang.ClassNotFoundException: com.shop.Invoice",
+        "MissingTokenClassException: com.shop.Invoice$Line",
+        "InvalidTokenError: revoked",
+        "InvalidTokenError: expired.",
+        "jwt.exceptions.ExpiredSignatureError: Signature has expired",
+        "botocore.exceptions.NoCredentialsError: Unable to locate credentials",
+        "WeakPasswordError: Password is too short",
+        "JsonWebTokenError: invalid signature",
+        "TokenExpiredError: jwt expired",
+        "cannot fetch token: 503 Service Unavailable",
+        "RefreshTokenError: 401, will not retry",
+        "cannot fetch token: Error: connect ECONNREFUSED 10.0.0.1:443",
+        "503 for url: https://shop.example:8443/users?page=2&email=ada%40example.com",
+        "className: Invoice, businessName=Acme",
+        "Command failed: mkdir -p out; mysql --port=3306 -P3306 -p shop",
+    ] {
+        assert_eq!(mask(text), text);
+    }
+}
+
+#[test]
+fn a_long_id_stays_unless_it_could_be_a_card_number() {
+    let is_masked = |id: u64| mask(&format!("order {id} not found")).contains(REDACTED);
+    let count = |first: u64| (0..1000).filter(|n| is_masked(first + n * 7919)).count();
+    // A snowflake id, and a time in milliseconds.
+    assert_eq!((count(1_874_302_118_204_416_001), count(1_799_078_400_123)), (0, 0));
+    // Every tenth number has a valid check digit.
+    assert!((70..130).contains(&count(4_874_302_118_204_416_001)));
+}
+
+#[test]
 fn a_key_in_a_path_goes_alone() {
     let text = "https://example.com/account/reset/5f4dcc3b5aa765d61d8327deb882cf99/confirm";
     assert_eq!(mask(text), "https://example.com/account/reset/[REDACTED]/confirm");
@@ -197,6 +254,31 @@ fn long_texts_are_cut_without_revealing_parts_of_secrets() {
         let text = format!("{} password=hunter2secret tail {}", "a b ".repeat(before / 4), "x ".repeat(1 << 19));
         let kept = error_text(&text);
         assert!(kept.len() <= MAX_ERROR_TEXT_BYTES && !kept.contains("hunter2"), "{before}");
+    }
+}
+
+#[test]
+fn a_secret_is_masked_in_a_cause_and_before_one() {
+    for (text, secret) in TEXTS_WITH_SECRETS {
+        for outer in ["cannot sync", "cannot fetch token", "wrong password:", "Authorization:", "InvalidTokenError"] {
+            let masked = error_text(&format!("{outer}{CAUSED_BY}{text}"));
+            assert!(!masked.contains(secret) && masked.starts_with(&format!("{outer}{CAUSED_BY}")), "{masked}");
+        }
+        let masked = error_text(&format!("{text}{CAUSED_BY}Connection refused"));
+        assert!(!masked.contains(secret) && masked.ends_with("\ncaused by: Connection refused"), "{masked}");
+    }
+    let payload = format!("Failed query: select $1\nparams: Ada{CAUSED_BY}Lovelace");
+    assert_eq!(error_text(&payload), "Failed query: select $1\nparams: [REDACTED]");
+}
+
+#[test]
+fn a_long_text_makes_room_for_its_cause() {
+    for outer in ["line\n".repeat(100), "word ".repeat(1000), "word ".repeat(20_000)] {
+        for rest in [String::new(), "\nmore".repeat(2000)] {
+            let kept = error_text(&format!("{outer}{CAUSED_BY}Connection refused{rest}"));
+            assert!(kept.starts_with(&outer[..100]) && kept.contains("\ncaused by: Connection refused"));
+            assert!(kept.len() <= MAX_ERROR_TEXT_BYTES && kept.lines().count() <= MAX_LINES);
+        }
     }
 }
 
