@@ -5,35 +5,12 @@ use crate::options::{DeadLetterPayload, QueueOptions};
 use crate::secrets::mask;
 use std::borrow::Cow;
 
-/// Begins the line in which a consumer names the cause of its error.
-pub const CAUSED_BY: &str = "\ncaused by: ";
-/// How much of a stored error is kept for its cause, if the text before it could fill all.
-const CAUSE_BYTES: usize = 1024;
-const CAUSE_LINES: usize = 10;
 /// The beginning of the text of [`last_reported`].
 pub const HEADING: &str = "Last reported failure";
 
 /// Masks and cuts an error or a reason.
 pub fn error(options: &QueueOptions, text: &str) -> String {
-    let text = without_protected_values(options, text);
-    error_with_cause(&text).unwrap_or_else(|| mask::error_text(&text))
-}
-
-/// Masks an error and its cause each by itself, because some patterns need the end of their text, and others reach to it.
-fn error_with_cause(text: &str) -> Option<String> {
-    // A parameter can contain the words that begin a cause.
-    let text = text.contains(CAUSED_BY).then(|| mask::parameters(text))?;
-    let (outer, cause) = text.split_at(text.find(CAUSED_BY)?);
-    let [outer, cause] = [outer, cause].map(mask::error_text);
-    let max_bytes = names::MAX_ERROR_TEXT_BYTES - cause.len().min(CAUSE_BYTES);
-    let max_lines = mask::MAX_LINES - cause.matches('\n').count().min(CAUSE_LINES);
-    let whole = [start_of(&outer, max_bytes, max_lines), &cause].concat();
-    Some(start_of(&whole, names::MAX_ERROR_TEXT_BYTES, mask::MAX_LINES).to_owned())
-}
-
-fn start_of(text: &str, max_bytes: usize, max_lines: usize) -> &str {
-    let end_of_lines = text.match_indices('\n').nth(max_lines - 1).map_or(text.len(), |(at, _)| at);
-    &text[..text.floor_char_boundary(max_bytes).min(end_of_lines)]
+    mask::error_text(&without_protected_values(options, text))
 }
 
 /// Masks and cuts a traceback. A blank one is none.

@@ -201,6 +201,7 @@ pub fn error_text(text: &str) -> String {
     }
     // A parameter can contain the words that begin a cause.
     let text = quoted_data::parameters(text);
+    // Each part is masked by itself, because some patterns need the end of their text, and others reach to it.
     let (outer, causes) = text.split_at(text.find(CAUSED_BY).unwrap_or(text.len()));
     let causes = mask_start(causes);
     let reserved = cut(&causes, 1 + CAUSE_LINES, CAUSE_BYTES);

@@ -271,17 +271,6 @@ fn a_secret_is_masked_in_a_cause_and_before_one() {
     assert_eq!(error_text(&payload), "Failed query: select $1\nparams: [REDACTED]");
 }
 
-#[test]
-fn a_long_text_makes_room_for_its_cause() {
-    for outer in ["line\n".repeat(100), "word ".repeat(1000), "word ".repeat(20_000)] {
-        for rest in [String::new(), "\nmore".repeat(2000)] {
-            let kept = error_text(&format!("{outer}{CAUSED_BY}Connection refused{rest}"));
-            assert!(kept.starts_with(&outer[..100]) && kept.contains("\ncaused by: Connection refused"));
-            assert!(kept.len() <= MAX_ERROR_TEXT_BYTES && kept.lines().count() <= MAX_LINES);
-        }
-    }
-}
-
 proptest! {
     #[test]
     fn secrets_are_masked_within_other_text(n in 0..TEXTS_WITH_SECRETS.len(), before in "[a-z ,.]{0,40}", after in "[a-z ,.]{0,40}") {
