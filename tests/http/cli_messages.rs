@@ -138,6 +138,30 @@ async fn push_warns_once_of_the_lines_of_tail_and_of_redacted_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn push_warns_once_of_the_records_of_dead_letters() {
+    let db = DeadLetterDatabase::create(2, json!({})).await;
+    let printed = |arguments: &[&str]| db.queen("postgres", arguments).expect(0).to_owned();
+    let list = printed(&["list", "--json"]);
+    let record = serde_json::from_str::<Value>(&list).unwrap()["records"][0].take();
+    let id = record["id"].as_str().unwrap();
+    let similar =
+        json!({"record": {"fingerprint": 1}, "records": [], "id": ["failedAt", "failureClass", "payloadHash"]});
+    for (input, messages, warnings) in [
+        (printed(&["export"]), 2, 1),
+        (list, 1, 1),
+        (record.to_string(), 1, 1),
+        (printed(&["show", id, "--json", "--payload"]), 1, 1),
+        (printed(&["show", id, "--payload-only"]), 1, 0),
+        (similar.to_string(), 1, 0),
+    ] {
+        let pushed = db.run("postgres", &["push", "copy"], input.as_bytes());
+        assert_eq!(pushed.expect(0), format!("messages stored: {messages}\n"));
+        assert_eq!(pushed.err.matches("queen dlq replay").count(), warnings, "{input}");
+        assert_eq!(pushed.err.lines().count(), warnings, "{pushed:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tail_warns_if_bare_payloads_include_replays() {
     let db = DeadLetterDatabase::create(2, json!({"deadLetterPayload": "redact"})).await;
     let tail = || db.run("postgres", &["tail", "q", "--payloads"], b"");
