@@ -7868,6 +7868,8 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
 -- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
 -- - ineffective_max_size: maxSize is set.
+-- - ineffective_rules: it has deadLetterRules, but only workers and subscribers of queen's libraries read it, to which they do not
+--   apply. A group of workers counts if one of them has run within the last hour.
 -- - no_owner: owner is not set.
 -- - once_forgets: a group has lately used once or process_once, and its queue keeps messages for longer than those remember them.
 --
@@ -7875,7 +7877,7 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 --         the row stays until PostgreSQL has restarted.
 -- Errors: None.
 -- Example: SELECT kind, subject, statement FROM queen.checkup();
--- Tables: queen.queue, queen.subscription, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
+-- Tables: queen.queue, queen.subscription, queen.worker_report, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
 -- Locks: None.
 -- Read-only: yes
 -- Router: refused; it checks one server
@@ -12579,7 +12581,7 @@ REVOKE ALL ON FUNCTION queen.plain_name(text) FROM PUBLIC;
 -- Result: One row for each finding, in the order of checkup. changes has the options that end it. For once_forgets, queue
 --         is a setting, and changes its value.
 -- Example: SELECT * FROM queen.queue_findings();
--- Tables: queen.queue, queen.subscription, queen.processed_message, queen.processed_in_group (read).
+-- Tables: queen.queue, queen.subscription, queen.worker_report, queen.processed_message, queen.processed_in_group (read).
 -- Locks: None.
 -- Read-only: yes
 CREATE FUNCTION queen.queue_findings()

@@ -12,6 +12,7 @@ use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::settle::processed_mark;
+use crate::tables::workers::worker_report;
 use pgrx::pg_sys::Datum;
 use queen_core::checkup::{self, Finding};
 use queen_core::id::PartitionTag;
@@ -19,13 +20,21 @@ use queen_core::id::PartitionTag;
 pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
     let tables = Tables::default();
     let stored = queue::of_tenant(&tables, settings::tenant()?)?;
+    let read_by_libraries = worker_report::read_by_libraries(&tables, settings::tenant()?);
     let mut queues = Vec::new();
     for queue in &stored {
         interrupts::check();
-        let groups = subscription::of_queue(&tables, queue.qid);
-        let committed = groups.iter().filter(|group| subscription::by_gid(&tables, group.gid).is_some());
-        let groups = committed.map(|group| group.own_options()).collect();
-        queues.push(checkup::Queue { name: &queue.name, options: &queue.options, setup: &queue.setup, groups });
+        let (mut groups, mut has_plain_group) = (Vec::new(), false);
+        let all = subscription::of_queue(&tables, queue.qid);
+        for group in all.iter().filter(|group| subscription::by_gid(&tables, group.gid).is_some()) {
+            let own = group.own_options();
+            // The options of a worker's group can be those of any other, so only its reports tell.
+            let has_worker = read_by_libraries.get(&queue.name).is_some_and(|read| read.contains(&group.name));
+            has_plain_group |= !has_worker && !own.is_of_subscriber();
+            groups.push(own);
+        }
+        let Queue { name, options, setup, .. } = queue;
+        queues.push(checkup::Queue { name, options, setup, groups, has_plain_group });
     }
     let mut rows = call.rows();
     for Finding { kind, queue, harm, changes } in checkup::findings(&queues)? {

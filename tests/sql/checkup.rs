@@ -87,6 +87,8 @@ pub fn each_statement_ends_its_finding() {
            ALTER DATABASE {name} SET queen.processed_message_days = 31;
            SELECT queen.configure('yearly', '{{"completedRetentionSeconds": 31536000}}'), queen.push('yearly', '1');
            SELECT queen.process_once('ledger', message_id) FROM queen.pop('yearly', 'ledger');
+           SELECT queen.configure('mail', '{{"deadLetterRules": [{{"pattern": "no sku", "class": "poison"}}]}}');
+           SELECT queen.declare_jobs('mail', 'g'), queen.report_worker('w', 'g', '{{mail}}', '{{"library": "rust 0.7.0"}}');
            SELECT queen.configure('{queue}.new.failed'), queen.configure('{queue}.new', '{{"deadLetterTo": ".failed"}}');"#
     );
     paste(&cluster, ODD, &copies);

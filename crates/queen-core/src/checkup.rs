@@ -24,6 +24,13 @@ pub struct Queue<'a> {
     pub setup: &'a Setup,
     /// The own options of each of its groups.
     pub groups: Vec<GroupOptions>,
+    /// Whether a group may have consumers without a library of queen. See [`is_library`].
+    pub has_plain_group: bool,
+}
+
+/// Returns whether the `library` of a worker's report, such as `python 0.7.0`, is one of queen's.
+pub fn is_library(reported: &str) -> bool {
+    matches!(reported.split_once(' '), Some(("python" | "rust" | "typescript", _)))
 }
 
 /// Something that a queue lacks for production.
@@ -50,9 +57,10 @@ pub fn findings<'a>(queues: &'a [Queue<'a>]) -> Result<Vec<Finding<'a>>, Error> 
     }
     let mut findings = Vec::new();
     for (kind, check) in CHECKS {
-        for &Queue { name, options, setup, ref groups } in queues {
+        for &Queue { name, options, setup, ref groups, has_plain_group } in queues {
             let sources = sources.get(name).map(Vec::as_slice).unwrap_or_default();
-            if let Some(Advice { harm, wanted }) = check(&Facts { options, setup, groups, sources }, &recommended) {
+            let facts = Facts { options, setup, groups, has_plain_group, sources };
+            if let Some(Advice { harm, wanted }) = check(&facts, &recommended) {
                 findings.push(Finding { kind, queue: name, harm, changes: without_current_values(wanted, options) });
             }
         }
@@ -72,6 +80,7 @@ struct Facts<'a> {
     options: &'a QueueOptions,
     setup: &'a Setup,
     groups: &'a [GroupOptions],
+    has_plain_group: bool,
     /// The options of the queues that copy their dead letters to this one.
     sources: &'a [&'a QueueOptions],
 }
@@ -98,7 +107,7 @@ fn advice(harm: &str, wanted: Value) -> Advice {
 /// The second argument has the recommended options.
 type Check = fn(&Facts<'_>, &QueueOptions) -> Option<Advice>;
 
-const CHECKS: [(&str, Check); 8] = [
+const CHECKS: [(&str, Check); 9] = [
     ("no_retention", no_retention),
     ("copies_kept", copies_kept),
     ("copies_in_namespace", copies_in_namespace),
@@ -106,6 +115,7 @@ const CHECKS: [(&str, Check); 8] = [
     ("short_retries", short_retries),
     ("shared_replays", shared_replays),
     ("ineffective_max_size", ineffective_max_size),
+    ("ineffective_rules", ineffective_rules),
     ("no_owner", no_owner),
 ];
 
@@ -197,6 +207,16 @@ fn ineffective_max_size(queue: &Facts<'_>, _: &QueueOptions) -> Option<Advice> {
     let harm =
         "maxSize has no effect, so the queue takes any number of messages. Watch its backlog with an alert instead.";
     (queue.options.max_size > 0).then(|| advice(harm, json!({"maxSize": 0})))
+}
+
+/// A library gives each failure a delay, or a class and a code, and all of these win over a rule.
+fn ineffective_rules(queue: &Facts<'_>, _: &QueueOptions) -> Option<Advice> {
+    let has_only_libraries = !queue.has_plain_group && (queue.setup.is_for_jobs() || !queue.groups.is_empty());
+    let harm = "deadLetterRules do not apply to the libraries' jobs and event handlers, so a matching error uses all attempts, \
+                and ends as transient. To fail without a retry, raise Fatal (in Rust, JobError::fatal). The statement REMOVES \
+                the rules.";
+    (has_only_libraries && !queue.options.dead_letter_rules.is_empty())
+        .then(|| advice(harm, json!({"deadLetterRules": []})))
 }
 
 /// Has no changes, because the owner is whoever runs the statement.

@@ -3,7 +3,7 @@
 -- Result: One row for each finding, in the order of checkup. changes has the options that end it. For once_forgets, queue
 --         is a setting, and changes its value.
 -- Example: SELECT * FROM queen.queue_findings();
--- Tables: queen.queue, queen.subscription, queen.processed_message, queen.processed_in_group (read).
+-- Tables: queen.queue, queen.subscription, queen.worker_report, queen.processed_message, queen.processed_in_group (read).
 -- Locks: None.
 -- Read-only: yes
 CREATE FUNCTION queen.queue_findings()

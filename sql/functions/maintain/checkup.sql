@@ -32,6 +32,8 @@
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
 -- - shared_replays: it has several groups and the original defaults, so a replay for one group reaches all.
 -- - ineffective_max_size: maxSize is set.
+-- - ineffective_rules: it has deadLetterRules, but only workers and subscribers of queen's libraries read it, to which they do not
+--   apply. A group of workers counts if one of them has run within the last hour.
 -- - no_owner: owner is not set.
 -- - once_forgets: a group has lately used once or process_once, and its queue keeps messages for longer than those remember them.
 --
@@ -39,7 +41,7 @@
 --         the row stays until PostgreSQL has restarted.
 -- Errors: None.
 -- Example: SELECT kind, subject, statement FROM queen.checkup();
--- Tables: queen.queue, queen.subscription, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
+-- Tables: queen.queue, queen.subscription, queen.worker_report, queen.compatible_release (read); PostgreSQL's catalog and configuration files.
 -- Locks: None.
 -- Read-only: yes
 -- Router: refused; it checks one server

@@ -7,11 +7,12 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use pgrx::pg_sys::{TEXTOID, TIMESTAMPTZOID};
+use queen_core::checkup::is_library;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// Time for which a report is kept, in microseconds. The view `workers` has the same limit.
 const KEPT_FOR: i64 = 3_600_000_000;
@@ -152,6 +153,24 @@ pub fn living(tables: &Tables, tenant: u128) -> Living {
         queues.lines().for_each(|queue| *living.entry((queue.to_owned(), group.clone())).or_default() += 1);
     }
     living
+}
+
+/// Returns for each queue the groups that queen's libraries have reported, also in workers that have stopped.
+pub fn read_by_libraries(tables: &Tables, tenant: u128) -> HashMap<String, HashSet<String>> {
+    let table = tables.worker_report().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    // The workers of a service all report the same.
+    let mut services = HashSet::new();
+    while let Some(row) = scan.forward() {
+        if row.opt_text(8).is_some_and(is_library) {
+            services.insert((row.text(4).to_owned(), row.text(9).to_owned()));
+        }
+    }
+    let mut groups = HashMap::<_, HashSet<_>>::new();
+    for (group, queues) in services {
+        queues.lines().for_each(|queue| _ = groups.entry(queue.to_owned()).or_default().insert(group.clone()));
+    }
+    groups
 }
 
 pub fn remove_old() {

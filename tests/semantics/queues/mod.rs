@@ -2,6 +2,7 @@
 
 mod chosen_options;
 mod compatibility;
+mod ineffective_rules;
 mod options;
 mod recommended_defaults;
 mod similar_names;

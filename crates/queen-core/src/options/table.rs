@@ -112,7 +112,7 @@ queue_options! {
     "deadLetterTo" => dead_letter_to: String = String::new(), QueueOrSuffix, DeadLetters, audit: Audit::Values;
 
     /// Rules `{"pattern", "class", "code"}` that [classify](options.md#failure-classes) error texts by regular expression.
-    /// The first match counts.
+    /// The first match counts. They do not apply to the libraries' jobs and event handlers, which raise `Fatal` instead.
     "deadLetterRules" => dead_letter_rules: Vec<Rule> = Vec::new(), RuleList, DeadLetters, audit: Audit::Values;
 
     /// How a dead letter [stores its payload](options.md#redaction).
