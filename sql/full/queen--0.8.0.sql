@@ -4682,8 +4682,8 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 --   With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
--- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;
---   text has the remedy.
+-- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them, and
+--   nobody has decided that (see queen.checkup); text has the remedy.
 -- - unprotected: a queue whose newest dead letters are less protected than its option deadLetterPayload demands.
 -- - lost_hints: maintenance has found due messages that were hidden from pops; count says how often.
 -- - similar_names: queues, or groups of one queue, whose names differ only in spaces, invisible characters or Unicode
@@ -4834,13 +4834,15 @@ BEGIN
         (SELECT 'warning', 0, 10, NULL, json_build_object(
                     'kind', 'no_retention', 'queue', d.queue, 'count', d.messages - d.total_lag,
                     'text', format('Queue %s keeps %s messages that all its groups have processed. To delete them, set '
-                                   'the queue option completedRetentionSeconds.', d.queue, d.messages - d.total_lag))
+                                   'the queue option completedRetentionSeconds. To keep them on purpose, configure only that option, as 0.',
+                                   d.queue, d.messages - d.total_lag))
            FROM depth d
            JOIN queen.queue q ON q.tenant = me AND q.name = d.queue
           WHERE d.consumer_group IS NULL AND d.groups > 0 AND d.messages - d.total_lag >= 100000
             AND q.options::jsonb @> '{"maxWaitTimeSeconds": 0}'
             AND (q.options::jsonb @> '{"retentionEnabled": false}'
                  OR q.options::jsonb @> '{"retentionSeconds": 0, "completedRetentionSeconds": 0}')
+            AND NOT queen.keeps_history(q.options)
           ORDER BY d.messages - d.total_lag DESC, d.queue LIMIT 10)
          UNION ALL
         (SELECT 'warning', 0, 9, NULL, json_build_object(
@@ -7861,8 +7863,11 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 -- - missing_role: a restore has left out permissions for the queue, because their roles did not exist.
 -- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues. The subject
 --   PUBLIC means that every role may execute such a function.
--- - no_retention: nothing deletes its messages.
--- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
+-- - no_retention: nothing deletes its messages, and nobody has decided that. A decision is an explicit completedRetentionSeconds 0,
+--   also from a worker, or retentionEnabled false without an explicit period. A call of configure that also has delayedProcessing,
+--   maxSize and windowBuffer decides nothing, because some clients send all options with their defaults.
+-- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads. The same decisions
+--   count, and so does retentionSeconds 0.
 -- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.
@@ -12062,6 +12067,25 @@ COMMENT ON FUNCTION queen.job_with_reason(queen.job_entry) IS
 'Part of job, find_jobs and key_history: returns queen.job_json, with "waitReason" if a consumer has said why the job waits.
 Example: SELECT queen.job_with_reason(j) FROM queen.jobs(''retrying'') j;';
 REVOKE ALL ON FUNCTION queen.job_with_reason(queen.job_entry) FROM PUBLIC;
+
+-- functions/internal/keeps_history.sql
+
+-- Part of status: returns whether somebody has decided that a queue keeps its settled messages for ever.
+--
+-- Arguments:
+--   options  The column options of queen.queue.
+-- Example: SELECT queen.keeps_history(options) FROM queen.queue;
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.keeps_history(options text)
+    RETURNS boolean
+    LANGUAGE c STABLE STRICT PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_keeps_history';
+
+COMMENT ON FUNCTION queen.keeps_history(text) IS
+'Part of status: returns whether somebody has decided that a queue keeps its settled messages for ever.
+Example: SELECT queen.keeps_history(options) FROM queen.queue;';
+REVOKE ALL ON FUNCTION queen.keeps_history(text) FROM PUBLIC;
 
 -- functions/internal/keys_of.sql
 

@@ -8,6 +8,8 @@ use crate::pg::calls::function_call::Call;
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
+use queen_core::jobs::job_queue::Setup;
+use queen_core::options::QueueOptions;
 use queen_core::replay::actor_name;
 use queen_core::secrets::envelope::KeyRing;
 use queen_core::{limits, names, similar_names};
@@ -47,6 +49,17 @@ pub fn check_note(_: &Call, args: CheckNoteArguments<'_>) -> Result<Datum> {
     let copies = args.copies.and_then(|copies| usize::try_from(copies).ok());
     limits::check_copied_note(args.argument, args.note.unwrap_or_default(), copies)?;
     Ok(Datum::null())
+}
+
+arguments! {
+    pub struct KeepsHistoryArguments<'a> {
+        options: &'a str,
+    }
+}
+
+pub fn keeps_history(call: &Call, args: KeepsHistoryArguments<'_>) -> Result<Datum> {
+    let options = QueueOptions::from_stored(args.options)?;
+    Ok(call.value(Value::Bool(Setup::from_stored(args.options, &options).keeps_history(&options))))
 }
 
 arguments! {

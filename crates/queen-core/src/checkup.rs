@@ -121,12 +121,14 @@ const CHECKS: [(&str, Check); 9] = [
 
 fn no_retention(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice> {
     let seconds = queue.options.completed_retention_seconds;
-    if queue.has_only_copies() || queue.has_age_limit() || (queue.options.retention_enabled && seconds > 0) {
+    let has_retention = queue.has_age_limit() || (queue.options.retention_enabled && seconds > 0);
+    if queue.has_only_copies() || has_retention || queue.setup.keeps_history(queue.options) {
         return None;
     }
     let harm = "The queue grows until the disk is full. It can also keep the marks of once for ever, in all queues with a group of \
                 the same name, unless queen.processed_message_days is set. The statement DELETES old messages that all groups \
-                of their partition have settled, so a new group cannot read them.";
+                of their partition have settled, so a new group cannot read them. To keep them on purpose, configure \
+                only completedRetentionSeconds, as 0.";
     let seconds = seconds.max(recommended.completed_retention_seconds);
     // A retentionSeconds that is turned off must not begin to delete unread messages.
     Some(advice(harm, json!({"retentionEnabled": true, "retentionSeconds": 0, "completedRetentionSeconds": seconds})))
@@ -134,9 +136,9 @@ fn no_retention(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice>
 
 fn copies_kept(queue: &Facts<'_>, recommended: &QueueOptions) -> Option<Advice> {
     let harm = "Copies of dead letters pile up. The statement DELETES all old messages of this queue, read or not; the dead \
-                letters stay.";
+                letters stay. To keep the copies on purpose, configure only retentionSeconds, as 0.";
     let seconds = queue.options.retention_seconds.max(recommended.retention_seconds);
-    (queue.has_only_copies() && !queue.has_age_limit())
+    (queue.has_only_copies() && !queue.has_age_limit() && !queue.setup.keeps_copies(queue.options))
         .then(|| advice(harm, json!({"retentionEnabled": true, "retentionSeconds": seconds})))
 }
 

@@ -64,8 +64,8 @@
 --   With the reasons slow and retry_pause, text says all this.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
--- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;
---   text has the remedy.
+-- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them, and
+--   nobody has decided that (see queen.checkup); text has the remedy.
 -- - unprotected: a queue whose newest dead letters are less protected than its option deadLetterPayload demands.
 -- - lost_hints: maintenance has found due messages that were hidden from pops; count says how often.
 -- - similar_names: queues, or groups of one queue, whose names differ only in spaces, invisible characters or Unicode
@@ -216,13 +216,15 @@ BEGIN
         (SELECT 'warning', 0, 10, NULL, json_build_object(
                     'kind', 'no_retention', 'queue', d.queue, 'count', d.messages - d.total_lag,
                     'text', format('Queue %s keeps %s messages that all its groups have processed. To delete them, set '
-                                   'the queue option completedRetentionSeconds.', d.queue, d.messages - d.total_lag))
+                                   'the queue option completedRetentionSeconds. To keep them on purpose, configure only that option, as 0.',
+                                   d.queue, d.messages - d.total_lag))
            FROM depth d
            JOIN queen.queue q ON q.tenant = me AND q.name = d.queue
           WHERE d.consumer_group IS NULL AND d.groups > 0 AND d.messages - d.total_lag >= 100000
             AND q.options::jsonb @> '{"maxWaitTimeSeconds": 0}'
             AND (q.options::jsonb @> '{"retentionEnabled": false}'
                  OR q.options::jsonb @> '{"retentionSeconds": 0, "completedRetentionSeconds": 0}')
+            AND NOT queen.keeps_history(q.options)
           ORDER BY d.messages - d.total_lag DESC, d.queue LIMIT 10)
          UNION ALL
         (SELECT 'warning', 0, 9, NULL, json_build_object(

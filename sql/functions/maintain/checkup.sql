@@ -25,8 +25,11 @@
 -- - missing_role: a restore has left out permissions for the queue, because their roles did not exist.
 -- - wide_service: a member of queen_service has a grant, but also a role or a function that reaches all queues. The subject
 --   PUBLIC means that every role may execute such a function.
--- - no_retention: nothing deletes its messages.
--- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads.
+-- - no_retention: nothing deletes its messages, and nobody has decided that. A decision is an explicit completedRetentionSeconds 0,
+--   also from a worker, or retentionEnabled false without an explicit period. A call of configure that also has delayedProcessing,
+--   maxSize and windowBuffer decides nothing, because some clients send all options with their defaults.
+-- - copies_kept: nothing deletes the copies in a queue that deadLetterTo names, and that no group reads. The same decisions
+--   count, and so does retentionSeconds 0.
 -- - copies_in_namespace: it has the recommended defaults, and gets the copies of a queue in the same namespace or task.
 -- - no_max_deliveries: a group has no limit of deliveries, in a queue with dead letters.
 -- - short_retries: the retries are over within five minutes. Those of a library are not checked.

@@ -4,6 +4,7 @@
 //! With [`Rule::ChosenOptionsWin`], they rank in this order, as in a group. Without it, a worker's explicit setting replaces a
 //! choice, and an option that is reset gets its default.
 
+mod history;
 mod stored;
 
 use crate::defaults::{Defaults, Rule};
@@ -36,6 +37,9 @@ pub struct Setup {
     /// The names of the options that have an administrator's value.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     chosen: BTreeSet<String>,
+    /// If a client has sent all options: the options of retention that [another call has chosen](history).
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    decided: BTreeSet<String>,
     /// The values of workers, also those that a choice overrules.
     #[serde(skip_serializing_if = "Map::is_empty")]
     declared: Map<String, Value>,
@@ -214,6 +218,7 @@ impl Setup {
             setup.forget_replaced_values(&changes, mode);
             setup.recognise_first_libraries(&changes, before, after);
         }
+        setup.decided = setup.decided_after(self, &changes, before, after);
         setup
     }
 
