@@ -7,6 +7,13 @@ WITH stat AS MATERIALIZED (
       FROM queen.dlq_stats() s
      ORDER BY pending + approved DESC, queue, consumer_group
      LIMIT 1000),
+-- An alert must not change its labels at a queue's first dead letter. A severity matters most, because it decides who is woken.
+labelled AS (
+    SELECT q.queue, o.owner, o.runbook, o.severity
+      FROM queen.queues q, jsonb_to_record(q.options) o(owner text, runbook text, severity text)
+     WHERE concat(o.owner, o.runbook, o.severity) <> ''
+     ORDER BY o.severity = '', q.queue COLLATE "C"
+     LIMIT 1000),
 disk AS MATERIALIZED (SELECT * FROM queen.disk_space()),
 series(name, labels, value) AS MATERIALIZED (
     SELECT 'queen_dlq_depth', '[["scope", "cluster"]]'::json, coalesce(sum(dead_letters), 0)::float8 FROM queen.dlq_depth
@@ -87,14 +94,13 @@ series(name, labels, value) AS MATERIALIZED (
                                                     OR q.mode = 'encrypt' AND l.redaction = 'redacted') AS n
                            FROM queen.dlq_list(q.queue, max_rows => 100, redacted => true) l) d
      UNION ALL
-    SELECT v.name, v.labels, v.value
-      FROM (SELECT queue, sum(pending + approved) AS open, max(owner) AS owner, max(runbook) AS runbook, max(severity) AS severity
-              FROM stat GROUP BY queue) q
-     CROSS JOIN LATERAL (VALUES
-           ('queen_dlq_depth_by_queue', json_build_array(json_build_array('queue', q.queue)), q.open),
-           ('queen_dlq_queue_info',
-            json_build_array(json_build_array('queue', q.queue), json_build_array('owner', q.owner),
-                             json_build_array('runbook', q.runbook), json_build_array('severity', q.severity)), 1)) v(name, labels, value))
+    SELECT 'queen_dlq_depth_by_queue', json_build_array(json_build_array('queue', s.queue)), sum(s.pending + s.approved)
+      FROM stat s GROUP BY s.queue
+     UNION ALL
+    SELECT 'queen_dlq_queue_info',
+           json_build_array(json_build_array('queue', q.queue), json_build_array('owner', max(q.owner)),
+                            json_build_array('runbook', max(q.runbook)), json_build_array('severity', max(q.severity))), 1
+      FROM (SELECT queue COLLATE "C", owner, runbook, severity FROM stat UNION ALL TABLE labelled) q GROUP BY q.queue)
 SELECT json_agg(json_build_object(
            'name', m.name, 'help', m.help,
            -- A metric without values is listed, too, so that operators can find its name.
@@ -131,4 +137,4 @@ SELECT json_agg(json_build_object(
        ('queen_dlq_replays_total', 'Dead letters that replay plans have handled, by result.'),
        ('queen_dlq_unprotected', 'Dead letters, among the newest hundred open ones, that are less protected than the queue option deadLetterPayload demands.'),
        ('queen_dlq_depth_by_queue', 'Pending and approved dead letters of the queue.'),
-       ('queen_dlq_queue_info', 'Always 1. The labels have the options owner, runbook and severity of queues with dead letters.')) m(name, help)
+       ('queen_dlq_queue_info', 'Always 1. The labels have the options owner, runbook and severity of queues that have one of them, or dead letters.')) m(name, help)

@@ -1,5 +1,6 @@
 //! Prometheus's own `promtool` accepts the sidecar's metrics and the alert rules.
 
+use crate::programs::Folder;
 use crate::sidecar;
 use queen_tests::sidecar::{Method, Sidecar, json};
 use std::collections::HashSet;
@@ -100,6 +101,73 @@ fn prometheus_accepts_the_alert_rules() {
 fn incidents_raise_their_alerts() {
     let tested = promtool(&["test", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/http/alerts_test.yml")], "");
     assert!(tested.status.success(), "{tested:?}");
+}
+
+fn queue_infos(metrics: &str) -> Vec<&str> {
+    metrics
+        .lines()
+        .filter_map(|line| line.strip_suffix(" 1"))
+        .filter(|s| s.starts_with("queen_dlq_queue_info"))
+        .collect()
+}
+
+#[tokio::test]
+async fn the_alert_for_lag_has_the_same_labels_before_and_after_the_first_dead_letter() {
+    let http = sidecar().await;
+    let sql = http.sql().await;
+    let setup = r#"
+        SELECT queen.configure('owned', '{"owner": "billing", "severity": "critical"}'), queen.configure('plain');
+        SELECT queen.pop(q, 'g'), queen.push_many(q, '{1, 2}') FROM unnest('{owned, plain}'::text[]) q"#;
+    sql.batch_execute(setup).await.unwrap();
+    let before = scrape_until(&http, "/metrics/prometheus", "*/*", &["queen_dlq_depth{"]).await;
+    let fail = "SELECT queen.nack(lease_id, transaction_id, status => 'dlq') FROM queen.pop('owned', 'g', 1)";
+    sql.batch_execute(fail).await.unwrap();
+    let after = scrape_until(&http, "/metrics/prometheus", "*/*", &["queen_dlq_pending{"]).await;
+
+    // Both groups are behind for 20 minutes, and the dead letter comes after 10.
+    let lag =
+        |queue| json!({"series": format!(r#"queen_group_due_seconds{{queue="{queue}"}}"#), "values": "700+60x20"});
+    let mut series = vec![lag("owned"), lag("plain")];
+    let (before, after) = (queue_infos(&before), queue_infos(&after));
+    for info in before.iter().chain(&after).collect::<HashSet<_>>() {
+        let values = [&before, &after].map(|scraped| if scraped.contains(info) { "1+0x9" } else { "stale _x9" });
+        series.push(json!({"series": info, "values": values.join(" ")}));
+    }
+    let expected = json!([
+        {"labels": r#"{queue="owned", owner="billing", severity="critical"}"#, "value": 1},
+        {"labels": r#"{queue="plain", severity="warning"}"#, "value": 1},
+    ]);
+    let firing = r#"count by (queue, owner, severity) (ALERTS{alertname="ConsumerGroupBehind", alertstate="firing"})"#;
+    let checks = ["6m", "11m", "19m"].map(|time| json!({"expr": firing, "eval_time": time, "exp_samples": expected}));
+    let test = json!({
+        "rule_files": [concat!(env!("CARGO_MANIFEST_DIR"), "/../monitoring/alerts.yml")],
+        "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": checks}],
+    });
+    let folder = Folder::new("alerts");
+    let tested = promtool(&["test", "rules", &folder.write("test.yml", test.to_string())], "");
+    assert!(tested.status.success(), "{tested:?}");
+}
+
+#[tokio::test]
+async fn the_labels_for_alerts_cover_a_thousand_queues_of_the_default_tenant_and_those_with_dead_letters() {
+    let http = sidecar().await;
+    let sql = http.sql().await;
+    for statement in [
+        r#"SELECT queen.configure('owned-' || n, '{"owner": "ada"}') FROM generate_series(1000, 1999) n"#,
+        r#"SELECT queen.configure('urgent', '{"severity": "page"}'), queen.configure('described', '{"runbook": "wiki"}')"#,
+        "SELECT queen.configure('a-plain'), queen.push('with-dead-letter', '1')",
+        "SELECT queen.nack(lease_id, transaction_id, status => 'dlq') FROM queen.pop('with-dead-letter')",
+        "SET queen.tenant = '00000000-0000-4000-8000-000000000007'",
+        r#"SELECT queen.configure('foreign', '{"severity": "page"}')"#,
+    ] {
+        sql.batch_execute(statement).await.unwrap();
+    }
+    let metrics = scrape_until(&http, "/metrics/prometheus", "*/*", &["queen_dlq_pending{"]).await;
+    let mut queues = Vec::from_iter(queue_infos(&metrics).iter().map(|info| info.split('"').nth(1).unwrap()));
+    assert_eq!(queues.len(), 1001);
+    queues.retain(|queue| !queue.starts_with("owned-"));
+    queues.sort_unstable();
+    assert_eq!(queues, ["described", "urgent", "with-dead-letter"]);
 }
 
 #[tokio::test]

@@ -132,7 +132,7 @@ queue_options! {
     /// or `https://`.
     "runbook" => runbook: String = String::new(), Label, People, audit: Audit::Masked;
 
-    /// How severe its dead letters are, as a text for alerts.
+    /// How severe its dead letters and a group that is behind are, as a text for alerts.
     "severity" => severity: String = String::new(), Label, People, audit: Audit::Masked;
 
     /// The SQL function that [`dlq_effect`](sql/replay.md#dlq_effect) calls to tell what dead letters mean for the business, such
