@@ -3,6 +3,7 @@
 use crate::dlq_cli::terminal::visible;
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, Table};
+use queen_core::secrets::mask::CAUSED_BY;
 use serde_json::Value;
 use std::io::IsTerminal;
 
@@ -82,12 +83,19 @@ pub fn name(value: &Value) -> String {
 }
 
 /// Cuts a text at `limit` characters. Replaces control characters, because they could move the cursor of the terminal.
+/// The cause of an error gets up to half of the room.
 fn shorten(text: &str, limit: usize) -> String {
+    let (outer, cause) = text.split_at(text.find(CAUSED_BY).unwrap_or(text.len()));
+    let cause = cut(cause, (limit / 2).max(limit.saturating_sub(outer.chars().count())));
+    visible(&(cut(outer, limit - cause.chars().count()) + &cause))
+}
+
+fn cut(text: &str, limit: usize) -> String {
     let line = text.chars().map(|c| if c.is_control() { ' ' } else { c });
     if text.chars().count() <= limit {
-        return visible(&line.collect::<String>());
+        return line.collect();
     }
-    visible(&line.take(limit - 1).chain(['…']).collect::<String>())
+    line.take(limit - 1).chain(['…']).collect()
 }
 
 #[cfg(test)]
@@ -106,6 +114,14 @@ mod tests {
             table("reason pending error", &rows),
             format!("{:<48}  PENDING     ERROR\n{:<48}           7  a [31m b\n{long}  1234567890", "REASON", "orders")
         );
+    }
+
+    #[test]
+    fn a_long_error_shows_its_cause() {
+        let error = format!("{}\ncaused by: refused", "x".repeat(500));
+        assert_eq!(shorten(&error, 40), format!("{}… caused by: refused", "x".repeat(20)));
+        let both = shorten(&format!("{error}{}", "y".repeat(500)), 40);
+        assert_eq!(both, format!("{}… caused by: refused…", "x".repeat(19)));
     }
 
     #[test]
