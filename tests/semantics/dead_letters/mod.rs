@@ -3,6 +3,7 @@
 mod blocked_key_reports;
 mod blocked_views;
 mod canary_retries;
+mod causes;
 mod classify;
 mod decide;
 mod discard_approval;

@@ -1,7 +1,14 @@
 //! Computes fingerprints of failures, with which queen groups failures that have the same cause. A fingerprint is a
 //! hash of the error text without the parts that vary, such as numbers and ids.
+//!
+//! Users keep fingerprints in filters and plans. So a new rule changes them only for the texts that need it.
 
+mod names;
+mod values;
+
+use crate::secrets::mask::CAUSED_BY;
 use crate::secrets::redact::hex;
+use regex::Regex;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Maximum length of the error text from which a fingerprint is computed, in bytes, after numbers and ids are replaced.
@@ -13,18 +20,25 @@ const MIN_HEX_DIGITS: usize = 8;
 /// Maximum length of quoted text in bytes. If there is no closing quote within this length, the opening quote is
 /// treated as an apostrophe.
 const MAX_QUOTED_BYTES: usize = 256;
+/// Maximum length of an item of a list, in bytes, after numbers and ids are replaced.
+const MAX_ITEM_BYTES: usize = 256;
+/// Items that only white space separates, such as the lines of a validator, have at least this many bytes.
+const MIN_LINE_BYTES: usize = 32;
 
 /// Returns an error text in lower case, without the parts that vary between failures with the same cause.
 ///
 /// Quoted text becomes `?`. Words with a digit, hexadecimal numbers and very long words become `#`. White space becomes
-/// one space. The result has at most 1 KiB.
-pub fn normalize(text: &str) -> String {
+/// one space. A list of such values keeps one item. The result has at most 1 KiB.
+fn normalize(text: &str) -> String {
     let mut out = String::with_capacity(text.len().min(MAX_NORMALIZED_BYTES));
     let mut rest = text;
     let mut after_word = false;
     while let Some(c) = rest.chars().next()
         && out.len() < MAX_NORMALIZED_BYTES
     {
+        if !is_word(c) {
+            drop_repeated_item(&mut out);
+        }
         // Handle words of ASCII letters separately, because this is faster, and most words consist only of ASCII
         // letters.
         let letters = rest.bytes().take_while(u8::is_ascii_alphabetic).count();
@@ -76,6 +90,7 @@ pub fn normalize(text: &str) -> String {
             after_word = false;
         }
     }
+    drop_repeated_item(&mut out);
     while out.len() > MAX_NORMALIZED_BYTES {
         out.pop();
     }
@@ -83,17 +98,49 @@ pub fn normalize(text: &str) -> String {
     out
 }
 
-/// Returns the fingerprint of a failure: a hash of its normalized text, its code and the name of its job, as 32
-/// hexadecimal digits.
+/// Removes the end of a normalized text if it repeats the item before it, as in `[#, #` or `($#), ($#)`.
+fn drop_repeated_item(out: &mut String) {
+    let bytes = out.as_bytes();
+    let Some(last) = bytes.last() else { return };
+    let spaces = (bytes.len().saturating_sub(MAX_ITEM_BYTES)..bytes.len()).rev().filter(|at| bytes[*at] == b' ');
+    let mut ends = spaces.filter_map(|space| {
+        let item = &bytes[space + 1..];
+        let (before, has_comma) =
+            bytes[..space].strip_suffix(b",").map_or((&bytes[..space], false), |rest| (rest, true));
+        if before.last() != Some(last) || !before.ends_with(item) {
+            return None;
+        }
+        let is_in_brackets = matches!(before, [.., b'[', b'#' | b'?']);
+        let is_list = is_in_brackets || (item.contains(&b'#') && (has_comma || item.len() >= MIN_LINE_BYTES));
+        (is_list && !item.is_empty()).then_some(before.len())
+    });
+    if let Some(end) = ends.next() {
+        out.truncate(end);
+    }
+}
+
+/// Returns the fingerprint of a failure: a hash of its normalized text, its code, the name of its job, and the names
+/// and status codes in its text, as 32 hexadecimal digits.
 pub fn fingerprint(text: &str, code: &str, job: Option<&str>) -> String {
-    let mut input = normalize(text);
-    input.push('\0');
-    input.push_str(code);
-    if let Some(job) = job {
-        input.push('\0');
-        input.push_str(job);
+    let mut input = normalize(&values::replace(text));
+    // The cause of a long text lies beyond the normalized part.
+    if input.len() + char::MAX_LEN_UTF8 >= MAX_NORMALIZED_BYTES
+        && let Some((_, causes)) = text.split_once(CAUSED_BY)
+    {
+        input.push_str(&normalize(&values::replace(causes)));
+    }
+    for part in [code].into_iter().chain(job) {
+        input.extend(["\0", part]);
+    }
+    for name in names::find(text) {
+        input.extend(["\u{1}", &name]);
     }
     hex(&xxh3_128(input.as_bytes()).to_be_bytes())
+}
+
+#[allow(clippy::expect_used, reason = "the patterns are constants, and each test compiles them")]
+fn compile(source: &str) -> Regex {
+    Regex::new(source).expect("a valid pattern")
 }
 
 fn is_word(c: char) -> bool {
@@ -124,41 +171,4 @@ fn quoted(rest: &str, quote: char) -> Option<usize> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    #[test]
-    fn varying_parts_are_replaced() {
-        for (text, wanted) in [
-            ("timeout after 3000 ms", "timeout after # ms"),
-            ("order 0190aaaa-0000-7000-8000-00000000000f is gone", "order # is gone"),
-            ("key 'alice' already\n  there", "key ? already there"),
-            ("can't reach \"db-1\"", "can't reach ?"),
-            ("at 0x7fff deadbeef", "at # #"),
-            ("2026-01-31T12:00:00Z refused", "# refused"),
-            ("10.0.0.1:5432 refused", "# refused"),
-            ("an open ' quote", "an open ' quote"),
-            (&format!("id {}", "x".repeat(40)), "id #"),
-        ] {
-            assert_eq!(normalize(text), wanted, "{text}");
-        }
-    }
-
-    #[test]
-    fn equal_failures_have_equal_fingerprints_unless_their_codes_differ() {
-        let one = fingerprint("order 17: no stock of 'a'", "STOCK", None);
-        assert_eq!(one, fingerprint("order 4711: no stock of 'bcd'", "STOCK", None));
-        assert_ne!(one, fingerprint("order 17: no stock of 'a'", "OTHER", None));
-        assert_ne!(one, fingerprint("order 17: no price of 'a'", "STOCK", None));
-        assert_eq!(one.len(), 32);
-    }
-
-    proptest! {
-        #[test]
-        fn fingerprints_ignore_numbers_and_normalizing_never_panics(a in 0u64.., b in 0u64.., text in "\\PC{0,80}") {
-            prop_assert_eq!(fingerprint(&format!("x {a} y"), "", None), fingerprint(&format!("x {b} y"), "", None));
-            prop_assert!(normalize(&text).len() <= MAX_NORMALIZED_BYTES);
-        }
-    }
-}
+mod tests;
