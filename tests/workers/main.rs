@@ -10,6 +10,7 @@ mod languages;
 mod ledger;
 mod locks;
 mod lost_shards;
+mod many_queues;
 mod messages;
 mod neighbours;
 mod network;
@@ -207,6 +208,10 @@ fn main() -> ExitCode {
         an_extension_without_ack_leases_gets_the_older_statements,
         a_login_without_ack_leases_sends_the_older_statements,
     }];
+    let many_queues = trials![Route::Direct; many_queues::{
+        a_lone_job_takes_a_pop_an_acknowledgment_and_a_wait,
+        a_busy_worker_does_not_pop_its_empty_queues,
+    }];
     let blocked_keys = trials![Route::Direct; blocked_keys::{
         single_events_wait_for_a_repair_and_a_rebuild_gets_the_same,
         batches_wait_for_a_repair_and_a_rebuild_gets_the_same,
@@ -242,6 +247,7 @@ fn main() -> ExitCode {
         blocked_keys,
         trials![Route::Router; blocked_keys::{single_events_wait_for_a_repair_and_a_rebuild_gets_the_same}],
         round_trips,
+        many_queues,
         trials![Route::Router; round_trips::{a_refusal_of_ack_leases_causes_no_warning}],
         rights,
         rights::select_wide(suite(Route::Wide)),
@@ -357,6 +363,7 @@ fn suite(route: Route) -> Vec<Trial> {
             first_time_ignores_a_causation_id_of_the_producer,
             first_time_is_false_for_a_job_that_release_0_1_0_has_done,
         },
+        many_queues::{a_busy_worker_finds_delayed_jobs_retries_expired_leases_and_new_queues},
         order::{
             a_failed_job_is_retried_after_its_queue_was_dropped_under_the_worker,
             a_login_with_queen_consumer_only_retries_a_job_before_the_next_one,

@@ -5,7 +5,7 @@ use crate::process::wait_for;
 use crate::scene::{QUEUE, Scene, task, with};
 use queen_tests::defaults;
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const BACKLOG: usize = 2000;
 
@@ -34,20 +34,16 @@ pub async fn nine_quiet_queues_get_the_next_free_slots_beside_a_backlog(language
     const SLOTS: usize = 16;
     let scene = Scene::new(language).await;
     let _worker = scene.ready_worker(json!({"concurrency": SLOTS, "quiet_queues": true})).await;
-    let mut fastest_start = Duration::MAX;
     for id in (0..SLOTS).map(|n| format!("first {n}")) {
-        let begun = Instant::now();
         scene.push([task(&id, &["gate"])]).await;
         scene.event("start", &id).await;
-        fastest_start = fastest_start.min(begun.elapsed());
     }
     // These jobs do not end, so each slot is given away only once more.
     scene.push((0..100).map(|n| task(&format!("backlog {n}"), &["told"]))).await;
     let quiet_queues = (1..=9).map(|n| format!("quiet.{n}"));
     scene.push(quiet_queues.map(|queue| with(task(&queue, &["told"]), json!({"queue": queue})))).await;
-    // The first jobs must outlast the time for which a queue counts as empty. On a slow machine, that is five times the
-    // fastest pop for each of the worker's eleven queues.
-    tokio::time::sleep(Duration::from_millis(200) + 5 * 11 * fastest_start).await;
+    // The first jobs must outlast the time between two checks of the empty queues.
+    tokio::time::sleep(Duration::from_millis(25)).await;
     scene.open_gate();
     wait_for("the next jobs", async || scene.all("start").len() == 1 + 2 * SLOTS).await;
     assert_eq!(scene.all("start").iter().filter(|one| one.id.starts_with("quiet")).count(), 9);

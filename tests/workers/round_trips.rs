@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const EVENTS: usize = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Sent {
+pub enum Sent {
     Pop,
     CompleteAndPop,
     AckLeases,
@@ -23,7 +23,7 @@ enum Sent {
 
 impl Sent {
     fn of(statement: &str) -> Option<Self> {
-        match (statement.contains("queen.ack_leases("), statement.contains("queen.pop_events(")) {
+        match (statement.contains("queen.ack_leases("), statement.contains("queen.pop_")) {
             (true, true) => Some(CompleteAndPop),
             (true, false) => Some(AckLeases),
             (false, true) => Some(Pop),
@@ -32,29 +32,29 @@ impl Sent {
         }
     }
 
-    fn count(self, all: &[Self]) -> usize {
+    pub fn count(self, all: &[Self]) -> usize {
         all.iter().filter(|one| **one == self).count()
     }
 }
 
 /// The statements of the sessions that begin after it.
-struct Statements<'a> {
+pub struct Statements<'a> {
     scene: &'a Scene<'a>,
     from: usize,
 }
 
 impl<'a> Statements<'a> {
-    async fn record(scene: &'a Scene<'a>) -> Self {
+    pub async fn record(scene: &'a Scene<'a>) -> Self {
         scene.session.run(&format!("ALTER DATABASE {} SET log_statement = 'all'", scene.database)).await;
         Self { scene, from: scene.cluster.log().len() }
     }
 
-    fn log(&self) -> String {
+    pub fn log(&self) -> String {
         self.scene.cluster.log()[self.from..].replace("\n\t", " ")
     }
 
-    /// Returns the statements since the last call, when the subscriber has nothing more to do.
-    async fn until_idle(&mut self) -> Vec<Sent> {
+    /// Returns the statements since the last call, when the worker has nothing more to do.
+    pub async fn until_idle(&mut self) -> Vec<Sent> {
         self.scene.settled().await;
         let waits = "query LIKE 'CALL queen.wait_any%' AND wait_event_type IN ('Extension', 'Timeout')";
         self.scene.session.wait_for(&format!("SELECT count(*) > 0 FROM {OTHER_BACKENDS} AND {waits}")).await;

@@ -1,7 +1,11 @@
 """Workers that keep the order of partitions, and the turns of queues."""
 
 import asyncio
+import json
 from collections import Counter
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from typing import Any
 
 import psycopg
 import pytest
@@ -13,6 +17,7 @@ from queen_jobs._worker.queue_order import QueueOrder
 from queen_jobs._worker.statements import TAKE, Message
 
 CONSUMER_URL = f"{URL} options='-c role=queen_consumer'"
+VECTORS = Path(__file__).parents[3] / "crates/queen-jobs/vectors/queue_order.json"
 
 
 def push(database: psycopg.Connection, queue: str, n: int, partition: str) -> None:
@@ -165,83 +170,87 @@ async def test_a_busy_queue_comes_first_only_if_it_is_ranked(
     assert starts.index(-1) == 2000 if is_ranked else starts.index(-1) < 50
 
 
+@pytest.mark.parametrize("case", json.loads(VECTORS.read_text()), ids=lambda case: case["title"])
+def test_a_worker_pops_only_where_there_may_be_work(case: dict[str, Any]) -> None:
+    turns = QueueOrder(case["queues"], case["queues"][: case["ranked"]], now=0)
+    for one in case["rounds"]:
+        now, free = one["ms"] / 1000, 16
+        if "wait" in one:
+            turns.note_wait(one["wait"], now)
+        assert turns.to_check(now) == one.get("check", []), one
+        if "check" in one:
+            turns.note_check(one["check"], one["ready"], now)
+        assert turns.begin_round() == one["order"], one
+        for queue, got in zip(one["order"], one["got"], strict=False):
+            turns.record(queue, asked=free, got=got, now=now)
+            free -= got
+
+
+class Rounds:
+    """A worker on a clock of its own, on which each statement takes the same time."""
+
+    def __init__(self, queues: Iterable[str], statement_time: float) -> None:
+        self.turns, self.statement_time = QueueOrder(list(queues), [], now=0), statement_time
+        self.now, self.checks, self.empty_pops = 0.0, 0, 0
+
+    def take_from(self, busy: Collection[str], free: int = 16) -> str:
+        if asked := self.turns.to_check(self.now):
+            self.checks += 1
+            self.now += self.statement_time
+            self.turns.note_check(asked, [queue for queue in asked if queue in busy], self.now)
+        for queue in self.turns.begin_round():
+            self.now += self.statement_time
+            self.turns.record(queue, asked=free, got=free * (queue in busy), now=self.now)
+            if queue in busy:
+                return queue
+            self.empty_pops += 1
+        raise AssertionError("no busy queue has got a pop")
+
+
 def test_busy_queues_get_equal_shares_although_places_come_free_unevenly() -> None:
-    turns, started, empty_pops = QueueOrder(["a", "b", "empty", "void"], [], turn=16), Counter[str](), 0
+    rounds, started = Rounds(["a", "b", "empty", "void"], 0.001), Counter[str]()
     for places in [15, 1] * 500:
-        for queue in turns.order():
-            got = places if queue in "ab" else 0
-            turns.record(queue, asked=places, got=got)
-            started[queue] += got
-            if got:
-                break
-            empty_pops += 1
+        started[rounds.take_from(["a", "b"], places)] += places
     assert abs(started["a"] - started["b"]) <= 16
-    assert 100 < empty_pops < 1000
+    assert rounds.empty_pops == 2
 
 
 @pytest.mark.parametrize("burst", [[16, 0], [15]])
-def test_a_queue_does_not_pay_for_its_jobs_from_before_an_idle_time(burst: list[int], monkeypatch) -> None:
-    time = 0
-    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: time)
-    turns = QueueOrder(["a", "b", "mail"], [], turn=16)
+def test_a_queue_does_not_pay_for_its_jobs_from_before_an_idle_time(burst: list[int]) -> None:
+    rounds = Rounds(queues := ["a", "b", "mail"], 0.001)
     for got in burst:
-        turns.record("mail", asked=16, got=got)
+        rounds.turns.record("mail", asked=16, got=got, now=0)
     for queue in "ab":
-        turns.record(queue, asked=16, got=0)
-    time += 3600
-    served = []
-    for _ in range(3):
-        served.append(turns.order()[0])
-        turns.record(served[-1], asked=1, got=1)
-    assert sorted(served) == ["a", "b", "mail"]
+        rounds.turns.record(queue, asked=16, got=0, now=0)
+    rounds.now += 3600
+    assert sorted(rounds.take_from(queues, 1) for _ in queues) == queues
 
 
 @pytest.mark.parametrize(("quiet", "pop_time"), [(1, 0.001), (9, 0.001), (9, 0.009), (99, 0.009)])
-def test_empty_queues_cost_one_pop_a_turn_and_save_up_none(quiet: int, pop_time: float, monkeypatch) -> None:
-    pops: list[str] = []
-    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: len(pops) * pop_time)
-    queues = [str(n) for n in range(1 + quiet)]
-    turns = QueueOrder(queues, [], turn=16)
-
-    def take_from(busy: list[str]) -> str:
-        for queue in turns.order():
-            pops.append(queue)
-            turns.record(queue, asked=16, got=16 * (queue in busy))
-            if queue in busy:
-                break
-        return queue
-
+def test_empty_queues_cost_one_pop_a_turn_and_save_up_none(quiet: int, pop_time: float) -> None:
+    rounds = Rounds(queues := [str(n) for n in range(1 + quiet)], pop_time)
     for _ in range(1000):
-        take_from(["0"])
-    assert 1900 <= len(pops) <= 2000 + quiet
+        rounds.take_from(["0"])
+    assert rounds.empty_pops == quiet
+    assert rounds.checks <= rounds.now / 0.02
     # This is as long as a slow job.
-    pops += [""] * 1000
-    assert {take_from(queues) for _ in range(quiet)} == set(queues[1:])
-    assert take_from(queues) == "0"
+    rounds.now += 1
+    assert [rounds.take_from(queues) for _ in queues] == [*queues[1:], "0"]
 
 
-def test_empty_queues_of_a_distant_database_take_at_most_a_fifth_more_time(monkeypatch) -> None:
-    now, pop_time, job_time = 0.0, 0.02, 0.2
-    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: now)
-    turns = QueueOrder([str(n) for n in range(10)], [], turn=16)
+def test_empty_queues_of_a_distant_database_take_at_most_a_fifth_more_time() -> None:
+    pop_time, job_time = 0.02, 0.2
+    rounds = Rounds("0123456789", pop_time)
     for _ in range(1000):
-        for queue in turns.order():
-            now += pop_time
-            turns.record(queue, asked=16, got=16 * (queue == "0"))
-            if queue == "0":
-                break
-        now += job_time
-    assert now <= 1.2 * 1000 * (pop_time + job_time)
+        rounds.take_from(["0"])
+        rounds.now += job_time
+    assert rounds.now <= 1.2 * 1000 * (pop_time + job_time)
 
 
-def test_slow_first_pops_delay_no_queue(monkeypatch) -> None:
-    now = 0.0
-    monkeypatch.setattr("queen_jobs._worker.queue_order.monotonic", lambda: now)
-    turns = QueueOrder(["quiet", "busy"], [], turn=16)
-    now += 1
-    turns.record("quiet", asked=16, got=0)
-    now += 0.001
-    turns.record("busy", asked=16, got=16)
-    assert turns.order() == ["busy", "quiet"]
-    now += 0.2
-    assert turns.order() == ["quiet", "busy"]
+def test_slow_first_pops_delay_no_queue() -> None:
+    rounds = Rounds(queues := ["quiet", "busy"], 1)
+    rounds.take_from(["busy"])
+    rounds.statement_time = 0.001
+    rounds.take_from(["busy"])
+    rounds.now += 0.02
+    assert rounds.take_from(queues) == "quiet"

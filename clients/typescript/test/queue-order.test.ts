@@ -1,71 +1,113 @@
-// The order in which a worker asks its queues. This needs no database.
+// Which queues a worker pops, and in which order.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QueueOrder } from "../dist/worker/queue-order.js";
+import { readyQueues } from "../dist/worker/statements.js";
+import { column, vectors } from "./support.js";
 
-for (const [quiet, popMs] of [[1, 1], [9, 1], [9, 9], [99, 9]] as const) {
-  test(`${quiet} empty queues cost one pop of ${popMs} ms a turn, and save up no turns`, (t) => {
-    let pops = 0;
-    t.mock.method(performance, "now", () => pops * popMs);
-    const queues = Array.from({ length: 1 + quiet }, (_, n) => String(n));
-    const turns = new QueueOrder(queues, [], 16);
-    const takeFrom = (busy: string[]) =>
-      turns.order().find((queue) => {
-        pops++;
-        turns.record(queue, 16, busy.includes(queue) ? 16 : 0);
-        return busy.includes(queue);
-      });
-    for (let n = 0; n < 1000; n++) takeFrom(["0"]);
-    assert.ok(pops >= 1900 && pops <= 2000 + quiet, `${pops} pops`);
-    // This is as long as a slow job.
-    pops += 1000;
-    assert.deepEqual(queues.map(() => takeFrom(queues)), [...queues.slice(1), "0"]);
+interface Case {
+  title: string;
+  queues: string[];
+  ranked: number;
+  rounds: { ms: number; wait?: string[]; check?: string[]; ready?: string[] | null; order: string[]; got: number[] }[];
+}
+
+for (const { title, queues, ranked, rounds } of vectors<Case>("queue_order")) {
+  test(title, () => {
+    const turns = new QueueOrder(queues, queues.slice(0, ranked), 0);
+    for (const { ms, wait, check, ready, order, got } of rounds) {
+      const now = ms / 1000;
+      if (wait) turns.noteWait(wait, now);
+      assert.deepEqual(turns.toCheck(now), check ?? [], `at ${ms} ms`);
+      if (check) turns.noteCheck(check, ready ?? undefined, now);
+      assert.deepEqual(turns.beginRound(), order, `at ${ms} ms`);
+      let free = 16;
+      for (const [index, jobs] of got.entries()) {
+        turns.record(order[index] ?? "", free, jobs, now);
+        free -= jobs;
+      }
+    }
   });
 }
 
-test("empty queues of a distant database take at most a fifth more time", (t) => {
-  const [popMs, jobMs] = [20, 200];
-  let time = 0;
-  t.mock.method(performance, "now", () => time);
-  const turns = new QueueOrder([..."0123456789"], [], 16);
-  for (let n = 0; n < 1000; n++) {
-    for (const queue of turns.order()) {
-      time += popMs;
-      turns.record(queue, 16, queue === "0" ? 16 : 0);
-      if (queue === "0") break;
-    }
-    time += jobMs;
+test("the answer of a wait keeps odd names", async () => {
+  for (const names of [[], ["a"], ["a b", 'c"d', "e\\", "{f,g}", "NULL", "ü€", "h.i"]]) {
+    const [text] = await column("SELECT $1::text[]::text", names);
+    assert.deepEqual(readyQueues([[String(text)]]), names);
   }
-  assert.ok(time <= 1.2 * 1000 * (popMs + jobMs), `${time} ms`);
 });
 
-test("slow first pops delay no queue", (t) => {
-  let time = 0;
-  t.mock.method(performance, "now", () => time);
-  const turns = new QueueOrder(["quiet", "busy"], [], 16);
-  time += 1000;
-  turns.record("quiet", 16, 0);
-  time += 1;
-  turns.record("busy", 16, 16);
-  assert.deepEqual(turns.order(), ["busy", "quiet"]);
-  time += 200;
-  assert.deepEqual(turns.order(), ["quiet", "busy"]);
+/** A worker on a clock of its own, on which each statement takes the same time. */
+class Rounds {
+  readonly turns: QueueOrder;
+  now = 0;
+  checks = 0;
+  emptyPops = 0;
+
+  constructor(
+    queues: string[],
+    public statementTime: number,
+  ) {
+    this.turns = new QueueOrder(queues, [], 0);
+  }
+
+  takeFrom(busy: string[], free = 16): string | undefined {
+    const asked = this.turns.toCheck(this.now);
+    if (asked.length > 0) {
+      this.checks++;
+      this.now += this.statementTime;
+      const ready = asked.filter((queue) => busy.includes(queue));
+      this.turns.noteCheck(asked, ready, this.now);
+    }
+    return this.turns.beginRound().find((queue) => {
+      this.now += this.statementTime;
+      this.turns.record(queue, free, busy.includes(queue) ? free : 0, this.now);
+      if (!busy.includes(queue)) this.emptyPops++;
+      return busy.includes(queue);
+    });
+  }
+}
+
+for (const [quiet, popMs] of [[1, 1], [9, 1], [9, 9], [99, 9]] as const) {
+  test(`${quiet} empty queues cost one pop of ${popMs} ms a turn, and save up no turns`, () => {
+    const queues = Array.from({ length: 1 + quiet }, (_, n) => String(n));
+    const rounds = new Rounds(queues, popMs / 1000);
+    for (let n = 0; n < 1000; n++) rounds.takeFrom(["0"]);
+    assert.equal(rounds.emptyPops, quiet);
+    assert.ok(rounds.checks <= rounds.now / 0.02, `${rounds.checks} checks`);
+    // This is as long as a slow job.
+    rounds.now += 1;
+    assert.deepEqual(queues.map(() => rounds.takeFrom(queues)), [...queues.slice(1), "0"]);
+  });
+}
+
+test("empty queues of a distant database take at most a fifth more time", () => {
+  const [popTime, jobTime] = [0.02, 0.2];
+  const rounds = new Rounds([..."0123456789"], popTime);
+  for (let n = 0; n < 1000; n++) {
+    rounds.takeFrom(["0"]);
+    rounds.now += jobTime;
+  }
+  assert.ok(rounds.now <= 1.2 * 1000 * (popTime + jobTime), `${rounds.now} s`);
+});
+
+test("slow first pops delay no queue", () => {
+  const rounds = new Rounds(["quiet", "busy"], 1);
+  rounds.takeFrom(["busy"]);
+  rounds.statementTime = 0.001;
+  rounds.takeFrom(["busy"]);
+  rounds.now += 0.02;
+  assert.equal(rounds.takeFrom(["quiet", "busy"]), "quiet");
 });
 
 for (const burst of [[16, 0], [15]]) {
-  test(`a queue does not pay for its ${burst[0]} jobs from before an idle time`, (t) => {
-    let time = 0;
-    t.mock.method(performance, "now", () => time);
-    const turns = new QueueOrder(["a", "b", "mail"], [], 16);
-    for (const got of burst) turns.record("mail", 16, got);
-    for (const queue of "ab") turns.record(queue, 16, 0);
-    time += 3_600_000;
-    const served = [1, 2, 3].map(() => {
-      const [queue = ""] = turns.order();
-      turns.record(queue, 1, 1);
-      return queue;
-    });
-    assert.deepEqual(served.sort(), ["a", "b", "mail"]);
+  test(`a queue does not pay for its ${burst[0]} jobs from before an idle time`, () => {
+    const queues = ["a", "b", "mail"];
+    const rounds = new Rounds(queues, 0.001);
+    for (const got of burst) rounds.turns.record("mail", 16, got, 0);
+    for (const queue of "ab") rounds.turns.record(queue, 16, 0, 0);
+    rounds.now += 3600;
+    assert.deepEqual(queues.map(() => rounds.takeFrom(queues, 1)).sort(), queues);
   });
 }

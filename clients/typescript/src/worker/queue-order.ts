@@ -1,67 +1,101 @@
-import { now } from "../common/waiting.js";
+// Which queues a worker pops, and in which order: see "Turns among queues" in docs/internals/worker.md.
+// All times are seconds.
 
-/** A queue that was found empty comes last for at most so many seconds, however long the jobs of the others take. */
+/** How often a busy worker asks `wait_any` about its empty queues. */
+const CHECK_INTERVAL = 0.02;
+
+/** Without an answer, each empty queue costs a pop, so the next check comes only after this time. */
 const MIN_EMPTY_TIME = 0.1;
 const EMPTY_TIME_PER_QUEUE = 0.01;
-/** With a distant database it comes last for longer, so that empty pops add at most a fifth to the worker's time. */
-const ROUND_TRIPS_PER_QUEUE = 5;
 
-/** The order in which a worker asks its queues: ranked ones first, then the one that has started the fewest jobs. */
+/** How often all queues get a pop, because only a pop creates a missing queue or group. */
+export const FULL_ROUND_INTERVAL = 300;
+
+/** Ranked queues come first. Of the others, the one that has started the fewest jobs is next. */
 export class QueueOrder {
   readonly #started: Map<string, number>;
   /** The count from which the last queue has delivered. The next begins no lower, so none saves up turns. */
   #level = 0;
-  /** The state at the pop that has emptied a queue. */
-  readonly #emptied = new Map<string, { level: number; clock: number; emptyQueues: number }>();
-  /** It stands during empty pops. Otherwise slow ones would make each other due in every round. */
-  #clock = 0;
-  #notedAt = now();
-  /** The time of the fastest pop, so a slow moment delays no queue. */
-  #roundTrip = Infinity;
+  /** The queues whose last pop has left slots free, and that `wait_any` has not named since. */
+  readonly #empty = new Set<string>();
+  /** Until then, a queue that has delivered is checked in each round: an acknowledgment may free its next job. */
+  readonly #activeUntil = new Map<string, number>();
+  /** Whether `wait_any` has been asked since the last round. */
+  #hasAnswer = false;
+  #checkAt = 0;
+  #fullRoundAt: number;
 
-  /** With quick jobs, a worker makes one empty pop for each `turn` jobs of a busy queue. */
   constructor(
-    queues: readonly string[],
+    private readonly queues: readonly string[],
     private readonly ranked: readonly string[],
-    private readonly turn: number,
+    now: number,
   ) {
     this.#started = new Map(queues.filter((queue) => !ranked.includes(queue)).map((queue) => [queue, 0]));
+    this.#fullRoundAt = now + FULL_ROUND_INTERVAL;
   }
 
-  order(): string[] {
-    this.#clock += this.#takeElapsed();
-    const others = [...this.#started].sort((a, b) => Number(this.#isEmpty(a[0])) - Number(this.#isEmpty(b[0])) || a[1] - b[1]);
-    return [...this.ranked, ...others.map(([queue]) => queue)];
+  /** Returns the queues about which to ask `wait_any` before the next round. */
+  toCheck(now: number): string[] {
+    if (now >= this.#fullRoundAt) this.#forgetEmpty(now);
+    const empty = this.queues.filter((queue) => this.#empty.has(queue));
+    if (now >= this.#checkAt) return empty;
+    const isActive = (queue: string) => now < (this.#activeUntil.get(queue) ?? 0);
+    if (this.#hasAnswer || !empty.some((queue) => isActive(queue) || queue === this.ranked[0])) return [];
+    return empty.filter((queue) => isActive(queue) || !this.#started.has(queue));
   }
 
-  record(queue: string, asked: number, got: number): void {
+  /** Notes the answer about the queues of `toCheck`. It is undefined after a failure. */
+  noteCheck(asked: readonly string[], ready: readonly string[] | undefined, now: number): void {
+    if (asked.length === this.#empty.size) {
+      this.#checkAt = now + (ready ? CHECK_INTERVAL : Math.max(MIN_EMPTY_TIME, asked.length * EMPTY_TIME_PER_QUEUE));
+    }
+    this.expectJobs(ready ?? asked);
+    this.#hasAnswer = true;
+  }
+
+  /** Notes the queues that a wait has named. After a timeout or a failure, all get a pop. */
+  noteWait(ready: readonly string[], now: number): void {
+    if (ready.length === 0) this.#forgetEmpty(now);
+    this.expectJobs(ready);
+    this.#checkAt = now + CHECK_INTERVAL;
+    this.#hasAnswer = true;
+  }
+
+  expectJobs(queues: Iterable<string>): void {
+    for (const queue of queues) this.#empty.delete(queue);
+  }
+
+  /** Returns the queues to pop, until the worker has no more room. */
+  beginRound(): string[] {
+    const others = [...this.#started].filter(([queue]) => !this.#empty.has(queue)).sort((a, b) => a[1] - b[1]);
+    // Only a new answer lets a worker pass over a ranked queue.
+    const ranked = this.ranked.filter((queue) => !(this.#hasAnswer && this.#empty.has(queue)));
+    const order = [...ranked, ...others.map(([queue]) => queue)];
+    while (order.length > 0 && this.#empty.has(order.at(-1) ?? "")) order.pop();
+    this.#hasAnswer = false;
+    return order;
+  }
+
+  record(queue: string, asked: number, got: number, now: number): void {
+    if (this.queues.length === 1) return;
     const started = this.#started.get(queue);
-    if (started === undefined) return;
-    const elapsed = this.#takeElapsed();
-    this.#roundTrip = Math.min(this.#roundTrip, elapsed);
-    if (got > 0) {
-      this.#clock += elapsed;
+    if (got > 0) this.#activeUntil.set(queue, now + CHECK_INTERVAL);
+    if (got > 0 && started !== undefined) {
       this.#level = Math.max(this.#level, started);
       this.#started.set(queue, this.#level + got);
     }
-    this.#emptied.delete(queue);
-    if (got < asked) this.#emptied.set(queue, { level: this.#level, clock: this.#clock, emptyQueues: this.#emptied.size + 1 });
+    if (got >= asked) {
+      this.#empty.delete(queue);
+      return;
+    }
+    this.#empty.add(queue);
     // If all are empty, none has had to wait for another, so none pays later for the jobs that it has started.
-    if (this.#emptied.size === this.#started.size) for (const one of this.#started.keys()) this.#started.set(one, this.#level);
+    const others = [...this.#started.keys()];
+    if (others.every((one) => this.#empty.has(one))) for (const one of others) this.#started.set(one, this.#level);
   }
 
-  #isEmpty(queue: string): boolean {
-    const emptied = this.#emptied.get(queue);
-    if (emptied === undefined) return false;
-    const { level, clock, emptyQueues } = emptied;
-    const perQueue = Math.max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * this.#roundTrip);
-    const seconds = Math.max(MIN_EMPTY_TIME, emptyQueues * perQueue);
-    return this.#level < level + emptyQueues * this.turn && this.#clock < clock + seconds;
-  }
-
-  #takeElapsed(): number {
-    const before = this.#notedAt;
-    this.#notedAt = now();
-    return this.#notedAt - before;
+  #forgetEmpty(now: number): void {
+    this.#empty.clear();
+    this.#fullRoundAt = now + FULL_ROUND_INTERVAL;
   }
 }

@@ -46,6 +46,12 @@ export const SET_PROGRESS = `SELECT queen.set_progress($2, $3, $4::jsonb) WHERE 
 
 export const WAIT = "CALL queen.wait_any($1::text[], $2, $3)";
 
+/** Reads the array that `WAIT` returns. The parsers of `pg` are global, so a program may have replaced them. */
+export function readyQueues(rows: string[][]): string[] {
+  const elements = (rows[0]?.[0] ?? "").matchAll(/"((?:[^"\\]|\\.)*)"|[^,{}]+/gs);
+  return Array.from(elements, ([plain, quoted]) => quoted?.replace(/\\(.)/gs, "$1") ?? plain);
+}
+
 export const DEFAULTS = `SELECT queen.defaults()::text WHERE ${LOCK_TIMEOUT}`;
 
 export const DECLARE = `SELECT queen.declare_jobs($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;

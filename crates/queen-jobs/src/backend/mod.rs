@@ -51,8 +51,9 @@ pub(crate) struct Link {
 
 /// The result of [`Backend::wait`].
 pub(crate) enum Waited {
-    MayHaveMessages,
-    NoMessages,
+    /// The queues that may have messages. After the timeout there are none.
+    Ready(Vec<String>),
+    Cancelled,
 }
 
 /// Returns how long a call may take. A renewal that gets no answer leaves time for another one, unless the lease is short.

@@ -216,8 +216,8 @@ impl<P: Pool> Executor for Connections<P> {
             let waited = match ready {
                 Err(error) if keeps_session(&error) => Err(error),
                 Err(error) if error.sqlstate().as_deref() != Some(QUERY_CANCELED) => return Err(error),
-                Ok(queues) if queues.is_empty() => Ok(Waited::NoMessages),
-                _ => Ok(Waited::MayHaveMessages),
+                Err(_) => Ok(Waited::Cancelled),
+                Ok(queues) => Ok(Waited::Ready(queues)),
             };
             state.session = Some(session);
             waited

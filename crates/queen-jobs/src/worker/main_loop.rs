@@ -13,7 +13,7 @@ use super::Worker;
 use super::attempt::{Shared, read};
 use super::leases::{Held, Leases};
 use super::probe::Probe;
-use super::queue_order::QueueOrder;
+use super::queue_order::{FULL_ROUND_INTERVAL, QueueOrder};
 use super::settler::Settler;
 use super::setup::Setup;
 use super::suspects::{SUSPECT_LOSSES, count_losses, time_alone};
@@ -53,10 +53,6 @@ const REST_TIME: Duration = Duration::from_secs(5);
 
 const ROLE_ADVICE: &str =
     ". The login needs the role queen_service and a grant for this queue, or the role queen_consumer";
-
-/// An idle worker pops after this time although no queue has messages, because only a pop creates a missing queue or
-/// group.
-const IDLE_POP_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How often a worker that runs until its queues are empty looks again.
 const EMPTY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -158,7 +154,7 @@ pub(super) async fn run(
             Some(job) = run.jobs.join_next() => run.collect(job).await,
             Some(left) = run.settling.join_next() => run.postpone(left.unwrap_or_default()),
             () = sleep_until(run.retry_at.unwrap_or_else(Instant::now)), if run.retry_at.is_some() && run.settling.is_empty() => {}
-            Some(_) = run.waiting.join_next() => {}
+            Some(ready) = run.waiting.join_next() => run.queue_order.note_wait(&ready.unwrap_or_default()),
             () = sleep_until(paused_until.unwrap_or_else(Instant::now)), if paused_until.is_some() => {}
             () = sleep_until(run.suspect.map_or_else(Instant::now, |(_, until)| until)), if run.suspect.is_some() => {}
             () = sleep_until(run.rests_until.unwrap_or_else(Instant::now)), if run.rests_until.is_some() => {}
@@ -183,7 +179,7 @@ struct Run {
     /// A job keeps its worker slot until its task has ended, also if its handler was to be dropped.
     jobs: JoinSet<Ended>,
     settling: JoinSet<Vec<Ended>>,
-    waiting: JoinSet<()>,
+    waiting: JoinSet<Vec<String>>,
     ended: Vec<Ended>,
     /// The ended jobs that are locked or whose shard cannot be reached, and when to try again.
     postponed: Vec<Ended>,
@@ -228,7 +224,10 @@ impl Run {
     async fn take(&mut self, probe: &Probe) {
         let shared = self.shared.clone();
         let Worker { group, lease, concurrency, has_own_leases, stops_when_empty, .. } = &shared.worker;
-        let mut empty_queues = 0;
+        self.check_empty_queues().await;
+        if *shared.is_stopping.borrow() {
+            return;
+        }
         for index in self.queue_order.begin_round() {
             let Queue { name, mode, settings } = self.queue_order.queue(index);
             let (mode, slots) = (*mode, concurrency - self.jobs.len());
@@ -252,7 +251,6 @@ impl Run {
                         self.pace.note_taken(&messages, slots);
                     }
                     probe.note_successful_pop(name);
-                    empty_queues += usize::from(messages.is_empty());
                     self.queue_order.record(index, messages.len(), slots);
                     messages.into_iter().for_each(|message| self.start(message, mode, ends));
                 }
@@ -276,14 +274,25 @@ impl Run {
             }
         }
         if *stops_when_empty {
-            let all = shared.worker.all_queues();
-            let is_idle = empty_queues == all.len() && self.jobs.is_empty() && self.leases.len() == 0;
+            let (all, pause) = self.queue_order.to_wait_for();
+            let is_idle = pause.is_none() && self.jobs.is_empty() && self.leases.len() == 0;
             self.is_drained = is_idle && !may_have_work(&*self.broker, &all, group).await;
         }
         if self.is_drained {
             self.blocked_keys.warn_at_end(&*self.broker).await;
         } else if self.pace.paused_until().is_none() {
             self.begin_to_wait(probe);
+        }
+    }
+
+    async fn check_empty_queues(&mut self) {
+        let asked = self.queue_order.begin_check();
+        if !asked.is_empty() {
+            match self.broker.wait(&asked, &self.shared.worker.group, Duration::ZERO).await {
+                Ok(Waited::Ready(ready)) => self.queue_order.note_check(&asked, Some(&ready)),
+                // The pops report a failure that lasts.
+                Ok(Waited::Cancelled) | Err(_) => self.queue_order.note_check(&asked, None),
+            }
         }
     }
 
@@ -396,19 +405,23 @@ async fn may_have_work(broker: &dyn Backend, queues: &[String], group: &str) -> 
     false
 }
 
-/// Waits until there may be messages, or until the `pause` of another queue is over.
-async fn wait(broker: Arc<dyn Backend>, group: String, queues: Vec<String>, pause: Option<Duration>) {
+/// Waits until some queues may have messages, and returns them, or until the `pause` of another queue is over.
+async fn wait(broker: Arc<dyn Backend>, group: String, queues: Vec<String>, pause: Option<Duration>) -> Vec<String> {
     let (time, began) = (pause.unwrap_or(MAX_WAIT), Instant::now());
     if queues.is_empty() {
-        return sleep(time).await;
+        sleep(time).await;
+        return Vec::new();
     }
     loop {
         match broker.wait(&queues, &group, time).await {
-            Ok(Waited::NoMessages) if pause.is_none() && began.elapsed() < IDLE_POP_INTERVAL => {}
-            Ok(_) => return,
+            Ok(Waited::Ready(ready))
+                if ready.is_empty() && pause.is_none() && began.elapsed() < FULL_ROUND_INTERVAL => {}
+            Ok(Waited::Ready(ready)) => return ready,
+            Ok(Waited::Cancelled) => return Vec::new(),
             Err(error) => {
                 warn!(target: LOG_TARGET, "cannot wait for messages: {}", error.for_log());
-                return sleep(DATABASE_RETRY_PAUSE).await;
+                sleep(DATABASE_RETRY_PAUSE).await;
+                return Vec::new();
             }
         }
     }

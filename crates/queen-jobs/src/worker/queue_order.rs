@@ -1,29 +1,39 @@
-//! Decides in which order a worker asks its queues.
+//! Decides which queues a worker pops, and in which order: see "Turns among queues" in `docs/internals/worker.md`.
 
 use crate::backend::{DATABASE_RETRY_PAUSE, Queue};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A queue that was found empty comes last for this many rounds, but not for longer than this time. Otherwise each batch
-/// of a busy queue would cost a pop of every empty one.
-const EMPTY_ROUNDS: u64 = 2;
-const EMPTY_TIME: Duration = Duration::from_millis(5);
+/// How often a busy worker asks `wait_any` about its empty queues.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Queues that the user has ranked come first. Among the others, the turn passes from each one that has delivered to
-/// the next, so busy queues get equally many turns.
+/// Without an answer, each empty queue costs a pop, so the next check comes only after this time.
+const MIN_EMPTY_TIME: Duration = Duration::from_millis(100);
+const EMPTY_TIME_PER_QUEUE: Duration = Duration::from_millis(10);
+
+/// How often all queues get a pop, because only a pop creates a missing queue or group.
+pub(super) const FULL_ROUND_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Ranked queues come first. Of the others, the one that has started the fewest jobs is next.
 pub(super) struct QueueOrder {
     queues: Vec<Entry>,
     /// The number of ranked queues, which are the first ones.
     ranked: usize,
-    /// The index of the queue whose turn it is.
-    next: usize,
-    round: u64,
+    /// The count from which the last queue has delivered. The next begins no lower, so none saves up turns.
+    level: u64,
+    /// Whether `wait_any` has been asked since the last round.
+    has_answer: bool,
+    check_at: Instant,
+    full_round_at: Instant,
 }
 
 struct Entry {
     queue: Queue,
-    /// The round and the time at which the last pop has emptied the queue.
-    emptied: Option<(u64, Instant)>,
+    started: u64,
+    /// Whether the last pop has left slots free, and `wait_any` has not named the queue since.
+    is_empty: bool,
+    /// Until then, a queue that has delivered is checked in each round: an acknowledgment may free its next job.
+    active_until: Instant,
     /// The end of the pause after a failed pop.
     paused_until: Option<Instant>,
 }
@@ -36,31 +46,91 @@ impl Entry {
 
 impl QueueOrder {
     pub fn new(queues: Vec<Queue>, ranked: usize) -> Self {
-        let queues = queues.into_iter().map(|queue| Entry { queue, emptied: None, paused_until: None }).collect();
-        Self { queues, ranked, next: ranked, round: 0 }
+        let now = Instant::now();
+        let entry = |queue| Entry { queue, started: 0, is_empty: false, active_until: now, paused_until: None };
+        let queues = queues.into_iter().map(entry).collect();
+        Self { queues, ranked, level: 0, has_answer: false, check_at: now, full_round_at: now + FULL_ROUND_INTERVAL }
     }
 
     pub fn queue(&self, index: usize) -> &Queue {
         &self.queues[index].queue
     }
 
-    /// Returns the indexes of the queues to ask, until the worker has no more room.
-    pub fn begin_round(&mut self) -> Vec<usize> {
-        self.round += 1;
+    /// Returns the queues about which to ask `wait_any` before the next round.
+    pub fn begin_check(&mut self) -> Vec<String> {
         let now = Instant::now();
-        let is_empty = |(round, time): (u64, Instant)| self.round <= round + EMPTY_ROUNDS && now < time + EMPTY_TIME;
+        if now >= self.full_round_at {
+            self.forget_empty();
+        }
+        let empty = self.queues.iter().enumerate().filter(|(_, entry)| entry.is_empty);
+        let is_due = now >= self.check_at;
+        let is_urgent = |(index, entry): (usize, &Entry)| now < entry.active_until || (index == 0 && self.ranked > 0);
+        if !is_due && (self.has_answer || !empty.clone().any(is_urgent)) {
+            return Vec::new();
+        }
+        let asked = empty.filter(|(index, entry)| is_due || now < entry.active_until || *index < self.ranked);
+        asked.map(|(_, entry)| entry.queue.name.clone()).collect()
+    }
+
+    /// Records the answer about the queues of [`Self::begin_check`]. It is `None` after a failure.
+    pub fn note_check(&mut self, asked: &[String], ready: Option<&[String]>) {
+        if asked.len() == self.queues.iter().filter(|entry| entry.is_empty).count() {
+            let without_answer = MIN_EMPTY_TIME.max(EMPTY_TIME_PER_QUEUE * asked.len() as u32);
+            self.check_at = Instant::now() + if ready.is_some() { CHECK_INTERVAL } else { without_answer };
+        }
+        self.note_answer(ready.unwrap_or(asked));
+    }
+
+    /// Records the queues that a wait has named. After a timeout or a failure, all get a pop.
+    pub fn note_wait(&mut self, ready: &[String]) {
+        if ready.is_empty() {
+            self.forget_empty();
+        }
+        self.check_at = Instant::now() + CHECK_INTERVAL;
+        self.note_answer(ready);
+    }
+
+    fn note_answer(&mut self, ready: &[String]) {
+        for entry in &mut self.queues {
+            entry.is_empty = entry.is_empty && !ready.contains(&entry.queue.name);
+        }
+        self.has_answer = true;
+    }
+
+    fn forget_empty(&mut self) {
+        self.queues.iter_mut().for_each(|entry| entry.is_empty = false);
+        self.full_round_at = Instant::now() + FULL_ROUND_INTERVAL;
+    }
+
+    /// Returns the indexes of the queues to pop, until the worker has no more room.
+    pub fn begin_round(&mut self) -> Vec<usize> {
+        let now = Instant::now();
+        // Only a new answer lets a worker pass over a ranked queue.
+        let unskippable = if std::mem::take(&mut self.has_answer) { 0 } else { self.ranked };
+        let end = self.queues.iter().rposition(|entry| !entry.is_empty).map_or(0, |last| last + 1);
         let mut order: Vec<_> =
-            (0..self.ranked).chain(self.next..self.queues.len()).chain(self.ranked..self.next).collect();
-        order[self.ranked..].sort_by_key(|index| self.queues[*index].emptied.is_some_and(is_empty));
+            (0..end).filter(|index| *index < unskippable || !self.queues[*index].is_empty).collect();
         order.retain(|index| self.queues[*index].rest_of_pause(now).is_none());
+        order.sort_by_key(|index| (*index >= self.ranked).then(|| self.queues[*index].started));
         order
     }
 
     /// Records that a queue has delivered `taken` messages when the worker had room for `slots`.
     pub fn record(&mut self, index: usize, taken: usize, slots: usize) {
-        self.queues[index].emptied = (taken < slots).then(|| (self.round, Instant::now()));
+        let is_empty = taken < slots && self.queues.len() > 1;
+        let entry = &mut self.queues[index];
+        entry.is_empty = is_empty;
+        if taken > 0 {
+            entry.active_until = Instant::now() + CHECK_INTERVAL;
+        }
         if taken > 0 && index >= self.ranked {
-            self.next = index + 1;
+            self.level = self.level.max(entry.started);
+            entry.started = self.level + taken as u64;
+        }
+        // If all are empty, none has had to wait for another, so none pays later for the jobs that it has started.
+        let others = &mut self.queues[self.ranked..];
+        if others.iter().all(|entry| entry.is_empty) {
+            others.iter_mut().for_each(|entry| entry.started = self.level);
         }
     }
 
@@ -75,5 +145,58 @@ impl QueueOrder {
         let active = self.queues.iter().filter(|entry| entry.rest_of_pause(now).is_none());
         let pause = self.queues.iter().filter_map(|entry| entry.rest_of_pause(now)).min();
         (active.map(|entry| entry.queue.name.clone()).collect(), pause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::settlement::Mode;
+    use serde::Deserialize;
+
+    #[derive(Deserialize)]
+    struct Case {
+        title: String,
+        queues: Vec<String>,
+        ranked: usize,
+        rounds: Vec<Round>,
+    }
+
+    #[derive(Deserialize)]
+    struct Round {
+        ms: u64,
+        wait: Option<Vec<String>>,
+        #[serde(default)]
+        check: Vec<String>,
+        ready: Option<Vec<String>>,
+        order: Vec<String>,
+        got: Vec<usize>,
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_pops_only_where_there_may_be_work() {
+        let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/vectors/queue_order.json")).unwrap();
+        for Case { title, queues, ranked, rounds } in serde_json::from_str::<Vec<Case>>(&text).unwrap() {
+            let queues = queues.into_iter().map(|name| Queue { name, mode: Mode::Ordered, settings: None });
+            let (mut turns, began) = (QueueOrder::new(queues.collect(), ranked), Instant::now());
+            for round in rounds {
+                tokio::time::advance(began + Duration::from_millis(round.ms) - Instant::now()).await;
+                if let Some(ready) = &round.wait {
+                    turns.note_wait(ready);
+                }
+                assert_eq!(turns.begin_check(), round.check, "{title}, at {} ms", round.ms);
+                if !round.check.is_empty() {
+                    turns.note_check(&round.check, round.ready.as_deref());
+                }
+                let order = turns.begin_round();
+                let names: Vec<_> = order.iter().map(|index| turns.queue(*index).name.clone()).collect();
+                assert_eq!(names, round.order, "{title}, at {} ms", round.ms);
+                let mut slots = 16;
+                for (index, got) in order.into_iter().zip(round.got) {
+                    turns.record(index, got, slots);
+                    slots -= got;
+                }
+            }
+        }
     }
 }

@@ -21,7 +21,7 @@ from .leases import Held, Leases
 from .message import events_of, job_of, set_original
 from .probe import Readiness
 from .progress import ProgressSender
-from .queue_order import QueueOrder
+from .queue_order import FULL_ROUND_INTERVAL, QueueOrder
 from .replays import may_be_replay, read_originals
 from .schedules_and_rates import Kept
 from .settings import WorkerSettings
@@ -34,9 +34,8 @@ from .unknown_jobs import UnknownJobs
 WAIT_TIME = 5.0
 """How long one call waits for messages, in seconds. An idle worker notices a dead connection only after that."""
 
-IDLE_POP_INTERVAL = 300.0
-"""An idle worker pops after so many seconds although no queue has messages, because only a pop creates a missing queue
-or group."""
+IDLE_POP_INTERVAL = FULL_ROUND_INTERVAL
+"""An idle worker pops after so many seconds although no queue has messages."""
 
 CLEANUP_TIME = 2.0
 """How long a stopping worker waits for the async functions that it has interrupted, in seconds."""
@@ -56,7 +55,7 @@ class Taker:
 
     def __init__(self, worker: WorkerSettings, connection: WorkerConnection, slots: Slots) -> None:
         self.worker, self.connection, self.slots = worker, connection, slots
-        self.queue_order = QueueOrder(worker.queues, worker.ranked_queues, worker.concurrency)
+        self.queue_order = QueueOrder(worker.queues, worker.ranked_queues, time.monotonic())
         self.pace = Pace(slots.changed, gathers_events=worker.defaults.gathers_events)
         self.event_pops = EventPops(connection, slots.leases, slots.settler, self.pace)
         if worker.reads_events:
@@ -84,7 +83,12 @@ class Taker:
                 self.slots.changed.clear()
                 await self.slots.changed.wait()
                 continue
-            for queue in self.queue_order.order():
+            if queues := self.queue_order.to_check(time.monotonic()):
+                self.queue_order.note_check(queues, await self.check(queues), time.monotonic())
+                free = self.slots.free_slots()
+                if free <= 0 or self.slots.is_stopping:
+                    continue
+            for queue in self.queue_order.begin_round():
                 if self.paused.get(queue, 0) <= time.monotonic():
                     free = min(free - await self.take(queue, free), self.slots.free_slots())
                 if free <= 0 or self.slots.is_stopping:
@@ -97,7 +101,7 @@ class Taker:
                     return
                 if self.paused or await self.pace.pause() is Next.WAIT:
                     self.event_pops.release()
-                    await self.wait()
+                    self.queue_order.note_wait(await self.wait(), time.monotonic())
 
     def pause(self, queue: str, seconds: float) -> None:
         """Take no jobs of a queue for a while."""
@@ -147,11 +151,11 @@ class Taker:
                 self.forbidden.add(queue)
                 self.on_forbidden()
         else:
+            self.queue_order.record(queue, asked=free, got=len(rows), now=time.monotonic())
             self.forbidden.discard(queue)
             if self.readiness is not Readiness.READY:
                 self.readiness = Readiness.READY
                 self.on_ready()
-        self.queue_order.record(queue, asked=free, got=len(rows))
         taken = [Held(*self.read(row), self.connection.sent_at + self.worker.lease, row=row) for row in rows]
         if self.worker.reads_events:
             self.pace.note_taken(taken)
@@ -175,15 +179,25 @@ class Taker:
                 set_original(held.context, original)
             self.slots.start(held)
 
-    async def wait(self) -> None:
-        """Wait until one of the queues may have a message, or the pause of one is over."""
+    async def check(self, queues: list[str]) -> list[str] | None:
+        """Return those of the queues that may have a message, or `None` if only their pops can tell."""
+        if self.may_wait:
+            # The pops report a failure that lasts.
+            with suppress(psycopg.Error):
+                arguments = {"queues": queues, "group": self.worker.group, "milliseconds": 0}
+                [(ready,)] = await self.connection.fetch(WAIT, arguments, sleeps=0.001)
+                return list(ready)
+        return None
+
+    async def wait(self) -> list[str]:
+        """Wait until some queues may have a message, and return them, or until the pause of one is over."""
         now = time.monotonic()
         self.paused = {queue: until for queue, until in self.paused.items() if until > now}
         queues = [queue for queue in self.worker.queues if queue not in self.paused]
         limit = min(self.paused.values(), default=now + (POLL_TIME if self.worker.until_empty else WAIT_TIME)) - now
         if not queues or not self.may_wait:
             await asyncio.sleep(min(limit, POLL_TIME) if queues else limit)
-            return
+            return []
         self.is_waiting = True
         try:
             arguments = {"queues": queues, "group": self.worker.group, "milliseconds": int(limit * 1000) + 1}
@@ -191,7 +205,7 @@ class Taker:
                 [(ready,)] = await self.connection.fetch(WAIT, arguments, sleeps=limit)
                 must_pop = self.paused or self.forbidden or self.worker.until_empty
                 if ready or must_pop or time.monotonic() >= now + IDLE_POP_INTERVAL:
-                    break
+                    return list(ready)
         except psycopg.Error as error:
             if self.connection.role is not None and isinstance(error, psycopg.errors.InsufficientPrivilege):
                 # The procedure commits, so it cannot have a role that lasts for one transaction.
@@ -202,6 +216,7 @@ class Taker:
                 await asyncio.sleep(RETRY_PAUSE)
         finally:
             self.is_waiting = False
+        return []
 
     def read(self, row: tuple[Any, ...]) -> tuple[Message, Context]:
         """Read a row of a pop."""

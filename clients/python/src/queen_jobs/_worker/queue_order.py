@@ -1,65 +1,92 @@
-"""The order in which a worker asks its queues."""
+"""Which queues a worker pops, and in which order: see "Turns among queues" in docs/internals/worker.md."""
 
-import math
-from collections.abc import Sequence
-from time import monotonic
+from collections.abc import Collection, Sequence
+
+CHECK_INTERVAL = 0.02
+"""How often a busy worker asks `wait_any` about its empty queues, in seconds."""
 
 MIN_EMPTY_TIME = 0.1
 EMPTY_TIME_PER_QUEUE = 0.01
-"""A queue that was found empty comes last for at most so many seconds, however long the jobs of the others take."""
+"""Without an answer, each empty queue costs a pop, so the next check comes only after so many seconds."""
 
-ROUND_TRIPS_PER_QUEUE = 5
-"""With a distant database it comes last for longer, so that empty pops add at most a fifth to the worker's time."""
+FULL_ROUND_INTERVAL = 300.0
+"""How often all queues get a pop, in seconds, because only a pop creates a missing queue or group."""
 
 
 class QueueOrder:
     """Ranked queues come first. Of the others, the one that has started the fewest jobs is next."""
 
-    def __init__(self, queues: Sequence[str], ranked: Sequence[str], turn: int) -> None:
-        """With quick jobs, a worker makes one empty pop for each `turn` jobs of a busy queue."""
-        self._ranked = [queue for queue in queues if queue in ranked]
+    def __init__(self, queues: Sequence[str], ranked: Sequence[str], now: float) -> None:
+        self._queues = queues
+        self._ranked = dict.fromkeys(queue for queue in queues if queue in ranked)
         self._started = {queue: 0 for queue in queues if queue not in ranked}
-        self._turn = turn
         self._level = 0
         """The count from which the last queue has delivered. The next begins no lower, so none saves up turns."""
-        self._emptied: dict[str, tuple[int, float, int]] = {}
-        """The level, the clock and the number of empty queues at the pop that has emptied a queue."""
-        self._clock = 0.0
-        """It stands during empty pops. Otherwise slow ones would make each other due in every round."""
-        self._noted_at = monotonic()
-        self._round_trip = math.inf
-        """The time of the fastest pop, so a slow moment delays no queue."""
+        self._empty: set[str] = set()
+        """The queues whose last pop has left slots free, and that `wait_any` has not named since."""
+        self._active_until: dict[str, float] = {}
+        """Until then, a queue that has delivered is checked in each round: an acknowledgment may free its next job."""
+        self._has_answer = False
+        """Whether `wait_any` has been asked since the last round."""
+        self._check_at = now
+        self._full_round_at = now + FULL_ROUND_INTERVAL
 
-    def order(self) -> list[str]:
-        """Return all queues, the next one first."""
-        self._clock += self._take_elapsed()
-        per_queue = max(EMPTY_TIME_PER_QUEUE, ROUND_TRIPS_PER_QUEUE * self._round_trip)
-        empty = {
-            queue
-            for queue, (level, clock, empty_queues) in self._emptied.items()
-            if self._level < level + empty_queues * self._turn
-            and self._clock < clock + max(MIN_EMPTY_TIME, empty_queues * per_queue)
-        }
-        return self._ranked + sorted(self._started, key=lambda queue: (queue in empty, self._started[queue]))
+    def to_check(self, now: float) -> list[str]:
+        """Return the queues about which to ask `wait_any` before the next round."""
+        if now >= self._full_round_at:
+            self._forget_empty(now)
+        if not self._empty or now >= self._check_at:
+            return [queue for queue in self._queues if queue in self._empty]
+        if self._has_answer:
+            return []
+        active = {queue for queue, until in self._active_until.items() if now < until and queue in self._empty}
+        if not active and next(iter(self._ranked), None) not in self._empty:
+            return []
+        return [queue for queue in self._queues if queue in self._empty and (queue in active or queue in self._ranked)]
 
-    def record(self, queue: str, *, asked: int, got: int) -> None:
+    def note_check(self, asked: Collection[str], ready: Collection[str] | None, now: float) -> None:
+        """Note the answer about the queues of `to_check`. It is `None` after a failure."""
+        if len(asked) == len(self._empty):
+            pause = max(MIN_EMPTY_TIME, len(asked) * EMPTY_TIME_PER_QUEUE) if ready is None else CHECK_INTERVAL
+            self._check_at = now + pause
+        self._empty.difference_update(asked if ready is None else ready)
+        self._has_answer = True
+
+    def note_wait(self, ready: Collection[str], now: float) -> None:
+        """Note the queues that a wait has named. After a timeout or a failure, all get a pop."""
+        if not ready:
+            self._forget_empty(now)
+        self._empty.difference_update(ready)
+        self._check_at = now + CHECK_INTERVAL
+        self._has_answer = True
+
+    def begin_round(self) -> list[str]:
+        """Return the queues to pop, until the worker has no more room."""
+        # Only a new answer lets a worker pass over a ranked queue.
+        order = [queue for queue in self._ranked if not (self._has_answer and queue in self._empty)]
+        order += sorted((queue for queue in self._started if queue not in self._empty), key=self._started.__getitem__)
+        while order and order[-1] in self._empty:
+            order.pop()
+        self._has_answer = False
+        return order
+
+    def record(self, queue: str, *, asked: int, got: int, now: float) -> None:
         """Note what a queue has delivered."""
-        if queue not in self._started:
+        if len(self._queues) == 1:
             return
-        elapsed = self._take_elapsed()
-        self._round_trip = min(self._round_trip, elapsed)
         if got:
-            self._clock += elapsed
+            self._active_until[queue] = now + CHECK_INTERVAL
+        if got and queue in self._started:
             self._level = max(self._level, self._started[queue])
             self._started[queue] = self._level + got
-        self._emptied.pop(queue, None)
-        if got < asked:
-            self._emptied[queue] = (self._level, self._clock, len(self._emptied) + 1)
-        if len(self._emptied) == len(self._started):
+        if got >= asked:
+            self._empty.discard(queue)
+            return
+        self._empty.add(queue)
+        if self._empty.issuperset(self._started):
             # No queue has had to wait for another, so none pays later for the jobs that it has started.
             self._started = dict.fromkeys(self._started, self._level)
 
-    def _take_elapsed(self) -> float:
-        before = self._noted_at
-        self._noted_at = monotonic()
-        return self._noted_at - before
+    def _forget_empty(self, now: float) -> None:
+        self._empty.clear()
+        self._full_round_at = now + FULL_ROUND_INTERVAL

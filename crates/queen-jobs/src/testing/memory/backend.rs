@@ -9,6 +9,7 @@ use crate::backend::{Backend, Database, Heartbeat, Kept, QueueSetup, Rate, Refus
 use crate::errors::Error;
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -48,13 +49,20 @@ impl Backend for MemoryBackend {
                 let changed = self.0.changed.notified();
                 let next = self.lock().next_due(queues);
                 match next {
-                    Some(due) if due <= Instant::now() => return Waited::MayHaveMessages,
+                    // A timeout of zero would still last until the next tick of the timer.
+                    _ if time.is_zero() && next.is_none_or(|due| due > Instant::now()) => return Vec::new(),
+                    Some(due) if due <= Instant::now() => {
+                        let (state, now) = (self.lock(), Instant::now());
+                        let is_ready =
+                            |queue: &&String| state.next_due(slice::from_ref(*queue)).is_some_and(|due| due <= now);
+                        return queues.iter().filter(is_ready).cloned().collect();
+                    }
                     Some(due) => drop(tokio::time::timeout_at(due, changed).await),
                     None => changed.await,
                 }
             }
         };
-        Box::pin(async move { Ok(tokio::time::timeout(time, until_due).await.unwrap_or(Waited::NoMessages)) })
+        Box::pin(async move { Ok(Waited::Ready(tokio::time::timeout(time, until_due).await.unwrap_or_default())) })
     }
 
     fn renew<'a>(&'a self, leases: &'a [Uuid], _lease: Duration) -> BoxFuture<'a, Result<Vec<Leased>, Error>> {
