@@ -4,7 +4,8 @@ use crate::Language;
 use crate::process::wait_for;
 use crate::round_trips::Sent::{Pop, Wait};
 use crate::round_trips::Statements;
-use crate::scene::{Scene, task, with};
+use crate::router::Route;
+use crate::scene::{Scene, job, task, with};
 use serde_json::{Value, json};
 
 const BACKLOG: usize = 800;
@@ -53,6 +54,10 @@ pub async fn a_busy_worker_does_not_pop_its_empty_queues(language: Language) {
 /// Each kind of job becomes due in a queue that the worker has found empty, while it never runs out of other jobs.
 pub async fn a_busy_worker_finds_delayed_jobs_retries_expired_leases_and_new_queues(language: Language) {
     let scene = Scene::new(language).await;
+    if matches!(language.route, Route::Router) {
+        // A pop can set up a dropped queue only if the copies of its dead letters go to the same shard.
+        scene.session.run("SELECT queen.place('passwords.dead', 0)").await;
+    }
     let quiet = |n: u32, id: &str, runs: &[&str]| {
         let payload = json!({"job_type": format!("quiet.{n}"), "payload": {"id": id, "runs": runs}});
         with(task(id, runs), json!({"queue": format!("quiet.{n}"), "payload": payload}))
@@ -63,7 +68,7 @@ pub async fn a_busy_worker_finds_delayed_jobs_retries_expired_leases_and_new_que
     scene.push([quiet(1, "expired", &["done"]), quiet(2, "resumed", &["done"])]).await;
     scene.session.run("SELECT queen.pop('quiet.1', lease_seconds => 1)").await;
     scene.session.run("SELECT queen.pause_group('quiet.2', '__QUEUE_MODE__')").await;
-    scene.session.run("SELECT queen.drop_queue('quiet.3')").await;
+    scene.session.run("SELECT queen.drop_queue('passwords')").await;
     let mut pushed = 0;
     let mut keep_busy = async || {
         while scene.unsettled().await < 1000 {
@@ -75,8 +80,9 @@ pub async fn a_busy_worker_finds_delayed_jobs_retries_expired_leases_and_new_que
     scene.open_gate();
     scene.event("done", "20").await;
     scene.session.run("SELECT queen.resume_group('quiet.2', '__QUEUE_MODE__')").await;
-    scene.push([quiet(3, "created", &["done"]), quiet(4, "retried", &["defer", "done"])]).await;
-    scene.push([with(quiet(5, "delayed", &["done"]), json!({"delaySeconds": 1}))]).await;
+    let created = with(job("reset", "created", &["done"]), json!({"queue": "passwords"}));
+    scene.push([created, quiet(3, "retried", &["defer", "done"])]).await;
+    scene.push([with(quiet(4, "delayed", &["done"]), json!({"delaySeconds": 1}))]).await;
     wait_for("the jobs of the quiet queues", async || {
         keep_busy().await;
         let done = scene.all("done");

@@ -194,6 +194,7 @@ class Rounds:
         self.now, self.checks, self.empty_pops = 0.0, 0, 0
 
     def take_from(self, busy: Collection[str], free: int = 16) -> str:
+        """Run a round in which only these queues have jobs, and return the one that has delivered."""
         if asked := self.turns.to_check(self.now):
             self.checks += 1
             self.now += self.statement_time
