@@ -4,7 +4,6 @@ import argparse
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 import threading
@@ -33,14 +32,8 @@ def sql(url: str, *statements: str) -> str:
 
 def released_package(version: str) -> Path:
     """Compile the TypeScript library of a release, and return its folder."""
-    folder = ROOT / "target/events" / version
-    package = folder / "clients/typescript"
-    if not (package / "dist/index.js").exists():
-        shutil.rmtree(folder, ignore_errors=True)
-        shutil.unpack_archive(ROOT / "tests/releases" / version / "libraries.tar.gz", folder)
-        (package / "node_modules").symlink_to(ROOT / "clients/typescript/node_modules")
-        subprocess.run(["node_modules/.bin/tsc"], cwd=package, check=True, stdout=sys.stderr)
-    return package
+    folder = subprocess.check_output([ROOT / "benches/released.sh", version], text=True).strip()
+    return Path(folder, "clients/typescript")
 
 
 class Build:

@@ -16,7 +16,9 @@ nats=$root/target/rivals/nats node=$root/target/job-libraries/node
     make --silent -C "$root" clients/typescript/node_modules/.package-lock.json
     PATH=$node/bin:$nats/usr/sbin:$bin:$PATH
     (cd "$root/clients/typescript" && node_modules/.bin/tsc)
-    (cd "$here" && npm ci --ignore-scripts --no-audit --no-fund)
+    if [ ! "$here/node_modules/.package-lock.json" -nt "$here/package-lock.json" ]; then
+        (cd "$here" && npm ci --ignore-scripts --no-audit --no-fund)
+    fi
 } >&2
 
 folder=$(mktemp -d /var/tmp/queen-events-XXXXXX)

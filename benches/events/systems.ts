@@ -12,6 +12,7 @@ type Options = {
   url: string;
   library: string;
   handler: "single" | "batch" | "paced" | "once";
+  concurrency: number;
   events: number;
   bulk: boolean;
   partitions: number;
@@ -68,7 +69,7 @@ export function subscriber(group: string, more: { untilEmpty?: true; concurrency
 }
 
 function subscriberWithHandler(group: string, handle: Handle): Library.Subscriber {
-  const one = subscriber(group, options.handler === "paced" ? { concurrency: 1 } : {});
+  const one = subscriber(group, { concurrency: options.concurrency });
   if (options.handler === "single") return one.on<Event>("own", (event) => handle(group, event));
   if (options.handler !== "once") {
     return one.onBatch<Event>({ type: "own", size: 100 }, async (events) => {
