@@ -128,18 +128,14 @@ def rarer_cases() -> list[Case]:
     delete_next = (
         "WITH j AS (DELETE FROM job WHERE id = (SELECT nextval('turns')) RETURNING 1) SELECT count(*) AS found FROM j"
     )
+    conflict = Side(
+        [*table(keys=True), f"INSERT INTO job (key) SELECT g {keys}"], together(ORDER, KEYED.replace(":n", hot))
+    )
+    originals = [*queue(), f"SELECT count(queen.push('q', '0', NULL, g::text)) {keys}"]
+    started, settled = (push(f", NULL, {hot}, unique_until => '{until}'") for until in ("started", "settled"))
     return [
-        Case(
-            "order-duplicate",
-            16,
-            Side(
-                [*table(keys=True), f"INSERT INTO job (key) SELECT g {keys}"], together(ORDER, KEYED.replace(":n", hot))
-            ),
-            Side(
-                [*queue(), f"SELECT count(queen.push('q', '0', NULL, g::text)) {keys}"],
-                together(ORDER, push(f", NULL, {hot}, unique_until => 'started'")),
-            ),
-        ),
+        Case("order-duplicate", 16, conflict, Side(originals, together(ORDER, started))),
+        Case("order-duplicate-settled", 16, conflict, Side(originals, together(ORDER, settled))),
         Case(
             "order-ack-of-batch",
             16,
