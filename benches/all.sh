@@ -1,24 +1,28 @@
 #!/bin/bash
 # Measures the figures of docs/reference/benchmarks.md with the installed queen, in about an hour on an idle machine.
 # Each part writes its tables to target/benchmarks/PART.txt, and its messages to PART.log. After a failure, the next part runs.
-#   all.sh [PART...]             runs these parts, or all: sql rivals events libraries many-clients http libraries-under-stress
-#                                once databases router many-keys blocked-keys
+#   all.sh [PART...]             runs these parts, or all: queues rivals waits events libraries replay sql many-clients http
+#                                libraries-under-stress celery once databases router many-keys blocked-keys
 #   all.sh --prepare [PART...]   only builds and installs what they need
 #   all.sh --check [PART...]     runs them briefly to see whether they work, and writes to target/benchmarks/check/
-# The parts `sql` and `many-clients` also rewrite their sections of the page. AGAINST adds another build to the second, and to `events`.
+# The parts `sql` and `many-clients` also rewrite their sections of the page. AGAINST adds another build to `many-clients`,
+# `events` and `replay`. AGAINST_LIBRARIES=VERSION adds the libraries of that release to `queues`, `rivals` and `waits`.
 # shellcheck disable=SC2317 # $action calls the functions
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 cargo=${CARGO:-cargo}
-all_parts=(sql rivals events libraries many-clients http libraries-under-stress once databases router many-keys blocked-keys)
+all_parts=(queues rivals waits events libraries replay sql many-clients http libraries-under-stress celery
+    once databases router many-keys blocked-keys)
 
 prepare() {
     case $1 in
     sql) scripts/pgmq.sh && scripts/prerequisites.sh pgq && "$cargo" build --release --locked -p queen-benches --bin sidebyside ;;
-    rivals) benches/jobs/rivals/run.sh --rounds 0 ;;
+    queues) benches/jobs/run.sh queues --rounds 0 ;;
+    rivals | waits) benches/jobs/rivals/run.sh --rounds 0 ;;
+    celery) benches/jobs/prefork/run.sh --help ;;
     events) benches/events/run.sh --rounds 0 ;;
     libraries*) benches/jobs/run.sh --rounds 0 ;;
-    many-clients | once | databases) make python-packages ;;
+    many-clients | replay | once | databases) make python-packages ;;
     *-keys) make python-packages && "$cargo" build --release --locked -p queen-sidecar ;;
     router) scripts/prerequisites.sh plproxy ;;
     http)
@@ -31,10 +35,17 @@ prepare() {
 # measure PART [OPTION...]: the options override those below.
 measure() {
     local part=$1 status=0
+    local builds=(${PG_CONFIG:+--bindir "$("$PG_CONFIG" --bindir)"} ${AGAINST:+--against "$AGAINST"})
     shift
     case $part in
     sql) benches/sidebyside/run.sh --rounds 3 --seconds 1 "$@" ;;
+    queues) benches/jobs/run.sh queues "$@" ;;
     rivals) benches/jobs/rivals/run.sh "$@" ;;
+    waits)
+        benches/jobs/rivals/run.sh --systems queen rabbitmq --loads single 500 3000 10000 callers --rounds 5 --seconds 1.5 "$@"
+        ;;
+    celery) benches/jobs/prefork/run.sh "$@" ;;
+    replay) target/python/bin/python benches/busy/replay.py "${builds[@]}" "$@" ;;
     events) benches/events/run.sh "$@" ;;
     libraries)
         benches/jobs/run.sh "$@" --measurements \
@@ -42,8 +53,7 @@ measure() {
         ;;
     many-clients)
         if [ $# = 0 ]; then set -- --write; fi
-        target/python/bin/python benches/busy/against_table.py ${PG_CONFIG:+--bindir "$("$PG_CONFIG" --bindir)"} \
-            ${AGAINST:+--against "$AGAINST"} "$@"
+        target/python/bin/python benches/busy/against_table.py "${builds[@]}" "$@"
         ;;
     http) benches/http/run.sh "$@" ;;
     once | databases) target/python/bin/python "benches/$part.py" "$@" ;;
@@ -63,11 +73,13 @@ check() {
     # A run of all cases would rewrite the page.
     sql) measure sql --rounds 1 --seconds 0.5 --cases push-one,pop-100,full-speed,full-speed-as-text ;;
     events | once) measure "$1" --rounds 1 --scale 0.1 ;;
-    databases) measure databases --rounds 1 ;;
+    celery | databases) measure "$1" --rounds 1 ;;
+    queues) measure queues --rounds 1 --seconds 0.3 --queues 10 ;;
+    replay) measure replay --rounds 1 --dead-letters 500 ;;
     router) measure router 1 ;;
     *-keys) measure "$1" --keys 2000 ;;
     libraries*) measure "$1" --rounds 1 --libraries queen-jobs,queen-jobs-ts,queen-jobs-py ;;
-    many-clients) measure "$1" --rounds 1 --cases 'push-16$|python-8' ;;
+    many-clients) measure "$1" --rounds 1 --cases 'push-16$|python-8|duplicate' ;;
     *) measure "$1" --rounds 1 --seconds 1 ;;
     esac
 }

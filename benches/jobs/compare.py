@@ -15,8 +15,9 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from benches.cpu import cpu_seconds
 
-FOLDER = Path(__file__).parent / "libraries"
-TARGET = Path(__file__).parents[2] / "target"
+ROOT = Path(__file__).resolve().parents[2]
+FOLDER = ROOT / "benches/jobs/libraries"
+TARGET = ROOT / "target"
 URL = os.environ["DATABASE_URL"]  # without the name of a database
 
 RUST, NODE, PYTHON = [TARGET / "job-libraries/release/job-libraries"], ["node", FOLDER / "worker.mjs"], [sys.executable, FOLDER / "worker.py"]
@@ -119,7 +120,7 @@ MEASUREMENTS = {
 }
 
 
-def sql(statement, database="postgres"):
+def sql(statement: str, database: str = "postgres") -> str:
     command = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-d", f"{URL}/{database}", "-c", statement]
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
@@ -129,11 +130,11 @@ def worker_cpu():
     return usage.ru_utime + usage.ru_stime
 
 
-def program(library, command):
+def program(library: str, command: dict[str, object]) -> list[str | Path]:
     return [*LIBRARIES.get(library, RUST), library, json.dumps(command)]
 
 
-def create_database(library, waiting):
+def create_database(library: str, waiting: int) -> None:
     """Creates the database `jobs_run` with the tables of a library and this number of waiting jobs. Copies it from a template,
     because enqueueing the jobs takes longer."""
     template = f"jobs_{library}_{waiting}"

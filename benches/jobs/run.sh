@@ -1,25 +1,49 @@
 #!/bin/bash
 # Compares queen-jobs with other job libraries (see README.md), with a PostgreSQL cluster that is removed at the end. Its
 # arguments are those of compare.py. JOBS_PORT is PostgreSQL's port on 127.0.0.1 (default: 6434).
+# `run.sh queues` runs queues.py instead. There, AGAINST_LIBRARIES=VERSION adds queen's libraries of that release.
 set -euo pipefail
 source "$(dirname "$0")/../../scripts/cluster.sh"
 here=$root/benches/jobs
 port=${JOBS_PORT:-6434}
 
+script=compare.py settings=()
+if [ "${1:-}" = queues ]; then
+    script=queues.py settings=(shared_preload_libraries=queen,pg_stat_statements)
+    shift
+fi
+
+# build FOLDER [OPTION...]: builds the program in Rust of this checkout, or of the folder of a release.
+build() {
+    "${CARGO:-cargo}" build --release --manifest-path "$1/benches/jobs/libraries/Cargo.toml" \
+        --target-dir "$root/target/job-libraries" "${@:2}"
+}
+
+make --silent -C "$root" clients/typescript/node_modules/.package-lock.json >&2
+(cd "$root/clients/typescript" && node_modules/.bin/tsc) >&2
+export RELEASED=
+if [ "$script" = queues.py ] && [ -n "${AGAINST_LIBRARIES:-}" ]; then
+    RELEASED=$("$root/benches/released.sh" "$AGAINST_LIBRARIES")
+    # Both builds share their dependencies, and so the path of the program.
+    build "$RELEASED"
+    install -D {"$root","$RELEASED"}/target/job-libraries/release/job-libraries
+fi
+
 python=python3
 if [[ " $* " != *" --node "* ]]; then
-    "${CARGO:-cargo}" build --release --locked --manifest-path "$here/libraries/Cargo.toml" --target-dir "$root/target/job-libraries"
+    build "$root" --locked
     python=$root/target/job-libraries/python/bin/python
     [ -x "$python" ] || python3 -m venv "$root/target/job-libraries/python"
     "$python" -m pip install -q -r "$here/libraries/requirements.txt" --editable "$root/clients/python" >&2
 fi
-make --silent -C "$root" typescript-packages >&2
 # graphile-worker and pg-boss need this version.
 if ! printf 'v22.18\n%s\n' "$(node --version)" | sort --version-sort --check=quiet; then
     "$root/scripts/conda.sh" "$root/target/job-libraries/node" nodejs=22 >&2
     PATH=$root/target/job-libraries/node/bin:$PATH
 fi
-(cd "$here/libraries" && npm ci --ignore-scripts --no-audit --no-fund) >&2
+if [ ! "$here/libraries/node_modules/.package-lock.json" -nt "$here/libraries/package-lock.json" ]; then
+    (cd "$here/libraries" && npm ci --ignore-scripts --no-audit --no-fund) >&2
+fi
 
 folder=$(server mktemp -d /var/tmp/queen-jobs-XXXXXX)
 finish() {
@@ -30,5 +54,5 @@ trap finish EXIT
 password=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
 new_cluster "$folder" "$password"
 start_cluster "$folder" "port=$port" listen_addresses=127.0.0.1 max_connections=400 shared_buffers=2GB max_wal_size=4GB \
-    checkpoint_timeout=30min jit=off
-DATABASE_URL="postgres://postgres:$password@127.0.0.1:$port" PATH=$bin:$PATH "$python" "$here/compare.py" "$@"
+    checkpoint_timeout=30min jit=off "${settings[@]}"
+DATABASE_URL="postgres://postgres:$password@127.0.0.1:$port" PATH=$bin:$PATH "$python" "$here/$script" "$@"

@@ -25,18 +25,23 @@ class Jobs:
     all_done = asyncio.Event()
 
 
-# All settings but the concurrency and the pause after a failure are the defaults.
-@job("noop", retry=Retry(attempts=3, factor=1))
-async def noop(n: int) -> None:
+async def run_job(n: int) -> None:
     now = time.perf_counter()
     Jobs.attempts[n] += 1
     Jobs.first = Jobs.first or now
+    if "queues" in COMMAND and n % 100 == 0:
+        show(started=n)
     if COMMAND.get("failures") and n % 20 == 0 and Jobs.attempts[n] <= 2:
         raise RuntimeError("the job fails on purpose")
     Jobs.last = now
     Jobs.done += 1
     if Jobs.done == COMMAND["jobs"]:
         Jobs.all_done.set()
+
+
+# Each queue has one type of job. All settings but the concurrency and the pause after a failure are the defaults.
+QUEUES = ["noop", *(f"q{n:02}" for n in range(1, COMMAND.get("queues", 1)))]
+noop, *others = (job(queue, name=queue, retry=Retry(attempts=3, factor=1))(run_job) for queue in QUEUES)
 
 
 def show(**figures: float) -> None:
@@ -58,7 +63,7 @@ async def work() -> None:
             await asyncio.wait_for(Jobs.all_done.wait(), COMMAND["seconds"])
 
     show(jobs=0)
-    await Worker(noop, concurrency=COMMAND["concurrency"]).run_until(URL, end())
+    await Worker(noop, *others, concurrency=COMMAND["concurrency"]).run_until(URL, end())
 
 
 async def transactions() -> None:

@@ -1,4 +1,5 @@
 // Runs one part of a measurement with a job library for Node.js. The arguments and the output are those of src/main.rs.
+import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 
@@ -6,24 +7,28 @@ const [name, command] = [process.argv[2], JSON.parse(process.argv[3])];
 const connectionString = process.env.DATABASE_URL;
 const print = (figures) => console.log(JSON.stringify(figures));
 const numbers = (first, end) => Array.from({ length: end - first }, (_, i) => first + i);
+// Each queue has one type of job, with the queue's name.
+const QUEUES = numbers(0, command.queues ?? 1).map((n) => (n ? `q${String(n).padStart(2, "0")}` : "noop"));
 
 // All settings but the concurrency and the pause after a failure are the defaults.
 async function queenJobs() {
   const { job, Worker } = await import("../../../clients/typescript/dist/index.js");
   const pool = new pg.Pool({ connectionString });
   const logger = { info() {}, warn() {}, error: console.error };
-  const noop = job({ queue: "noop", name: "noop", retry: { attempts: 3, factor: 1 } }, async ({ n }) => runJob(n));
+  const retry = { attempts: 3, factor: 1 };
+  const types = QUEUES.map((queue) => job({ queue, name: queue, retry }, async ({ n }) => runJob(n)));
+  const [noop] = types;
   return {
     async install() {
       await pool.query("CREATE EXTENSION queen; SELECT queen.use_defaults('0.7')");
       await new Worker({ jobs: [noop], logger }).declare(connectionString);
     },
-    enqueue: (n) => noop.enqueue(pool, { n }),
+    enqueue: (n, queue = 0) => types[queue].enqueue(pool, { n }),
     enqueueMany: (jobs) => noop.enqueueMany(pool, jobs.map((n) => ({ n }))),
     enqueueIn: (client, n) => noop.enqueue(client, { n }),
     async work(concurrency) {
       const stop = new AbortController();
-      const running = new Worker({ jobs: [noop], concurrency, logger }).run(connectionString, { signal: stop.signal });
+      const running = new Worker({ jobs: types, concurrency, logger }).run(connectionString, { signal: stop.signal });
       return () => (stop.abort(), running);
     },
   };
@@ -36,13 +41,13 @@ async function graphileWorker() {
   const utils = await makeWorkerUtils({ connectionString, logger });
   return {
     install: () => utils.migrate(),
-    enqueue: (n) => utils.addJob("noop", { n }),
+    enqueue: (n, queue = 0) => utils.addJob(QUEUES[queue], { n }),
     enqueueMany: (jobs) => utils.addJobs(jobs.map((n) => ({ identifier: "noop", payload: { n } }))),
     enqueueIn: (client, n) => client.query("SELECT graphile_worker.add_job('noop', $1::json)", [JSON.stringify({ n })]),
     async work(concurrentJobs) {
       const batches = { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 };
       const worker = { connectionString, concurrentJobs, maxPoolSize: concurrentJobs + 1, ...(concurrentJobs > 1 && batches) };
-      const taskList = { noop: async ({ n }) => runJob(n) };
+      const taskList = Object.fromEntries(QUEUES.map((task) => [task, async ({ n }) => runJob(n)]));
       const runner = await run({ preset: { worker }, taskList, logger, noHandleSignals: true });
       return () => runner.stop();
     },
@@ -55,9 +60,10 @@ async function pgBoss() {
   const boss = new PgBoss({ connectionString, useListenNotify: true });
   boss.on("error", console.error);
   await boss.start();
+  const createQueue = (queue) => boss.createQueue(queue, { notify: true, retryLimit: 2, retryDelay: 1 });
   return {
-    install: () => boss.createQueue("noop", { notify: true, retryLimit: 2, retryDelay: 1 }),
-    enqueue: (n) => boss.send("noop", { n }),
+    install: () => createQueue("noop"),
+    enqueue: (n, queue = 0) => boss.send(QUEUES[queue], { n }),
     enqueueMany: (jobs) => boss.insert("noop", jobs.map((n) => ({ data: { n } }))),
     enqueueIn: (client, n) => boss.send("noop", { n }, { db: { executeSql: (text, values) => client.query(text, values) } }),
     async work(concurrency) {
@@ -86,10 +92,14 @@ async function pgBoss() {
       const options = { batchSize: concurrency, burstWhenBatchFull: true, perJobResults, pollingIntervalSeconds: 0.5 };
       // Jobs that are tried again do not notify the worker.
       if (perJobResults) options.notifyPollingIntervalSeconds = 0.5;
-      await boss.work("noop", options, async (jobs) => {
-        const results = jobs.map(status);
-        if (perJobResults) return results;
-      });
+      for (const queue of QUEUES.slice(1)) await createQueue(queue);
+      // The queue with the backlog comes last, so that all others are watched when its first job starts.
+      for (const queue of QUEUES.toReversed()) {
+        await boss.work(queue, options, async (jobs) => {
+          const results = jobs.map(status);
+          if (perJobResults) return results;
+        });
+      }
       return () => boss.offWork("noop");
     },
   };
@@ -108,6 +118,7 @@ function runJob(n) {
     started[n] = now;
     first = Math.min(first, now);
   }
+  if (command.queues && n % 100 === 0) print({ started: n });
   if (command.failures && n % 20 === 0 && attempts[n] <= 2) throw new Error("the job fails on purpose");
   last = now;
   if (++done === expected) allDone();
@@ -148,6 +159,14 @@ const commands = {
     await Promise.race([finished, sleep(5000)]);
     print({ jobs: done });
     await stop();
+  },
+  // Only this program has the command, which enqueues a job for each line of its input.
+  async send(library) {
+    print({ jobs: 0 });
+    for await (const line of createInterface({ input: process.stdin })) {
+      const { n, queue } = JSON.parse(line);
+      await library.enqueue(n, queue);
+    }
   },
   async transactions(library, { jobs }) {
     const client = new pg.Client({ connectionString });

@@ -3,17 +3,25 @@
 import argparse
 import json
 import os
-import statistics
 import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 sys.path.append(str(Path(__file__).resolve().parents[3]))
 from benches.cpu import cpu_seconds
 
 FOLDER = Path(__file__).parent
-BATCHES = {1: "Single jobs", 100: "Batches of 100"}
+# The folder that released.sh has printed, if a release takes part.
+RELEASED = os.environ.get("RELEASED", "")
+AT_FULL_SPEED = {"single": "Single jobs", "batches": "Batches of 100"}
+LOADS = {
+    **AT_FULL_SPEED,
+    **{str(rate): f"{rate:,} jobs a second" for rate in (500, 3000, 10_000)},
+    "callers": "16 callers that each wait for the start of their job",
+}
+Rounds = list[list[float] | None]
 
 
 @dataclass(frozen=True)
@@ -23,15 +31,18 @@ class System:
     title: str
     client: str
     server: str
+    folder: Path = FOLDER
 
 
 SYSTEMS = {
     "queen": System("queen, on a pool", "queen", "POSTGRES"),
     "queen-transaction": System("queen, in a transaction with an `INSERT`", "queen-transaction", "POSTGRES"),
+    "plain-insert": System("that transaction with a plain `INSERT`, and no worker", "plain-insert", "POSTGRES"),
     "rabbitmq": System("RabbitMQ, quorum queue", "rabbitmq", "RABBITMQ"),
     "bullmq-fsync": System("BullMQ on Redis, with fsync", "bullmq-redis", "REDIS_FSYNC"),
     "bullmq-memory": System("BullMQ on Redis, in memory only", "bullmq-redis", "REDIS_MEMORY"),
     "bullmq-postgres": System("BullMQ on PostgreSQL", "bullmq-postgres", "POSTGRES"),
+    "released": System(f"{Path(RELEASED).name}, on a pool", "queen", "POSTGRES", Path(RELEASED, "benches/jobs/rivals")),
 }
 
 
@@ -40,13 +51,13 @@ def sql(statement: str) -> None:
     subprocess.run(command, check=True)
 
 
-def measure(system: System, batch: int, options: argparse.Namespace) -> list[float] | None:
-    """Return the jobs per second, and the server's and the client's µs of CPU time per job. None is a failure."""
+def measure(system: System, load: str, options: argparse.Namespace) -> list[float] | None:
+    """Return the jobs per second, the server's and the client's µs of CPU time per job, and any waits. None is a failure."""
     url, pid = os.environ[f"{system.server}_URL"], int(os.environ[f"{system.server}_PID"])
     if system.server == "POSTGRES":
         sql("CREATE DATABASE rivals")
         url += "/rivals"
-    arguments = [FOLDER / "load.ts", system.client, url, batch, options.concurrency, options.seconds]
+    arguments = [system.folder / "load.ts", system.client, url, load, options.concurrency, options.seconds]
     command = ["timeout", "--foreground", str(options.seconds + 90), "node", *map(str, arguments)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as client:
         assert client.stdout
@@ -56,52 +67,71 @@ def measure(system: System, batch: int, options: argparse.Namespace) -> list[flo
         sql("DROP DATABASE rivals WITH (FORCE)")
     if client.returncode != 0:
         return None
-    used = {name: counters[1][name] - counters[0][name] for name in counters[0]}
+    used = {name: counters[1][name] - counters[0][name] for name in ("jobs", "seconds", "server", "client")}
     if used["jobs"] == 0:
         print("no job has run during the measurement", file=sys.stderr)
         return None
-    return [used["jobs"] / used["seconds"], used["server"] / used["jobs"] * 1e6, used["client"] / used["jobs"] * 1e6]
+    costs = [used[name] / used["jobs"] * 1e6 for name in ("server", "client")]
+    waits = [counters[1][name] for name in ("p50", "p99") if name in counters[1]]
+    return [used["jobs"] / used["seconds"], *costs, *waits]
 
 
-def row(title: str, rounds: list[list[float] | None]) -> str:
-    """Return a row with the medians."""
+def row(title: str, rounds: Rounds, rivals: list[Rounds]) -> str:
+    """Return a row with the medians, and with the ratios of the rates within the rounds."""
     passed = [figures for figures in rounds if figures]
     if len(passed) < len(rounds):
         title += f" ({len(rounds) - len(passed)} of {len(rounds)} runs have failed)"
     if not passed:
         return f"| {title} | | | | |"
-    rates, servers, clients = zip(*passed, strict=True)
-    rate = f"{statistics.median(rates):,.0f} | {min(rates):,.0f} to {max(rates):,.0f}"
-    return f"| {title} | {rate} | {statistics.median(servers):,.1f} | {statistics.median(clients):,.1f} |"
+    rates, *others = zip(*passed, strict=True)
+    cells = [title, f"{median(rates):,.0f}", f"{min(rates):,.0f} to {max(rates):,.0f}"]
+    cells += [f"{median(column):,.1f}" for column in others]
+    for rival in rivals:
+        ratios = [own[0] / theirs[0] for own, theirs in zip(rounds, rival, strict=True) if own and theirs]
+        has_ratio = ratios and rival is not rounds
+        cells.append(f"**{median(ratios):.2f}** ({min(ratios):.2f} to {max(ratios):.2f})" if has_ratio else "")
+    return f"| {' | '.join(cells)} |"
+
+
+def print_table(load: str, results: dict[str, Rounds]) -> None:
+    """Print the table of a load."""
+    rivals = [name for name in ("rabbitmq", "released") if name in results]
+    titles = ["jobs per second", "range", "server's CPU per job, µs", "client's CPU per job, µs"]
+    titles += [] if load in AT_FULL_SPEED else ["wait p50, ms", "wait p99, ms"]
+    titles += [f"÷ {SYSTEMS[name].title.partition(',')[0]}" for name in rivals]
+    print(f"\n**{LOADS[load]}**\n\n| system | {' | '.join(titles)} |\n| --- |{' ---: |' * len(titles)}")
+    for name, rounds in results.items():
+        print(row(SYSTEMS[name].title, rounds, [results[rival] for rival in rivals]))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, prog="run.sh")
-    parser.add_argument("--systems", nargs="+", choices=SYSTEMS, default=list(SYSTEMS), help="(default: all)")
+    choices = [name for name in SYSTEMS if name != "released"]
+    parser.add_argument("--systems", nargs="+", choices=choices, default=choices, help="(default: all)")
+    parser.add_argument(
+        "--loads", nargs="+", choices=LOADS, default=list(AT_FULL_SPEED), help="(default: the first two)"
+    )
     parser.add_argument("--rounds", type=int, default=3, help="print medians of so many rounds (default: 3)")
     parser.add_argument("--seconds", type=float, default=3, help="measure so long after the warm-up (default: 3)")
     parser.add_argument("--concurrency", type=int, default=300, help="let the worker hold so many jobs (default: 300)")
     options = parser.parse_args()
 
-    results: dict[tuple[int, str], list[list[float] | None]] = {}
+    names = [*options.systems, "released"] if RELEASED else options.systems
+    results: dict[str, dict[str, Rounds]] = {load: {name: [] for name in names} for load in options.loads}
     for number in range(options.rounds):
-        first = number % len(options.systems)
-        for batch in BATCHES:
-            for name in options.systems[first:] + options.systems[:first]:
-                figures = measure(SYSTEMS[name], batch, options)
-                results.setdefault((batch, name), []).append(figures)
-                print(f"round {number + 1}, batch {batch}: {row(name, [figures])}", file=sys.stderr)
+        first = number % len(names)
+        for load in options.loads:
+            for name in names[first:] + names[:first]:
+                figures = measure(SYSTEMS[name], load, options)
+                results[load][name].append(figures)
+                print(f"round {number + 1}, {load}: {row(name, [figures], [])}", file=sys.stderr)
 
     packages = json.loads((FOLDER / "package.json").read_text())["dependencies"]
     print(f"Medians of {options.rounds} rounds of {options.seconds:g} s, with {options.concurrency} jobs at once.")
     print(f"Versions: {os.environ['SERVER_VERSIONS']}, {', '.join(map(' '.join, packages.items()))}.")
-    for batch, title in BATCHES.items():
-        print(f"\n**{title}**\n")
-        print("| system | jobs per second | range | server's CPU per job, µs | client's CPU per job, µs |")
-        print("| --- | ---: | ---: | ---: | ---: |")
-        for name in options.systems:
-            print(row(SYSTEMS[name].title, results.get((batch, name), [])))
-    if any(None in rounds for rounds in results.values()):
+    for load, systems in results.items():
+        print_table(load, systems)
+    if any(None in rounds for systems in results.values() for rounds in systems.values()):
         sys.exit("some runs have failed")
 
 

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Compares the installed queen with BullMQ and RabbitMQ (see ../README.md), with servers that are removed at the end. Its
 # arguments are those of rounds.py. The servers listen on 127.0.0.1, on RIVALS_PORT (default: 6440) and the next five.
+# AGAINST_LIBRARIES=VERSION adds queen's library of that release.
 set -euo pipefail
 # shellcheck source=scripts/cluster.sh
 source "$(dirname "$0")/../../../scripts/cluster.sh"
@@ -13,12 +14,15 @@ redis=$root/target/rivals/redis rabbitmq=$root/target/rivals/rabbitmq node=$root
     "$root/scripts/conda.sh" "$redis" "redis-server=$redis_version"
     "$root/scripts/conda.sh" "$rabbitmq" "rabbitmq-server=$rabbitmq_version"
     "$root/scripts/conda.sh" "$node" nodejs=22
-    make --silent -C "$root" typescript-packages
+    make --silent -C "$root" clients/typescript/node_modules/.package-lock.json
     PATH=$node/bin:$bin:$PATH
+    (cd "$root/clients/typescript" && node_modules/.bin/tsc)
     if [ ! "$here/node_modules/.package-lock.json" -nt "$here/package-lock.json" ]; then
         (cd "$here" && npm ci --ignore-scripts --no-audit --no-fund)
     fi
 } >&2
+export RELEASED=
+if [ -n "${AGAINST_LIBRARIES:-}" ]; then RELEASED=$("$root/benches/released.sh" "$AGAINST_LIBRARIES"); fi
 
 cluster=$(server mktemp -d /var/tmp/queen-rivals-XXXXXX)
 folder=$(mktemp -d /var/tmp/queen-rivals-XXXXXX)

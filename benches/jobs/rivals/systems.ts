@@ -50,6 +50,29 @@ async function queen({ url, queue, concurrency, run }: Setup, on: "pool" | "tran
   };
 }
 
+/** The transaction of `queen-transaction` with a plain row in place of the job. Nobody consumes the rows. */
+async function plainInsert({ url, run }: Setup): Promise<System> {
+  const { default: pg } = await import("pg");
+  const pool = new pg.Pool({ connectionString: url, max: POOL_SIZE });
+  await pool.query(`CREATE TABLE orders (id bigint PRIMARY KEY);
+    CREATE TABLE job (id bigserial PRIMARY KEY, run_at timestamptz DEFAULT now(), payload jsonb);
+    CREATE INDEX ON job (run_at, id)`);
+  const insertOne = "INSERT INTO job (payload) VALUES ($1)";
+  const insertMany = "INSERT INTO job (payload) SELECT jsonb_array_elements($1)";
+  return {
+    async send(jobs) {
+      const client = await pool.connect();
+      await client.query("BEGIN");
+      await client.query("INSERT INTO orders VALUES ($1)", [jobs[0].n]);
+      await (jobs.length === 1 ? client.query(insertOne, jobs) : client.query(insertMany, [JSON.stringify(jobs)]));
+      await client.query("COMMIT");
+      client.release();
+      jobs.forEach(run);
+    },
+    unfinished: async () => 0,
+  };
+}
+
 async function bullmq({ queue: name, concurrency, run }: Setup, connection: object): Promise<System> {
   const { Queue, Worker } = await import("bullmq");
   const queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete: true } });
@@ -117,6 +140,7 @@ async function rabbitmq({ url, queue, concurrency, run }: Setup): Promise<System
 export const SYSTEMS: Record<string, (setup: Setup) => Promise<System>> = {
   queen: (setup) => queen(setup, "pool"),
   "queen-transaction": (setup) => queen(setup, "transaction"),
+  "plain-insert": plainInsert,
   rabbitmq,
   "bullmq-redis": bullmqOnRedis,
   "bullmq-postgres": bullmqOnPostgres,

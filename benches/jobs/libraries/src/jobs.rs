@@ -18,6 +18,7 @@ struct Jobs {
     began: Instant,
     jobs: Vec<Job>,
     failures: bool,
+    queues: Option<usize>,
     done: AtomicUsize,
     /// When the first job has started, and when the last one has ended. All times are in nanoseconds since `began`.
     first: AtomicU64,
@@ -44,11 +45,12 @@ impl std::fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 /// Starts a measurement with this number of jobs. Call it before all other functions.
-pub fn expect(jobs: usize, failures: bool) {
+pub fn expect(jobs: usize, failures: bool, queues: Option<usize>) {
     let jobs = Jobs {
         began: Instant::now(),
         jobs: (0..jobs).map(|_| Job::default()).collect(),
         failures,
+        queues,
         done: AtomicUsize::new(0),
         first: AtomicU64::new(u64::MAX),
         last: AtomicU64::new(0),
@@ -59,6 +61,11 @@ pub fn expect(jobs: usize, failures: bool) {
 
 fn jobs() -> &'static Jobs {
     JOBS.get().expect("expect() is called first")
+}
+
+/// Returns the number of the worker's queues.
+pub fn queues() -> usize {
+    jobs().queues.unwrap_or(1)
 }
 
 impl Jobs {
@@ -75,6 +82,9 @@ pub fn run(job: usize) -> std::result::Result<(), Failure> {
     if attempts == 0 {
         jobs.jobs[job].started.store(now, Relaxed);
         jobs.first.fetch_min(now, Relaxed);
+    }
+    if jobs.queues.is_some() && job.is_multiple_of(100) {
+        println!("{}", json!({"started": job}));
     }
     if jobs.failures && job.is_multiple_of(FAILING) && attempts < FAILURES {
         return Err(Failure);

@@ -60,6 +60,8 @@ enum Command {
         seconds: f64,
         #[serde(default)]
         failures: bool,
+        /// The number of queues, which only queen-jobs obeys. With it, the program also prints each hundredth job.
+        queues: Option<usize>,
     },
     /// Enqueues jobs at a steady rate while a worker runs them. Also prints a line each second.
     Flow { rate: usize, batch: usize, concurrency: usize, seconds: usize },
@@ -92,14 +94,14 @@ async fn run<L: Library>(url: &str, command: Command) -> Result {
                 library.enqueue_many(first..jobs.min(first + 1000)).await?;
             }
         }
-        Command::Work { jobs, concurrency, seconds, failures } => {
-            jobs::expect(jobs, failures);
+        Command::Work { jobs, concurrency, seconds, failures, queues } => {
+            jobs::expect(jobs, failures, queues);
             let stop = async move { drop(timeout(Duration::from_secs_f64(seconds), jobs::all_done()).await) };
             jobs::print_done();
             library.work(concurrency, Box::pin(stop)).await?;
         }
         Command::Flow { rate, batch, concurrency, seconds } => {
-            jobs::expect(rate * seconds, false);
+            jobs::expect(rate * seconds, false, None);
             let (stop, stopped) = oneshot::channel::<()>();
             // The worker has connections of its own, as it would have in another process.
             let (runtime, worker) = (Handle::current(), L::connect(url).await?);

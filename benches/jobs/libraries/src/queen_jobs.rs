@@ -23,6 +23,39 @@ async fn noop(job: Noop) -> std::result::Result<(), JobError> {
     jobs::run(job.n).map_err(|failure: Failure| failure.into())
 }
 
+/// The type of job in one of the queues `q01` to `q99`.
+#[derive(Serialize, Deserialize)]
+struct Other<const TENS: u8, const ONES: u8> {
+    n: usize,
+}
+
+impl<const TENS: u8, const ONES: u8> Job for Other<TENS, ONES> {
+    const NAME: &'static str = Self::QUEUE;
+    const QUEUE: &'static str = match str::from_utf8(const { &[b'q', b'0' + TENS, b'0' + ONES] }) {
+        Ok(name) => name,
+        Err(_) => unreachable!(),
+    };
+}
+
+async fn other<const TENS: u8, const ONES: u8>(job: Other<TENS, ONES>) -> std::result::Result<(), JobError> {
+    noop(Noop { n: job.n }).await
+}
+
+/// Returns a worker with so many queues. Each has a type of job, because queues that `Worker::queue` adds are ranked.
+fn worker(queues: usize) -> Worker {
+    let mut worker = Worker::new().handle(noop);
+    macro_rules! add {
+        ($($tens:literal)*) => { $(add!($tens: 0 1 2 3 4 5 6 7 8 9);)* };
+        ($tens:literal: $($ones:literal)*) => {
+            $(if (1..queues).contains(&($tens * 10 + $ones)) {
+                worker = worker.handle(other::<$tens, $ones>);
+            })*
+        };
+    }
+    add!(0 1 2 3 4 5 6 7 8 9);
+    worker
+}
+
 #[derive(Clone)]
 pub struct Queen(Pool);
 
@@ -60,6 +93,6 @@ impl Library for Queen {
     }
 
     async fn work(self, concurrency: usize, stop: Stop) -> Result {
-        Ok(Worker::new().handle(noop).concurrency(concurrency).run_until(self.0, stop).await?)
+        Ok(worker(jobs::queues()).concurrency(concurrency).run_until(self.0, stop).await?)
     }
 }
