@@ -70,6 +70,7 @@ fi
 
 echo
 echo "PostgreSQL and the sidecar are running; 'make down' stops them. Their data and logs are in $folder"
+if [ "$profile" != release ]; then echo "This build is not the one to measure: for that, run 'make up PROFILE=release'."; fi
 echo "The web console is at http://127.0.0.1:$http_port/"
 echo "QUEEN_URL=http://127.0.0.1:$http_port"
 echo "DATABASE_URL=$url"
