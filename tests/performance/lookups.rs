@@ -33,6 +33,13 @@ async fn a_duplicate_outside_of_flows_searches_neither_flows_nor_groups() {
 }
 
 #[tokio::test]
+async fn a_duplicate_until_settled_looks_for_its_original_once() {
+    let push = "SELECT queen.push('q', '1', NULL, 'key', unique_until => 'settled')";
+    let tables = ["transaction_id", "partition", "segment", "watched_job", "flow_member", "subscription"];
+    assert_eq!(scans("SELECT queen.pop('q')", push, tables).await, [1, 1, 1, 0, 0, 0]);
+}
+
+#[tokio::test]
 async fn a_dead_letter_searches_each_unused_class_once() {
     let setup = r#"SELECT queen.configure('q', '{"autoPauseCount": 100}');
                    SELECT queen.push('q', '1') FROM generate_series(1, 60)"#;

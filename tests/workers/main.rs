@@ -198,6 +198,7 @@ fn main() -> ExitCode {
     }];
     let round_trips = trials![Route::Direct; round_trips::{
         a_key_needs_one_statement_for_each_event_but_a_backlog_is_completed_separately,
+        with_a_concurrency_of_128_a_backlog_needs_few_statements,
         completion_and_pop_share_a_statement_through_pgbouncer,
         only_several_new_events_with_the_recommended_defaults_cause_a_pause,
         under_once_the_next_event_of_a_key_needs_only_a_pop,

@@ -145,6 +145,20 @@ pub async fn a_key_needs_one_statement_for_each_event_but_a_backlog_is_completed
     assert!(CompleteAndPop.count(&sent) <= 2 && sent.contains(&AckLeases) && !sent.contains(&OtherAck), "{sent:?}");
 }
 
+/// With the default of 16 worker slots, these events need at least 64 pops.
+pub async fn with_a_concurrency_of_128_a_backlog_needs_few_statements(language: Language) {
+    const KEYS: usize = 1024;
+    let scene = Scene::new(language).await;
+    let mut statements = Statements::record(&scene).await;
+    let _subscriber = scene.subscriber(json!({"concurrency": 128}));
+    statements.until_idle().await;
+    scene.push(one_for_each_key(KEYS)).await;
+    let sent = statements.until_idle().await;
+    assert_eq!(scene.calls("done").len(), KEYS);
+    let pops = Pop.count(&sent) + CompleteAndPop.count(&sent);
+    assert!(pops < KEYS / 16 && sent.len() < KEYS / 8, "{sent:?}");
+}
+
 pub async fn completion_and_pop_share_a_statement_through_pgbouncer(language: Language) {
     let (scene, port) = (Scene::new(language).await, unused_port());
     let mut statements = Statements::record(&scene).await;
