@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const EVENTS: usize = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Sent {
+pub enum Sent {
     Pop,
     CompleteAndPop,
     AckLeases,
@@ -23,7 +23,7 @@ enum Sent {
 
 impl Sent {
     fn of(statement: &str) -> Option<Self> {
-        match (statement.contains("queen.ack_leases("), statement.contains("queen.pop_events(")) {
+        match (statement.contains("queen.ack_leases("), statement.contains("queen.pop_")) {
             (true, true) => Some(CompleteAndPop),
             (true, false) => Some(AckLeases),
             (false, true) => Some(Pop),
@@ -32,29 +32,29 @@ impl Sent {
         }
     }
 
-    fn count(self, all: &[Self]) -> usize {
+    pub fn count(self, all: &[Self]) -> usize {
         all.iter().filter(|one| **one == self).count()
     }
 }
 
 /// The statements of the sessions that begin after it.
-struct Statements<'a> {
+pub struct Statements<'a> {
     scene: &'a Scene<'a>,
     from: usize,
 }
 
 impl<'a> Statements<'a> {
-    async fn record(scene: &'a Scene<'a>) -> Self {
+    pub async fn record(scene: &'a Scene<'a>) -> Self {
         scene.session.run(&format!("ALTER DATABASE {} SET log_statement = 'all'", scene.database)).await;
         Self { scene, from: scene.cluster.log().len() }
     }
 
-    fn log(&self) -> String {
+    pub fn log(&self) -> String {
         self.scene.cluster.log()[self.from..].replace("\n\t", " ")
     }
 
-    /// Returns the statements since the last call, when the subscriber has nothing more to do.
-    async fn until_idle(&mut self) -> Vec<Sent> {
+    /// Returns the statements since the last call, when the worker has nothing more to do.
+    pub async fn until_idle(&mut self) -> Vec<Sent> {
         self.scene.settled().await;
         let waits = "query LIKE 'CALL queen.wait_any%' AND wait_event_type IN ('Extension', 'Timeout')";
         self.scene.session.wait_for(&format!("SELECT count(*) > 0 FROM {OTHER_BACKENDS} AND {waits}")).await;
@@ -143,6 +143,20 @@ pub async fn a_key_needs_one_statement_for_each_event_but_a_backlog_is_completed
     scene.push(one_for_each_key(EVENTS)).await;
     let sent = statements.until_idle().await;
     assert!(CompleteAndPop.count(&sent) <= 2 && sent.contains(&AckLeases) && !sent.contains(&OtherAck), "{sent:?}");
+}
+
+/// With the default of 16 worker slots, these events need at least 64 pops.
+pub async fn with_a_concurrency_of_128_a_backlog_needs_few_statements(language: Language) {
+    const KEYS: usize = 1024;
+    let scene = Scene::new(language).await;
+    let mut statements = Statements::record(&scene).await;
+    let _subscriber = scene.subscriber(json!({"concurrency": 128}));
+    statements.until_idle().await;
+    scene.push(one_for_each_key(KEYS)).await;
+    let sent = statements.until_idle().await;
+    assert_eq!(scene.calls("done").len(), KEYS);
+    let pops = Pop.count(&sent) + CompleteAndPop.count(&sent);
+    assert!(pops < KEYS / 16 && sent.len() < KEYS / 8, "{sent:?}");
 }
 
 pub async fn completion_and_pop_share_a_statement_through_pgbouncer(language: Language) {
