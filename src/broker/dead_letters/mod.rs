@@ -3,7 +3,6 @@
 mod batch;
 pub mod delete;
 mod difference;
-pub mod expiry;
 pub mod file;
 pub mod moves;
 pub mod order;

@@ -13,9 +13,9 @@
 //!   (`crates/queen-core/src/replay/replay_plan/mod.rs`). The people who plan and approve a replay are identified by the
 //!   setting `queen.actor` or, if it is not set, by their PostgreSQL login.
 
-use crate::broker::dead_letters::expiry;
 use crate::broker::dead_letters::file::{Replayable, replayable_payload};
 use crate::broker::dead_letters::unblock::{self, Closing};
+use crate::broker::groups::deadlines;
 use crate::broker::groups::gaps::decisions::{Decisions, Replay};
 use crate::broker::produce::message::Push;
 use crate::broker::produce::pending::append_behind;
@@ -255,7 +255,7 @@ pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared<'_>]) -> Result<
 /// A replay with a deadline may never run, now or after a wait, and its dead letter may be gone by then.
 fn keep_failure(tables: &Tables, record: &Record, replayed: &Replayed) {
     let [job, error, traceback] = [&record.job, &record.error, &record.traceback].map(Option::as_deref);
-    if expiry::deadline_of(record.headers.as_deref()).is_some()
+    if deadlines::deadline_of(record.headers.as_deref()).is_some()
         && let Some(failure) = (EarlierFailure { job, error, traceback }).of_dead_letter(&record.reason)
         && let Some(partition) = partition::by_id(tables, replayed.partition_id)
     {

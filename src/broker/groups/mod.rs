@@ -2,6 +2,7 @@
 
 pub mod activity;
 pub mod blocking;
+pub mod deadlines;
 pub mod drop;
 pub mod gaps;
 pub mod holders;

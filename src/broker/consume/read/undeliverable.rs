@@ -3,8 +3,8 @@
 
 use super::substitutes::{Detour, Reading};
 use super::{Messages, Range, Reader};
-use crate::broker::dead_letters::expiry;
 use crate::broker::dead_letters::file::{self, Failure};
+use crate::broker::groups::deadlines;
 use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
 use crate::broker::storage::segment_cache;
@@ -97,7 +97,7 @@ impl Reader<'_> {
 
     fn cause(&self, range: &Range<'_>, offset: i64, headers: Option<&[u8]>) -> Option<Cause> {
         let options = self.consumer.options();
-        if let Some(deadline) = expiry::missed_deadline(&options, headers, self.now) {
+        if let Some(deadline) = deadlines::missed_deadline(&options, headers, self.now) {
             return Some(Cause::Expired(deadline));
         }
         let history = range.counts.history_of(offset);

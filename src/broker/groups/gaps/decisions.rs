@@ -129,7 +129,7 @@ impl Decisions {
         if let Some((record, payload)) = replay.repair.filter(|_| stays) {
             self.add_repair(tables, record, payload);
         }
-        self.expiries.add(tables, letter, replay);
+        self.expiries.add(tables, letter, replay.queue, replay.audience);
     }
 
     /// Counts a replay that also reaches the other groups of its queue, which have had the original since `stored_at`.

@@ -1,8 +1,7 @@
 //! Counts the replays that a group will never get, because they keep a deadline that has passed.
 
-use super::decisions::Replay;
 use super::the_group_if_known;
-use crate::broker::dead_letters::expiry;
+use crate::broker::groups::deadlines;
 use crate::broker::position::blocked;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
@@ -30,17 +29,17 @@ struct Reader {
 }
 
 impl Expiries {
-    pub fn add(&mut self, tables: &Tables, letter: &Source, replay: Replay<'_>) {
+    pub fn add(&mut self, tables: &Tables, letter: &Source, to_queue: &str, audience: ReplayTo) {
         let (headers, now) = (letter.headers.as_deref(), clock::now());
-        if expiry::deadline_of(headers).is_none() {
+        if deadlines::deadline_of(headers).is_none() {
             return;
         }
-        let stays = replay.queue == letter.queue;
-        let read = || readers(tables, letter.tenant, replay.queue).unwrap_or_default();
-        for reader in self.0.entry(replay.queue.to_owned()).or_insert_with(read) {
+        let stays = to_queue == letter.queue;
+        let read = || readers(tables, letter.tenant, to_queue).unwrap_or_default();
+        for reader in self.0.entry(to_queue.to_owned()).or_insert_with(read) {
             let failed = reader.group.as_ref().filter(|group| stays && group.name == letter.address.group);
-            let gets_it = failed.is_some() || !stays || replay.audience == ReplayTo::All;
-            if gets_it && expiry::missed_deadline(&reader.options, headers, now).is_some() {
+            let gets_it = failed.is_some() || !stays || audience == ReplayTo::All;
+            if gets_it && deadlines::missed_deadline(&reader.options, headers, now).is_some() {
                 reader.replays += 1;
                 reader.blocked_keys +=
                     i64::from(failed.is_some_and(|group| blocks_key(tables, group, &letter.address)));
