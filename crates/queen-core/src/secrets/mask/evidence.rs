@@ -1,7 +1,7 @@
 //! Recognises ordinary text that stands where a credential could: after `InvalidTokenError: `, or after `token: `.
 
+use super::ordinary::is_ordinary;
 use super::paths::is_word;
-use super::prose::is_ordinary;
 
 /// Words that are kept after the name of an exception. Any other word in lower case could be a password.
 const EXPLANATIONS: [&str; 22] = [

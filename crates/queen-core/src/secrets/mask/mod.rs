@@ -5,6 +5,7 @@
 
 mod cards;
 mod evidence;
+mod ordinary;
 mod paths;
 mod pattern;
 mod prose;
