@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 
 /// The possible numbers of digits in a card number.
 const CARD_DIGITS: RangeInclusive<usize> = 13..=19;
+const USUAL_DIGITS: usize = 16;
 /// How far before a number the word `card` is looked for.
 const MAX_NAME_DISTANCE_BYTES: usize = 32;
 
@@ -44,6 +45,10 @@ fn has_whole_card_number(text: &str) -> bool {
     let parts: Vec<&str> = text.split(|c: char| !c.is_ascii_digit()).collect();
     (0..parts.len()).any(|first| {
         let mut digits = Vec::from(parts[first].trim_start_matches('0'));
+        // An id of 64 bits has at most 19 digits, so this may be a card with its expiry date.
+        if digits.len() > *CARD_DIGITS.end() && is_card_number(&digits[..USUAL_DIGITS]) {
+            return true;
+        }
         let mut later = parts[first + 1..].iter();
         while !digits.is_empty() && digits.len() <= *CARD_DIGITS.end() {
             if is_card_number(&digits) {
@@ -60,7 +65,7 @@ fn is_card_number(digits: &[u8]) -> bool {
     let has_issuer = match digits.first() {
         Some(b'2'..=b'6') => CARD_DIGITS.contains(&digits.len()),
         // National schemes, such as RuPay and Troy.
-        Some(b'8' | b'9') => digits.len() == 16,
+        Some(b'8' | b'9') => digits.len() == USUAL_DIGITS,
         _ => false,
     };
     has_issuer && has_luhn_checksum(digits)

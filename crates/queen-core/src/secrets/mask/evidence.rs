@@ -34,9 +34,6 @@ pub fn is_no_credential(name: &str, value: &str, after: &str) -> bool {
     if ["basic", "digest", "negotiate"].iter().any(|scheme| scheme.eq_ignore_ascii_case(name.trim_end())) {
         return is_word(value.trim_end_matches('.'));
     }
-    if matches!(name, "http://" | "https://") {
-        return has_address_in_query(value);
-    }
     let Some(name) = name.strip_suffix(": ") else { return false };
     // As in `password_reset: SMTPServerDisconnected: connection closed`.
     if value.strip_suffix(':').is_some_and(|class| has_several_capitals(class) || is_exception(class)) {
@@ -53,18 +50,6 @@ pub fn is_no_credential(name: &str, value: &str, after: &str) -> bool {
 /// Returns whether a word is the name of an exception, such as `TimeoutError` or `java.io.IOException`.
 pub fn is_exception(word: &str) -> bool {
     without_exception_suffix(word).is_some() && is_name(word)
-}
-
-/// Returns whether the `@` that ends a URL belongs to a parameter, as in `shop.example/users?email=ada@`.
-fn has_address_in_query(url: &str) -> bool {
-    let Some((authority, rest)) = url.split_once('/') else { return false };
-    let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
-    host.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'.' || b == b'-')
-        // Without a dot, these could be a user and the beginning of a password.
-        && (authority == host || (host.contains('.') && port.parse::<u16>().is_ok()))
-        && rest.split_once('?').is_some_and(|(path, query)| {
-            !path.contains([':', '@']) && query.contains('=') && !query.contains("://")
-        })
 }
 
 fn without_exception_suffix(name: &str) -> Option<&str> {

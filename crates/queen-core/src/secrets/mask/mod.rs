@@ -43,7 +43,7 @@ const SHORT_NAMES: &str = "pass|pw|pin|otp|sig|sid|jwt";
 ///
 /// If a pattern has groups, the first group is the name of the credential, such as `password=`, which is not masked.
 /// The other groups of a pattern are opening quotes, which are kept around the replacement.
-static PATTERNS: LazyLock<[Pattern; 17]> = LazyLock::new(|| {
+static PATTERNS: LazyLock<[Pattern; 18]> = LazyLock::new(|| {
     let name = format!(r"\b(?:[\w.-]*(?:{NAMES})[\w.-]*|(?:[\w.-]*[_.-])?(?:{SHORT_NAMES}))");
     // The value of a credential is quoted text, a text in brackets, a YAML block or a word. A text in brackets ends
     // with its line or, if the line ends with an opening bracket, at the closing bracket. `(?-i:` saves the slow
@@ -68,14 +68,15 @@ static PATTERNS: LazyLock<[Pattern; 17]> = LazyLock::new(|| {
         Pattern::new(r"(?i)(\b(?:basic|digest|negotiate|apikey)\s+)[A-Za-z0-9+/._~=-]{8,}"),
         // Matches JSON web tokens.
         Pattern::new(r"\beyJ[A-Za-z0-9_-]{4,}(?:\.[A-Za-z0-9_-]*){0,4}"),
+        // Matches a query with an `@`, because the next pattern would take host and path with it. A host without a dot
+        // has no port here, because that could be the beginning of a password.
+        Pattern::new(
+            r"(\bhttps?://[A-Za-z0-9-]+(?:\.[A-Za-z0-9.-]+(?::[0-9]+)?)?/[^\s\x22'<>?@:]*\?)[^\s\x22'<>]*@[^\s\x22'<>]*",
+        ),
         // Matches user and password in a URL or connection string.
         Pattern::new(r"(?i)(\b[a-z][a-z0-9+.-]*://)[^\s\x22'<>]*@"),
         Pattern::new(r"(\b[\w.+%-]{1,64}:)[^\s@:/\x22'<>()\[\]]+@").requiring(r":[^\s@:/]+@"),
         Pattern::new(r"(\bjdbc:oracle:[a-z0-9]+:)[^\s@]+@"),
-        // Matches the password among the arguments of a command.
-        Pattern::new(
-            r"(\b(?:mysql|mariadb)[a-z-]*\b[^\r\n]*?[\s\x22']-p)(?:[\x22'][^\s\x22',\]][^\r\n\x22']*|[^\s\x22']+)",
-        ),
         Pattern::new(r"((?:^|\s)(?:-u|--user)[\s=]+[\x22']?[^\s:\x22']+:)[^\s\x22'\[]+"),
         // Matches a secret's name and value as name=value, name: value or "name":"value". The quotes can be escaped, or
         // doubled as in CSV.
@@ -97,6 +98,10 @@ static PATTERNS: LazyLock<[Pattern; 17]> = LazyLock::new(|| {
         // Matches a secret's value in XML: <name>value</name>.
         Pattern::new(format!(r"(?ix) ( < [\w:.-]* (?:{NAMES}) [\w:.-]* (?: \s [^<>]* )? > ) (?: <!\[CDATA\[ )? [^<]+")),
         Pattern::new(r"(?i)(--?(?:password|passwd|token|secret|api-?key)\s+)[^\s-]\S*"),
+        // Matches the password among the arguments of MySQL's programs.
+        Pattern::new(
+            r"(\b(?:mysql|mariadb)[a-z-]*\b[^\r\n]*?[\s\x22']-p)(?:[\x22'][^\s\x22',\]][^\r\n\x22']*|[^\s\x22']+)",
+        ),
         // Matches access keys of well-known services by their prefixes.
         Pattern::new(
             r"\b(?:(?:sk|pk|rk)[-_][A-Za-z0-9_-]{8,}|(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA)[A-Z0-9]{12,}|gh[pousr]_[A-Za-z0-9]{16,}|github_pat_\w{16,}|xox[a-z]-[A-Za-z0-9-]{8,}|xapp-[A-Za-z0-9-]{8,}|AIza[A-Za-z0-9_-]{16,}|glpat-[A-Za-z0-9_-]{12,}|npm_[A-Za-z0-9]{16,}|hf_[A-Za-z0-9]{16,}|SG\.[A-Za-z0-9_.-]{16,}|ya29\.[A-Za-z0-9_-]{12,}|whsec_[A-Za-z0-9]{12,}|sq0[a-z]{3}-[A-Za-z0-9_-]{16,})",

@@ -91,6 +91,10 @@ const TEXTS_WITH_SECRETS: &[(&str, &str)] = &[
     ("https://app:12/hunter?2=@shop.example", "hunter"),
     ("https://shop.example/go?next=https://app:hunter2@db.example", "hunter2"),
     ("https://shop.example/go?password=hunter2&email=ada@example.com", "hunter2"),
+    ("https://shop.example/send?key=abcd1234&to=ada@example.com", "abcd1234"),
+    ("https://shop.example/login?u=ada&p=S3cr@t2", "S3cr"),
+    ("mysql -password hunter2", "hunter2"),
+    ("ref 41111111111111111228", "4111111111111111"),
     ("userSsn=078051120", "078051120"),
     ("SSN: 078051120", "078051120"),
     ("ref 7 4111111111111111 123", "4111111111111111"),
@@ -222,12 +226,17 @@ fn evidence_that_only_resembles_a_credential_stays() {
         "cannot fetch token: 503 Service Unavailable",
         "RefreshTokenError: 401, will not retry",
         "cannot fetch token: Error: connect ECONNREFUSED 10.0.0.1:443",
-        "503 for url: https://shop.example:8443/users?page=2&email=ada%40example.com",
         "className: Invoice, businessName=Acme",
         "Command failed: mkdir -p out; mysql --port=3306 -P3306 -p shop",
     ] {
         assert_eq!(mask(text), text);
     }
+}
+
+#[test]
+fn an_email_address_in_a_query_hides_neither_host_nor_path() {
+    let text = "503 for https://shop.example:8443/users?page=2&email=ada%40example.com (gone)";
+    assert_eq!(mask(text), "503 for https://shop.example:8443/users?[REDACTED] (gone)");
 }
 
 #[test]
