@@ -22,12 +22,12 @@ static NAMES: LazyLock<Regex> = LazyLock::new(|| {
         r#"(?:constraint|column|relation) "(?:[^"\n.]*\.)?([^"\n]+)""#,
         // Python and JavaScript
         r"(?:has no attribute |No module named |\((?:reading|setting) )'([^'\n]+)'",
-        // Django quotes its whole message, and a value within it.
-        r"ValidationError: (?:\{'[^'\n]+': )?\['(?:“[^”\n]*”)?([^“'\n]+)",
+        // Django's own messages, which it quotes as a whole.
+        r"ValidationError: (?:\{'[^'\n]+': )?\['(?:“[^”\n]*”([^“'\n]+)|((?:Enter|Ensure|This field) [^“'\n]+))",
         // serde and Prisma
         r"(?:missing field |Argument |on the fields: \()`([^`\n]+)`",
-        // zod, and the answers of many APIs
-        r#""code": ?"([^"\n]+)"|"path": ?\[[^\]]*"([^"\n]+)"[ \n]*\]"#,
+        // zod, and the answers of many APIs. Other codes can be those of countries or coupons.
+        r#""code": ?"([a-z][a-z.]{4,}|[A-Za-z.]+_[A-Za-z_.]+)"|"path": ?\[[^\]]*"([^"\n]+)"[ \n]*\]"#,
         // The hosts that requests, httpx and Go quote.
         r#"(?:\(host='|for url 'https?://|(?:Get|Post|Put|Patch|Delete|Head) "https?://)([0-9A-Za-z_.-]+)"#,
     ];

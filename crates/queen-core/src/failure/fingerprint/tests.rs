@@ -47,7 +47,10 @@ fn one_cause_has_one_fingerprint() {
         ("balance is {} cents", &["-24", "139", "+1.5"]),
         ("cannot open {}: gone", &["/srv/2026/ada.png", "/srv/grace/invoice-7.pdf", "/srv/7", "/srv/7/my notes.txt"]),
         ("cannot open {}.", &["ada/7/a.png", "grace/b2.pdf", r"uploads\2026\c.txt"]),
-        ("404 for https://shop.example/v1/orders{} (gone)", &["/7", "/8/items", "?email=ada%40example.com"]),
+        (
+            "404 for https://shop.example/v1/orders{} (gone)",
+            &["/7", "/ada/8", "/8/receipt.pdf", "?email=ada%40example.com"],
+        ),
         ("unknown ids: {}", &["1", "1, 2", "1, -2, 3"]),
         ("unknown ids: [{}]", &["1", "1, 2", "1 2 3"]),
         ("unknown ids: [{}]", &["'a'", "'b', 'c'"]),
@@ -57,6 +60,8 @@ fn one_cause_has_one_fingerprint() {
         ("relation \"{}\" does not exist", &["events_2026_01", "events_2026_02"]),
         ("the query returned {} rows", &["404", "500"]),
         ("ValidationError: ['“{}” is not a valid UUID.']", &["ada", "grace"]),
+        ("ValidationError: ['User {} is blocked']", &["ada", "grace"]),
+        ("bad country {\"code\": \"{}\"}", &["DE", "FR", "de"]),
         ("KeyError: '{}'", &["EUR", "alice"]),
     ] {
         for value in values {
@@ -79,6 +84,12 @@ fn two_causes_have_two_fingerprints() {
         ("cannot reach postgres://app:hunter2@{}/shop", "billing", "search"),
         ("HTTPConnectionPool(host='{}', port=80)", "billing.internal", "search.internal"),
         ("404 for https://shop.example/api/v1/{}/7", "orders", "customers"),
+        ("404 for https://shop.example/v1/customers/7/{}", "charges", "emails"),
+        ("404 for https://graph.example/v1.0/{}", "users", "groups"),
+        ("400 for https://id.example/oauth2/{}", "token", "revoke"),
+        ("cannot load /usr/lib/x86_64-linux-gnu/{}.so", "libssl", "libvips"),
+        ("violates fk_OrderItems{}", "ProductId", "CustomerId"),
+        ("{\"code\": \"{}\"}", "card_declined", "RATE_LIMITED"),
         ("cannot open /etc/shop/{}", "prices.toml", "taxes.toml"),
         ("cannot open /srv/7.txt{}", "\u{4e0d}\u{5b58}\u{5728}", "\u{6ca1}\u{6709}\u{6743}\u{9650}"),
         ("violates unique constraint \"{}\"", "customers_pkey", "customers_email_key"),

@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 
 /// The letters and digits of addresses and paths. Other scripts stay out, because some write no space after a path.
 const ALPHANUMERIC: &str = r"0-9A-Za-z\x{c0}-\x{24f}";
-/// With fewer capitals, the end of `cus_NffrFeUfNVJHib` could be a name in camel case.
-const MIN_ID_CAPITALS: usize = 4;
+/// A file with one of these extensions belongs to a program, so its name is no value.
+const PROGRAM_FILES: [&str; 12] = ["conf", "go", "jar", "js", "mjs", "pem", "py", "rs", "so", "toml", "ts", "yaml"];
 
 type Replacement = fn(&Captures<'_>) -> String;
 
@@ -41,7 +41,8 @@ static VALUES: LazyLock<[(Regex, Replacement); 7]> = LazyLock::new(|| {
         ),
         (r"(?-u:\b)[a-z]{2,5}_([A-Za-z]{14,})(?-u:\b)", |found| {
             let capitals = found[0].matches(char::is_uppercase).count();
-            let is_random = capitals >= MIN_ID_CAPITALS && !found[0].ends_with(&found[1].to_uppercase());
+            // A name in camel case has fewer capitals, and that of a constant has more.
+            let is_random = (found[1].len().div_ceil(3)..found[1].len()).contains(&capitals);
             if is_random { "0" } else { &found[0] }.to_owned()
         }),
         (
@@ -80,8 +81,8 @@ fn set_apart(mut written: String, found: &Captures<'_>, text: &str) -> String {
     written
 }
 
-/// Replaces a path that has a digit. Its host and its first name stay, as in `billing/v1/invoices/0`, because they
-/// tell services and endpoints apart.
+/// Replaces a path that has a digit. What tells services and endpoints apart stays: the host, the first name and a
+/// last word, as in `billing/v1/invoices/0/send`.
 fn path(found: &Captures<'_>) -> String {
     let query = found.get(2).map_or("", |query| query.as_str());
     let whole = found[0].strip_suffix(query).unwrap_or_default();
@@ -104,13 +105,22 @@ fn path(found: &Captures<'_>) -> String {
             }
         }
     }
+    kept.push('0');
+    let last = path.trim_end_matches('.').rsplit(['/', '\\']).next().unwrap_or_default();
+    let is_name = match last.rsplit_once('.') {
+        Some((_, extension)) => PROGRAM_FILES.contains(&extension),
+        None => found.get(1).is_some() && !last.is_empty(),
+    };
+    if is_name && !varies(last) && !kept.ends_with(&format!("/{last}/0")) {
+        kept.extend(["/", last]);
+    }
     // The last character can end the sentence, or begin the next part of the text.
     let end = &found[0][found[0].trim_end_matches(['.', ':', ',']).len()..];
-    format!("{kept}0{end}")
+    kept + end
 }
 
 fn is_version(segment: &str) -> bool {
-    matches!(segment.as_bytes(), [b'v', b'0'..=b'9'])
+    segment == "oauth2" || matches!(segment.as_bytes(), [b'v', b'0'..=b'9'] | [b'v', b'0'..=b'9', b'.', b'0'..=b'9'])
 }
 
 fn has_extension(path: &str) -> bool {
