@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import asyncpg
 import httpx
 import psycopg
 import pytest
@@ -125,6 +126,12 @@ def test_the_parameters_of_sqlalchemy_stay_out_of_a_cause() -> None:
     text = stored(linked([JobError("no rate"), failed]))
     assert "no type" in text
     assert "sesame" not in text
+
+
+def test_the_parameter_of_asyncpg_keeps_the_words_by_which_the_broker_masks_it() -> None:
+    refused = asyncpg.DataError("invalid input for query argument $1: 'sesame' (invalid UUID)")
+    text = stored(linked([JobError("no rate"), refused, ValueError("invalid UUID 'sesame'")]))
+    assert text == f"no rate\ncaused by: asyncpg.exceptions.DataError: {refused}"
 
 
 async def get_async(url: str) -> None:

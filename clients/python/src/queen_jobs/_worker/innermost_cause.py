@@ -52,6 +52,9 @@ def _direct_causes(error: BaseException) -> tuple[object, ...]:
     """
     if isinstance(error, BaseExceptionGroup):
         return error.exceptions
+    if type(error).__module__.startswith("asyncpg.") and str(error).startswith("invalid input for query argument"):
+        # Its cause repeats the parameter, which the broker masks only after these words.
+        return ()
     if error.__cause__ is not None:
         return (error.__cause__,)
     if type(error).__module__ == "httpcore":
