@@ -216,7 +216,7 @@ fn ineffective_rules(queue: &Facts<'_>, _: &QueueOptions) -> Option<Advice> {
     let has_only_libraries = !queue.has_plain_group && (queue.setup.is_for_jobs() || !queue.groups.is_empty());
     let harm = "deadLetterRules do not apply to the libraries' jobs and event handlers, so a matching error uses all attempts, \
                 and ends as transient. To fail without a retry, raise Fatal (in Rust, JobError::fatal). The statement REMOVES \
-                the rules.";
+                the rules; keep them if a consumer of your own shares a group with these workers.";
     (has_only_libraries && !queue.options.dead_letter_rules.is_empty())
         .then(|| advice(harm, json!({"deadLetterRules": []})))
 }
