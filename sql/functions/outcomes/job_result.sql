@@ -19,7 +19,8 @@
 --         - progress: the last value of queen.set_progress.
 --         - error: the last failure of a job that is retried, or that of its dead letter.
 --         - attempts, started_at, ended_at: NULL where queen does not know, as for a job that was completed without a result.
---         - payload_text, traceback: only if the job was pushed with the header "x-show-payload": true.
+--         - payload_text, traceback: only if the job was pushed with the header "x-show-payload": true. If a traceback is
+--           hidden, so are the lines of error from "caused by: " on.
 -- Errors: QN001 (invalid name); QN011 (damaged segment).
 -- Example: SELECT r.state, r.outcome, r.result FROM queen.push('exports', '{}') p, queen.job_result('exports', p.message_id) r;
 -- Tables: Those of job_state; queen.outcome, queen.job_value, queen.failed_attempt, queen.cancelled_timer, queen.kept_outcome (read).

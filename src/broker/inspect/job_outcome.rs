@@ -22,6 +22,7 @@ use queen_core::headers;
 use queen_core::id;
 use queen_core::jobs::lifecycle::{self, Asker, Evidence, Report, Source, Stage, Subject};
 use queen_core::jobs::outcome::{Outcome, SHOW_PAYLOAD};
+use queen_core::secrets::mask::CAUSED_BY;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -273,6 +274,10 @@ fn add_failure(report: &mut Report, failure: Option<LastFailure>) {
     report.error = failure.error;
     report.attempts = failure.attempts.or(report.attempts);
     report.is_replayable = failure.is_replayable;
+    // The libraries take the cause of an error from its traceback, so it is hidden with that.
+    if let Some(error) = report.error.as_mut().filter(|_| failure.traceback.is_some() && report.payload.is_none()) {
+        error.truncate(error.find(CAUSED_BY).unwrap_or(error.len()));
+    }
     report.traceback = failure.traceback.filter(|_| report.payload.is_some());
 }
 

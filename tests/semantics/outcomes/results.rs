@@ -334,6 +334,22 @@ async fn runs_have_the_declarer_as_producer_and_a_change_is_audited() {
 }
 
 #[tokio::test]
+async fn a_producer_sees_the_cause_of_an_error_only_with_its_traceback() {
+    let db = Db::new().await;
+    let shown = r#", headers => '{"x-show-payload": true}'"#;
+    let whole = "no rate\ncaused by: refused";
+    for (key, headers, traceback, wanted) in
+        [("a", "", "'in main'", "no rate"), ("b", shown, "'in main'", whole), ("c", "", "NULL", whole)]
+    {
+        let id = db.enqueue(key, headers).await;
+        let nack = format!("queen.nack(lease_id, transaction_id, {}, 'dlq', traceback => {traceback})", quote(whole));
+        db.run(&format!("SELECT {nack} FROM queen.pop({POP})")).await;
+        assert_eq!(db.result_of(&id, "error").await, wanted);
+    }
+    assert_eq!(db.rows("SELECT count(*) FROM queen.dlq('q') WHERE error LIKE '%refused'").await, "3");
+}
+
+#[tokio::test]
 async fn a_replay_to_another_queue_answers_with_its_group_and_the_redaction_of_both() {
     let db = Db::new().await;
     db.run(KEY).await;

@@ -163,7 +163,7 @@ class Jobs(list[CapturedJob]):
         except BaseException as error:
             self._started[key] = "dead"
             failure = job.settle_failure(context, error)
-            row.update(error=failure.stored_error, traceback=failure.traceback)
+            row.update(error=failure.stored_error if job.shows_payload else failure.error, traceback=failure.traceback)
             self._end(captured, "dead")
             raise
         finally:

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, anyhow};
 use queen_jobs::testing::Harness;
-use queen_jobs::{Job, JobError, ResultOf, Retry, Worker, enqueue};
+use queen_jobs::{Job, JobError, Options, ResultOf, Retry, Worker, enqueue_with};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::time::Duration;
@@ -129,10 +129,11 @@ async fn main() -> anyhow::Result<()> {
         let harness = Harness::start(Worker::new().handle(fail));
         let mut ids = Vec::new();
         for values in rows.by_ref().take(8) {
-            ids.push(enqueue(&harness.backend, &Fail { cause: (*cause).to_owned(), values: values.to_owned() }).await?);
+            let job = Fail { cause: (*cause).to_owned(), values: values.to_owned() };
+            ids.push(enqueue_with(&harness.backend, &job, Options::default().header("x-show-payload", true)).await?);
         }
         for id in ids {
-            // The result has the error of the acknowledgment. A dead letter in memory has only the reason.
+            // With that header, the result has the error of the acknowledgment. A dead letter in memory has only the reason.
             let result = ResultOf::<()>::new(Fail::QUEUE, id).wait(&harness.backend, JOB_TIMEOUT).await?;
             let error = result.error.with_context(|| format!("{cause} has not failed"))?;
             println!("{}", json!({"cause": format!("rust/{cause}"), "error": error}));

@@ -11,6 +11,7 @@ mod workers;
 
 use crate::backend::Rate;
 use crate::backend::delivery::{Delivered, MessageKey};
+use crate::backend::innermost_cause::CauseLine;
 use crate::backend::settlement::{MAX_PAUSE, Settlement};
 use crate::backend::statement::{DEFAULT_PARTITION, Push};
 use crate::common::cron::{Schedule, run_id};
@@ -199,6 +200,12 @@ struct Stored {
 const NORMAL_RANK: u8 = 1;
 
 impl Stored {
+    /// As in `queen.job_result`, only the header `x-show-payload` shows the cause.
+    fn error_for_producer(&self, error: &str, cause: &CauseLine) -> String {
+        let header = self.headers.as_ref().and_then(|headers| headers.get("x-show-payload"));
+        if header.is_some_and(|value| value == true || value == "true") { cause.after(error) } else { error.to_owned() }
+    }
+
     fn holds_key_of(&self, job: &Self) -> bool {
         (&self.queue, &self.partition, &self.transaction_id) == (&job.queue, &job.partition, &job.transaction_id)
             && self.transaction_id.is_some()
@@ -421,7 +428,7 @@ impl MemoryBackend {
             }
             Settlement::Dead(death) => {
                 queues.dead_letters.push((job.envelope(), death.reason.clone()));
-                queues.record(&job).error = Some(death.cause.after(&death.reason));
+                queues.record(&job).error = Some(job.error_for_producer(&death.reason, &death.cause));
                 queues.end(&job, JobOutcome::Dead);
                 queues.block_key_of(&job);
             }
@@ -432,7 +439,7 @@ impl MemoryBackend {
                 queues.waiting.push(Stored { due: due(after), is_deferred: true, ..job })
             }
             Settlement::Retried { after, error, cause, .. } => {
-                queues.record(&job).error = Some(cause.after(error));
+                queues.record(&job).error = Some(job.error_for_producer(error, cause));
                 job.failures += 1;
                 queues.waiting.push(Stored { due: due(after), is_deferred: false, ..job });
             }
