@@ -98,6 +98,8 @@ const producers = startProducers();
 const warmUpJobs = name.startsWith("bullmq") ? 2 * concurrency : 1;
 await waitUntilNoneLeft("are missing for the warm-up", () => warmUpJobs - done);
 await sleep(WARM_UP_MS);
+// At a steady rate, the cold start leaves a backlog, which must not count as waits. A system that stays behind is measured so.
+for (let tries = 0; onStart.size > concurrency && tries < 30; tries++) await sleep(100);
 printCounters();
 await sleep(seconds * 1000);
 printCounters();
