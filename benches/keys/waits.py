@@ -96,7 +96,7 @@ def latest_timer(dsn: str) -> float:
 
     def push_until_round_has_ended() -> bool:
         db.execute(push)
-        return bool(value(db, "SELECT least(ended_at, tidied_at) >= %s FROM queen.maintenance_progress", due_at))
+        return bool(value(db, "SELECT least(ended_at, tidied_at) >= %s FROM queen.maintenance_progress", since))
 
     with connect(dsn) as db:
         # The worker reads this when it starts, and sleeps until then.
@@ -104,10 +104,7 @@ def latest_timer(dsn: str) -> float:
         db.execute(f"ALTER DATABASE {db.info.dbname} IS_TEMPLATE false")
         db.execute(push)
         repeat_until(have_all_fired, "the background worker")
-        due_at = value(
-            db, "UPDATE queen.maintenance_progress SET tidied_at = now() - interval '1 hour' RETURNING due_at"
-        )
-        since = value(db, "SELECT now()")
+        since = value(db, "UPDATE queen.maintenance_progress SET tidied_at = now() - interval '1 hour' RETURNING now()")
         repeat_until(push_until_round_has_ended, "a round")
         repeat_until(have_all_fired, "the last timers")
         return float(value(db, lateness, since))
