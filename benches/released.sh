@@ -14,6 +14,8 @@ if [ ! -e "$package/dist/index.js" ]; then
     ln -sfn "$root/clients/typescript/node_modules" "$package/node_modules"
     (cd "$package" && node_modules/.bin/tsc >&2)
 fi
+# The crates inherit from the workspace's manifest, whose own package, the extension, is not in the archive.
+sed -i '/^\[package\]/,$d' "$folder/Cargo.toml"
 tar -c -C "$root" --exclude node_modules benches/jobs | tar -x -C "$folder"
 for programs in benches/jobs/libraries benches/jobs/rivals; do
     ln -sfn "$root/$programs/node_modules" "$folder/$programs/node_modules"
