@@ -212,6 +212,9 @@ fn main() -> ExitCode {
     let many_queues = trials![Route::Direct; many_queues::{
         a_lone_job_takes_a_pop_an_acknowledgment_and_a_wait,
         a_busy_worker_does_not_pop_its_empty_queues,
+        until_empty_pops_each_queue_before_it_ends,
+        an_idle_worker_sets_up_all_dropped_queues_when_a_wait_names_one,
+        a_busy_worker_sets_up_a_dropped_queue_without_a_job,
     }];
     let blocked_keys = trials![Route::Direct; blocked_keys::{
         single_events_wait_for_a_repair_and_a_rebuild_gets_the_same,

@@ -1,15 +1,18 @@
 //! The statements that a worker with many queues sends, as PostgreSQL logs them.
 
 use crate::Language;
-use crate::process::wait_for;
+use crate::process::{Worker, wait_for};
 use crate::round_trips::Sent::{Pop, Wait};
 use crate::round_trips::Statements;
 use crate::router::Route;
 use crate::scene::{Scene, job, task, with};
 use serde_json::{Value, json};
+use std::time::Instant;
 
 const BACKLOG: usize = 800;
 const SLOTS: usize = 16;
+/// The shortest time between two full rounds, for each queue of a worker.
+const FULL_ROUND_GAP_MS: usize = 200;
 
 /// Returns the settings of a worker with 11 queues that take turns, and of one that has ranked 98 of its 100.
 fn workers() -> [Value; 2] {
@@ -36,17 +39,21 @@ pub async fn a_lone_job_takes_a_pop_an_acknowledgment_and_a_wait(language: Langu
 }
 
 pub async fn a_busy_worker_does_not_pop_its_empty_queues(language: Language) {
-    for settings in workers() {
+    for (settings, quiet) in workers().into_iter().zip([9, 98]) {
         let scene = Scene::new(language).await;
         let mut statements = Statements::record(&scene).await;
         let _worker = scene.ready_worker(settings).await;
+        let began = Instant::now();
         statements.until_idle().await;
         scene.push((0..BACKLOG).map(|n| task(&n.to_string(), &["done"]))).await;
         scene.settled().await;
         let log = statements.log();
         let sent = statements.until_idle().await;
         let is_needless = |entry: &&str| entry.contains("queen.pop_") && entry.contains("quiet.");
-        assert_eq!(log.split("LOG: ").filter(is_needless).count(), 0, "among {} pops", Pop.count(&sent));
+        let needless = log.split("LOG: ").filter(is_needless).count();
+        // A slower machine has time for more full rounds.
+        let full_rounds = 1 + began.elapsed().as_millis() as usize / (FULL_ROUND_GAP_MS * (quiet + 2));
+        assert!(needless <= full_rounds * quiet, "{needless} among {} pops", Pop.count(&sent));
         assert!(Wait.count(&sent) <= Pop.count(&sent) + 2, "{sent:?}");
     }
 }
@@ -89,4 +96,51 @@ pub async fn a_busy_worker_finds_delayed_jobs_retries_expired_leases_and_new_que
         ["expired", "resumed", "created", "retried", "delayed"].iter().all(|id| done.iter().any(|one| one.id == *id))
     })
     .await;
+}
+
+/// Returns a worker that has found `passwords` empty, and runs a job until the gate opens. That queue is dropped
+/// meanwhile, so no wait sees it go.
+async fn drop_quiet_queue(scene: &Scene<'_>, settings: Value) -> Worker {
+    scene.push([task("first", &["done"]), task("second", &["done"]), task("held", &["gate"])]).await;
+    let worker = scene.worker(with(settings, json!({"concurrency": 1})));
+    scene.event("start", "held").await;
+    scene.session.run("SELECT queen.drop_queue('passwords')").await;
+    worker
+}
+
+async fn has_quiet_queue(scene: &Scene<'_>) -> bool {
+    scene.session.number("SELECT count(*) FROM queen.queues WHERE queue = 'passwords'").await == 1
+}
+
+pub async fn until_empty_pops_each_queue_before_it_ends(language: Language) {
+    for is_refilled in [false, true] {
+        let scene = Scene::new(language).await;
+        let mut worker = drop_quiet_queue(&scene, json!({"until_empty": true})).await;
+        if is_refilled {
+            scene.push([with(job("reset", "refilled", &["done"]), json!({"queue": "passwords"}))]).await;
+        }
+        scene.open_gate();
+        assert!(worker.exit().await.success());
+        assert!(has_quiet_queue(&scene).await);
+        assert_eq!(scene.attempts("refilled").len(), usize::from(is_refilled));
+    }
+}
+
+pub async fn an_idle_worker_sets_up_all_dropped_queues_when_a_wait_names_one(language: Language) {
+    let scene = Scene::new(language).await;
+    let mut statements = Statements::record(&scene).await;
+    let _worker = drop_quiet_queue(&scene, json!({})).await;
+    scene.open_gate();
+    statements.until_idle().await;
+    scene.session.run("SELECT queen.drop_queue('analytics')").await;
+    wait_for("the queue that no wait has named", async || has_quiet_queue(&scene).await).await;
+}
+
+pub async fn a_busy_worker_sets_up_a_dropped_queue_without_a_job(language: Language) {
+    let scene = Scene::new(language).await;
+    let _worker = drop_quiet_queue(&scene, json!({})).await;
+    scene.push((0..BACKLOG).map(|n| task(&n.to_string(), &["sleep:100"]))).await;
+    scene.open_gate();
+    wait_for("the dropped queue", async || has_quiet_queue(&scene).await).await;
+    assert!(scene.unsettled().await > 0);
 }

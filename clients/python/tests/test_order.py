@@ -184,6 +184,10 @@ def test_a_worker_pops_only_where_there_may_be_work(case: dict[str, Any]) -> Non
         for queue, got in zip(one["order"], one["got"], strict=False):
             turns.record(queue, asked=free, got=got, now=now)
             free -= got
+        if "ends" in one:
+            assert turns.confirm_end(now) == one["ends"], one
+        if "full_round_ms" in one:
+            assert round(turns.full_round_at * 1000) == one["full_round_ms"], one
 
 
 class Rounds:
@@ -213,7 +217,7 @@ def test_busy_queues_get_equal_shares_although_places_come_free_unevenly() -> No
     for places in [15, 1] * 500:
         started[rounds.take_from(["a", "b"], places)] += places
     assert abs(started["a"] - started["b"]) <= 16
-    assert rounds.empty_pops == 2
+    assert rounds.empty_pops == 2 * 2, "at the start, and in the full round after a second"
 
 
 @pytest.mark.parametrize("burst", [[16, 0], [15]])
@@ -232,7 +236,7 @@ def test_empty_queues_cost_one_pop_a_turn_and_save_up_none(quiet: int, pop_time:
     rounds = Rounds(queues := [str(n) for n in range(1 + quiet)], pop_time)
     for _ in range(1000):
         rounds.take_from(["0"])
-    assert rounds.empty_pops == quiet
+    assert quiet <= rounds.empty_pops <= quiet * (1 + rounds.now // max(1, 0.2 * len(queues)))
     assert rounds.checks <= rounds.now / 0.02
     # This is as long as a slow job.
     rounds.now += 1

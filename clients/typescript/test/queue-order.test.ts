@@ -10,13 +10,22 @@ interface Case {
   title: string;
   queues: string[];
   ranked: number;
-  rounds: { ms: number; wait?: string[]; check?: string[]; ready?: string[] | null; order: string[]; got: number[] }[];
+  rounds: {
+    ms: number;
+    wait?: string[];
+    check?: string[];
+    ready?: string[] | null;
+    order: string[];
+    got: number[];
+    ends?: boolean;
+    full_round_ms?: number;
+  }[];
 }
 
 for (const { title, queues, ranked, rounds } of vectors<Case>("queue_order")) {
   test(title, () => {
     const turns = new QueueOrder(queues, queues.slice(0, ranked), 0);
-    for (const { ms, wait, check, ready, order, got } of rounds) {
+    for (const { ms, wait, check, ready, order, got, ends, full_round_ms } of rounds) {
       const now = ms / 1000;
       if (wait) turns.noteWait(wait, now);
       assert.deepEqual(turns.toCheck(now), check ?? [], `at ${ms} ms`);
@@ -27,6 +36,8 @@ for (const { title, queues, ranked, rounds } of vectors<Case>("queue_order")) {
         turns.record(order[index] ?? "", free, jobs, now);
         free -= jobs;
       }
+      if (ends !== undefined) assert.equal(turns.confirmEnd(now), ends, `at ${ms} ms`);
+      if (full_round_ms) assert.equal(Math.round(turns.fullRoundAt * 1000), full_round_ms, `at ${ms} ms`);
     }
   });
 }
@@ -74,7 +85,8 @@ for (const [quiet, popMs] of [[1, 1], [9, 1], [9, 9], [99, 9]] as const) {
     const queues = Array.from({ length: 1 + quiet }, (_, n) => String(n));
     const rounds = new Rounds(queues, popMs / 1000);
     for (let n = 0; n < 1000; n++) rounds.takeFrom(["0"]);
-    assert.equal(rounds.emptyPops, quiet);
+    const fullRounds = 1 + Math.floor(rounds.now / Math.max(1, 0.2 * queues.length));
+    assert.ok(rounds.emptyPops >= quiet && rounds.emptyPops <= quiet * fullRounds, `${rounds.emptyPops} pops`);
     assert.ok(rounds.checks <= rounds.now / 0.02, `${rounds.checks} checks`);
     // This is as long as a slow job.
     rounds.now += 1;

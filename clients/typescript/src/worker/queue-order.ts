@@ -9,7 +9,11 @@ const MIN_EMPTY_TIME = 0.1;
 const EMPTY_TIME_PER_QUEUE = 0.01;
 
 /** How often all queues get a pop, because only a pop creates a missing queue or group. */
-export const FULL_ROUND_INTERVAL = 300;
+const FULL_ROUND_INTERVAL = 300;
+
+/** A worker that may have missed a drop pops all queues sooner, but only once in this time. */
+const MIN_FULL_ROUND_GAP = 1;
+const FULL_ROUND_GAP_PER_QUEUE = 0.2;
 
 /** Ranked queues come first. Of the others, the one that has started the fewest jobs is next. */
 export class QueueOrder {
@@ -24,6 +28,14 @@ export class QueueOrder {
   #hasAnswer = false;
   #checkAt = 0;
   #fullRoundAt: number;
+  #lastFullRound: number;
+  readonly #gap: number;
+  /** Since when the worker has passed over empty queues without a wait or a full round. */
+  #busySince: number | undefined;
+  /** The queues that the last wait has named, until their next pop. */
+  #named = new Set<string>();
+  /** Whether `confirmEnd` has asked for a full round, and nothing has hinted at work since. */
+  #isEnding = false;
 
   constructor(
     private readonly queues: readonly string[],
@@ -32,11 +44,19 @@ export class QueueOrder {
   ) {
     this.#started = new Map(queues.filter((queue) => !ranked.includes(queue)).map((queue) => [queue, 0]));
     this.#fullRoundAt = now + FULL_ROUND_INTERVAL;
+    this.#lastFullRound = now;
+    this.#gap = Math.max(MIN_FULL_ROUND_GAP, queues.length * FULL_ROUND_GAP_PER_QUEUE);
+  }
+
+  /** When all queues get a pop. A wait must end then. */
+  get fullRoundAt(): number {
+    return this.#fullRoundAt;
   }
 
   /** Returns the queues about which to ask `wait_any` before the next round. */
   toCheck(now: number): string[] {
-    if (now >= this.#fullRoundAt) this.#forgetEmpty(now);
+    if (this.#empty.size > 0 && !this.#hasAnswer) this.#busySince ??= now;
+    if (now >= this.#fullRoundAt || now >= (this.#busySince ?? now) + this.#gap) this.#forgetEmpty(now);
     const empty = this.queues.filter((queue) => this.#empty.has(queue));
     if (now >= this.#checkAt) return empty;
     const isActive = (queue: string) => now < (this.#activeUntil.get(queue) ?? 0);
@@ -57,6 +77,8 @@ export class QueueOrder {
   noteWait(ready: readonly string[], now: number): void {
     if (ready.length === 0) this.#forgetEmpty(now);
     this.expectJobs(ready);
+    this.#named = new Set(ready);
+    this.#busySince = undefined;
     this.#checkAt = now + CHECK_INTERVAL;
     this.#hasAnswer = true;
   }
@@ -77,7 +99,14 @@ export class QueueOrder {
   }
 
   record(queue: string, asked: number, got: number, now: number): void {
-    if (this.queues.length === 1) return;
+    if (this.queues.length === 1) {
+      this.#forgetEmpty(now);
+      return;
+    }
+    const wasNamed = this.#named.delete(queue);
+    if (got > 0 || wasNamed) this.#isEnding = false;
+    // Either another worker was faster, or the queue was dropped, and maybe others after it.
+    if (got === 0 && wasNamed) this.#fullRoundAt = Math.min(this.#fullRoundAt, this.#lastFullRound + this.#gap);
     const started = this.#started.get(queue);
     if (got > 0) this.#activeUntil.set(queue, now + CHECK_INTERVAL);
     if (got > 0 && started !== undefined) {
@@ -94,8 +123,19 @@ export class QueueOrder {
     if (others.every((one) => this.#empty.has(one))) for (const one of others) this.#started.set(one, this.#level);
   }
 
+  /** Returns whether a worker without work may end. A full round comes first: `has_work` needs the group. */
+  confirmEnd(now: number): boolean {
+    if (this.#isEnding || this.queues.length === 1) return true;
+    this.#isEnding = true;
+    this.#fullRoundAt = now;
+    return false;
+  }
+
   #forgetEmpty(now: number): void {
     this.#empty.clear();
+    this.#named.clear();
+    this.#busySince = undefined;
+    this.#lastFullRound = now;
     this.#fullRoundAt = now + FULL_ROUND_INTERVAL;
   }
 }

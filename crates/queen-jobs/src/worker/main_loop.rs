@@ -13,7 +13,7 @@ use super::Worker;
 use super::attempt::{Shared, read};
 use super::leases::{Held, Leases};
 use super::probe::Probe;
-use super::queue_order::{FULL_ROUND_INTERVAL, QueueOrder};
+use super::queue_order::QueueOrder;
 use super::settler::Settler;
 use super::setup::Setup;
 use super::suspects::{SUSPECT_LOSSES, count_losses, time_alone};
@@ -276,7 +276,8 @@ impl Run {
         if *stops_when_empty {
             let (all, pause) = self.queue_order.to_wait_for();
             let is_idle = pause.is_none() && self.jobs.is_empty() && self.leases.len() == 0;
-            self.is_drained = is_idle && !may_have_work(&*self.broker, &all, group).await;
+            self.is_drained =
+                is_idle && !may_have_work(&*self.broker, &all, group).await && self.queue_order.confirm_end();
         }
         if self.is_drained {
             self.blocked_keys.warn_at_end(&*self.broker).await;
@@ -305,7 +306,8 @@ impl Run {
         if probe.lacks_grant() {
             pause.get_or_insert(DATABASE_RETRY_PAUSE);
         }
-        self.waiting.spawn(wait(self.broker.clone(), group.clone(), queues, pause));
+        let full_round_at = self.queue_order.full_round_at();
+        self.waiting.spawn(wait(self.broker.clone(), group.clone(), queues, pause, full_round_at));
     }
 
     fn start(&mut self, message: Delivered, mode: Mode, ends: Instant) {
@@ -405,17 +407,23 @@ async fn may_have_work(broker: &dyn Backend, queues: &[String], group: &str) -> 
     false
 }
 
-/// Waits until some queues may have messages, and returns them, or until the `pause` of another queue is over.
-async fn wait(broker: Arc<dyn Backend>, group: String, queues: Vec<String>, pause: Option<Duration>) -> Vec<String> {
-    let (time, began) = (pause.unwrap_or(MAX_WAIT), Instant::now());
+/// Waits until some queues may have messages, and returns them, or until a `pause` ends or a full round is due.
+async fn wait(
+    broker: Arc<dyn Backend>,
+    group: String,
+    queues: Vec<String>,
+    pause: Option<Duration>,
+    full_round_at: Instant,
+) -> Vec<String> {
+    let time = pause.unwrap_or(MAX_WAIT);
     if queues.is_empty() {
         sleep(time).await;
         return Vec::new();
     }
     loop {
-        match broker.wait(&queues, &group, time).await {
-            Ok(Waited::Ready(ready))
-                if ready.is_empty() && pause.is_none() && began.elapsed() < FULL_ROUND_INTERVAL => {}
+        let rest = full_round_at.saturating_duration_since(Instant::now());
+        match broker.wait(&queues, &group, time.min(rest)).await {
+            Ok(Waited::Ready(ready)) if ready.is_empty() && pause.is_none() && Instant::now() < full_round_at => {}
             Ok(Waited::Ready(ready)) => return ready,
             Ok(Waited::Cancelled) => return Vec::new(),
             Err(error) => {

@@ -12,7 +12,11 @@ const MIN_EMPTY_TIME: Duration = Duration::from_millis(100);
 const EMPTY_TIME_PER_QUEUE: Duration = Duration::from_millis(10);
 
 /// How often all queues get a pop, because only a pop creates a missing queue or group.
-pub(super) const FULL_ROUND_INTERVAL: Duration = Duration::from_secs(300);
+const FULL_ROUND_INTERVAL: Duration = Duration::from_secs(300);
+
+/// A worker that may have missed a drop pops all queues sooner, but only once in this time.
+const MIN_FULL_ROUND_GAP: Duration = Duration::from_secs(1);
+const FULL_ROUND_GAP_PER_QUEUE: Duration = Duration::from_millis(200);
 
 /// Ranked queues come first. Of the others, the one that has started the fewest jobs is next.
 pub(super) struct QueueOrder {
@@ -25,6 +29,11 @@ pub(super) struct QueueOrder {
     has_answer: bool,
     check_at: Instant,
     full_round_at: Instant,
+    last_full_round: Instant,
+    /// Since when the worker has passed over empty queues without a wait or a full round.
+    busy_since: Option<Instant>,
+    /// Whether [`Self::confirm_end`] has asked for a full round, and nothing has hinted at work since.
+    is_ending: bool,
 }
 
 struct Entry {
@@ -32,6 +41,8 @@ struct Entry {
     started: u64,
     /// Whether the last pop has left slots free, and `wait_any` has not named the queue since.
     is_empty: bool,
+    /// Whether the last wait has named the queue, until its next pop.
+    is_named: bool,
     /// Until then, a queue that has delivered is checked in each round: an acknowledgment may free its next job.
     active_until: Instant,
     /// The end of the pause after a failed pop.
@@ -47,9 +58,35 @@ impl Entry {
 impl QueueOrder {
     pub fn new(queues: Vec<Queue>, ranked: usize) -> Self {
         let now = Instant::now();
-        let entry = |queue| Entry { queue, started: 0, is_empty: false, active_until: now, paused_until: None };
+        let entry = |queue| Entry {
+            queue,
+            started: 0,
+            is_empty: false,
+            is_named: false,
+            active_until: now,
+            paused_until: None,
+        };
         let queues = queues.into_iter().map(entry).collect();
-        Self { queues, ranked, level: 0, has_answer: false, check_at: now, full_round_at: now + FULL_ROUND_INTERVAL }
+        Self {
+            queues,
+            ranked,
+            level: 0,
+            has_answer: false,
+            check_at: now,
+            full_round_at: now + FULL_ROUND_INTERVAL,
+            last_full_round: now,
+            busy_since: None,
+            is_ending: false,
+        }
+    }
+
+    /// Returns when all queues get a pop. A wait must end then.
+    pub fn full_round_at(&self) -> Instant {
+        self.full_round_at
+    }
+
+    fn full_round_gap(&self) -> Duration {
+        MIN_FULL_ROUND_GAP.max(FULL_ROUND_GAP_PER_QUEUE * self.queues.len() as u32)
     }
 
     pub fn queue(&self, index: usize) -> &Queue {
@@ -59,7 +96,10 @@ impl QueueOrder {
     /// Returns the queues about which to ask `wait_any` before the next round.
     pub fn begin_check(&mut self) -> Vec<String> {
         let now = Instant::now();
-        if now >= self.full_round_at {
+        if !self.has_answer && self.queues.iter().any(|entry| entry.is_empty) {
+            self.busy_since.get_or_insert(now);
+        }
+        if now >= self.full_round_at || self.busy_since.is_some_and(|since| now >= since + self.full_round_gap()) {
             self.forget_empty();
         }
         let empty = self.queues.iter().enumerate().filter(|(_, entry)| entry.is_empty);
@@ -87,6 +127,8 @@ impl QueueOrder {
             self.forget_empty();
         }
         self.check_at = Instant::now() + CHECK_INTERVAL;
+        self.queues.iter_mut().for_each(|entry| entry.is_named = ready.contains(&entry.queue.name));
+        self.busy_since = None;
         self.note_answer(ready);
     }
 
@@ -98,8 +140,23 @@ impl QueueOrder {
     }
 
     fn forget_empty(&mut self) {
-        self.queues.iter_mut().for_each(|entry| entry.is_empty = false);
-        self.full_round_at = Instant::now() + FULL_ROUND_INTERVAL;
+        for entry in &mut self.queues {
+            entry.is_empty = false;
+            entry.is_named = false;
+        }
+        self.busy_since = None;
+        self.last_full_round = Instant::now();
+        self.full_round_at = self.last_full_round + FULL_ROUND_INTERVAL;
+    }
+
+    /// Returns whether a worker without work may end. A full round comes first: `has_work` needs the group.
+    pub fn confirm_end(&mut self) -> bool {
+        if self.is_ending || self.queues.len() == 1 {
+            return true;
+        }
+        self.is_ending = true;
+        self.full_round_at = Instant::now();
+        false
     }
 
     /// Returns the indexes of the queues to pop, until the worker has no more room.
@@ -117,9 +174,19 @@ impl QueueOrder {
 
     /// Records that a queue has delivered `taken` messages when the worker had room for `slots`.
     pub fn record(&mut self, index: usize, taken: usize, slots: usize) {
-        let is_empty = taken < slots && self.queues.len() > 1;
+        if self.queues.len() == 1 {
+            return self.forget_empty();
+        }
+        let was_named = std::mem::take(&mut self.queues[index].is_named);
+        if taken > 0 || was_named {
+            self.is_ending = false;
+        }
+        if taken == 0 && was_named {
+            // Either another worker was faster, or the queue was dropped, and maybe others after it.
+            self.full_round_at = self.full_round_at.min(self.last_full_round + self.full_round_gap());
+        }
         let entry = &mut self.queues[index];
-        entry.is_empty = is_empty;
+        entry.is_empty = taken < slots;
         if taken > 0 {
             entry.active_until = Instant::now() + CHECK_INTERVAL;
         }
@@ -171,6 +238,8 @@ mod tests {
         ready: Option<Vec<String>>,
         order: Vec<String>,
         got: Vec<usize>,
+        ends: Option<bool>,
+        full_round_ms: Option<u128>,
     }
 
     #[tokio::test(start_paused = true)]
@@ -195,6 +264,12 @@ mod tests {
                 for (index, got) in order.into_iter().zip(round.got) {
                     turns.record(index, got, slots);
                     slots -= got;
+                }
+                if let Some(ends) = round.ends {
+                    assert_eq!(turns.confirm_end(), ends, "{title}, at {} ms", round.ms);
+                }
+                if let Some(ms) = round.full_round_ms {
+                    assert_eq!((turns.full_round_at() - began).as_millis(), ms, "{title}, at {} ms", round.ms);
                 }
             }
         }

@@ -94,7 +94,7 @@ class Taker:
                 if free <= 0 or self.slots.is_stopping:
                     break
             else:
-                if self.worker.until_empty and await self.is_empty():
+                if self.worker.until_empty and await self.is_empty() and self.queue_order.confirm_end(time.monotonic()):
                     await self.blocked_keys.warn_at_end(self.connection)
                     if not self.slots.own_stop.done():
                         self.slots.own_stop.set_result(None)
@@ -190,7 +190,7 @@ class Taker:
         return None
 
     async def wait(self) -> list[str]:
-        """Wait until some queues may have a message, and return them, or until the pause of one is over."""
+        """Wait until some queues may have a message, and return them, or until a pause ends or a full round is due."""
         now = time.monotonic()
         self.paused = {queue: until for queue, until in self.paused.items() if until > now}
         queues = [queue for queue in self.worker.queues if queue not in self.paused]
@@ -200,11 +200,14 @@ class Taker:
             return []
         self.is_waiting = True
         try:
-            arguments = {"queues": queues, "group": self.worker.group, "milliseconds": int(limit * 1000) + 1}
+            full_round_at = min(self.queue_order.full_round_at, now + IDLE_POP_INTERVAL)
             while not self.slots.is_stopping:
-                [(ready,)] = await self.connection.fetch(WAIT, arguments, sleeps=limit)
+                rest = max(0.001, full_round_at - time.monotonic())
+                seconds = min(limit, rest)
+                arguments = {"queues": queues, "group": self.worker.group, "milliseconds": int(seconds * 1000) + 1}
+                [(ready,)] = await self.connection.fetch(WAIT, arguments, sleeps=seconds)
                 must_pop = self.paused or self.forbidden or self.worker.until_empty
-                if ready or must_pop or time.monotonic() >= now + IDLE_POP_INTERVAL:
+                if ready or must_pop or rest <= limit:
                     return list(ready)
         except psycopg.Error as error:
             if self.connection.role is not None and isinstance(error, psycopg.errors.InsufficientPrivilege):

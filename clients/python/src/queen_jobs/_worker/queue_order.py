@@ -12,6 +12,10 @@ EMPTY_TIME_PER_QUEUE = 0.01
 FULL_ROUND_INTERVAL = 300.0
 """How often all queues get a pop, in seconds, because only a pop creates a missing queue or group."""
 
+MIN_FULL_ROUND_GAP = 1.0
+FULL_ROUND_GAP_PER_QUEUE = 0.2
+"""A worker that may have missed a drop pops all queues sooner, but only once in so many seconds."""
+
 
 class QueueOrder:
     """Ranked queues come first. Of the others, the one that has started the fewest jobs is next."""
@@ -29,11 +33,22 @@ class QueueOrder:
         self._has_answer = False
         """Whether `wait_any` has been asked since the last round."""
         self._check_at = now
-        self._full_round_at = now + FULL_ROUND_INTERVAL
+        self.full_round_at = now + FULL_ROUND_INTERVAL
+        """When all queues get a pop. A wait must end then."""
+        self._last_full_round = now
+        self._gap = max(MIN_FULL_ROUND_GAP, len(queues) * FULL_ROUND_GAP_PER_QUEUE)
+        self._busy_since: float | None = None
+        """Since when the worker has passed over empty queues without a wait or a full round."""
+        self._named: set[str] = set()
+        """The queues that the last wait has named, until their next pop."""
+        self._is_ending = False
+        """Whether `confirm_end` has asked for a full round, and nothing has hinted at work since."""
 
     def to_check(self, now: float) -> list[str]:
         """Return the queues about which to ask `wait_any` before the next round."""
-        if now >= self._full_round_at:
+        if self._busy_since is None and self._empty and not self._has_answer:
+            self._busy_since = now
+        if now >= self.full_round_at or (self._busy_since is not None and now >= self._busy_since + self._gap):
             self._forget_empty(now)
         if not self._empty or now >= self._check_at:
             return [queue for queue in self._queues if queue in self._empty]
@@ -57,6 +72,8 @@ class QueueOrder:
         if not ready:
             self._forget_empty(now)
         self._empty.difference_update(ready)
+        self._named = set(ready)
+        self._busy_since = None
         self._check_at = now + CHECK_INTERVAL
         self._has_answer = True
 
@@ -73,7 +90,14 @@ class QueueOrder:
     def record(self, queue: str, *, asked: int, got: int, now: float) -> None:
         """Note what a queue has delivered."""
         if len(self._queues) == 1:
+            self._forget_empty(now)
             return
+        if got or queue in self._named:
+            self._is_ending = False
+        if not got and queue in self._named:
+            # Either another worker was faster, or the queue was dropped, and maybe others after it.
+            self.full_round_at = min(self.full_round_at, self._last_full_round + self._gap)
+        self._named.discard(queue)
         if got:
             self._active_until[queue] = now + CHECK_INTERVAL
         if got and queue in self._started:
@@ -87,6 +111,17 @@ class QueueOrder:
             # No queue has had to wait for another, so none pays later for the jobs that it has started.
             self._started = dict.fromkeys(self._started, self._level)
 
+    def confirm_end(self, now: float) -> bool:
+        """Return whether a worker without work may end. A full round comes first: `has_work` needs the group."""
+        if self._is_ending or len(self._queues) == 1:
+            return True
+        self._is_ending = True
+        self.full_round_at = now
+        return False
+
     def _forget_empty(self, now: float) -> None:
         self._empty.clear()
-        self._full_round_at = now + FULL_ROUND_INTERVAL
+        self._named.clear()
+        self._busy_since = None
+        self._last_full_round = now
+        self.full_round_at = now + FULL_ROUND_INTERVAL
