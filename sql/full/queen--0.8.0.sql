@@ -13522,7 +13522,7 @@ REVOKE ALL ON FUNCTION queen.setup_problems(uuid, timestamptz, text[]) FROM PUBL
 -- Arguments:
 --   error      A stored error. Its cause is in a line that begins with "caused by: ".
 --   max_chars  The most characters of the result. If both parts are long, each gets half.
--- Example: SELECT queen.short_error('could not sync the customer' || chr(10) || 'caused by: refused', 40);
+-- Example: SELECT queen.short_error(error, 200) FROM queen.dead_letter_record;
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.short_error(error text, max_chars int)
@@ -13536,7 +13536,7 @@ $$;
 
 COMMENT ON FUNCTION queen.short_error(text, int) IS
 'Part of dlq_failures and status: cuts an error so that its cause stays.
-Example: SELECT queen.short_error(''could not sync the customer'' || chr(10) || ''caused by: refused'', 40);';
+Example: SELECT queen.short_error(error, 200) FROM queen.dead_letter_record;';
 REVOKE ALL ON FUNCTION queen.short_error(text, int) FROM PUBLIC;
 
 -- functions/internal/storage_problems.sql

@@ -3,7 +3,7 @@
 -- Arguments:
 --   error      A stored error. Its cause is in a line that begins with "caused by: ".
 --   max_chars  The most characters of the result. If both parts are long, each gets half.
--- Example: SELECT queen.short_error('could not sync the customer' || chr(10) || 'caused by: refused', 40);
+-- Example: SELECT queen.short_error(error, 200) FROM queen.dead_letter_record;
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.short_error(error text, max_chars int)
