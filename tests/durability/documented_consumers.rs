@@ -69,12 +69,13 @@ async fn dead_letter_errors(session: &Session, queue: &str) -> Vec<String> {
 }
 
 /// Checks the balance and the dead letters after ten valid payments and those of `pay_with_errors`.
-async fn assert_errors_are_dead_letters(session: &Session) {
+/// The consumer writes `prefix` before the text of PostgreSQL.
+async fn assert_errors_are_dead_letters(session: &Session, prefix: &str) {
     assert_eq!(balance(session).await, 113);
     let amount = "invalid input syntax for type numeric: \"twenty\"";
     let errors = dead_letter_errors(session, "payments").await;
     assert_eq!(errors.len(), 1);
-    assert!(errors[0].starts_with(amount), "{errors:?}");
+    assert!(errors[0].starts_with(&format!("{prefix}{amount}")), "{errors:?}");
     assert_eq!(session.number("SELECT pending FROM queen.queues").await, 0);
 }
 
@@ -129,7 +130,7 @@ async fn documented_rust_consumer_files_invalid_payments_as_dead_letters() {
     pay_with_errors(&session).await;
     let mut client = shared_cluster().client(&db).await;
     while book_one(&mut client).await.expect("a booking") {}
-    assert_errors_are_dead_letters(&session).await;
+    assert_errors_are_dead_letters(&session, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,7 +138,7 @@ async fn documented_sql_consumer_files_invalid_payments_as_dead_letters() {
     let (_, session) = create_bank().await;
     pay_with_errors(&session).await;
     while session.one("SELECT book_one()").await == "t" {}
-    assert_errors_are_dead_letters(&session).await;
+    assert_errors_are_dead_letters(&session, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -292,7 +293,7 @@ async fn documented_python_consumer_files_invalid_payments_as_dead_letters() {
     let mut program = python(code_block(CONSUMERS, "python", "def book_one"), &db);
     let output = program.output().expect("python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_errors_are_dead_letters(&session).await;
+    assert_errors_are_dead_letters(&session, "InvalidTextRepresentation: ").await;
 }
 
 #[queen_tests::on_ordered_engine(flavor = "multi_thread")]
@@ -369,5 +370,9 @@ async fn waiting_python_consumer_files_an_invalid_order_as_a_dead_letter_and_bil
     assert_eq!(ended_early, None);
     assert_eq!(session.number(BILLED).await, 3);
     let errors = dead_letter_errors(&session, "orders").await;
-    assert!(errors.len() == 1 && errors[0].starts_with("invalid input syntax for type integer: \"one\""), "{errors:?}");
+    assert!(
+        errors.len() == 1
+            && errors[0].starts_with("InvalidTextRepresentation: invalid input syntax for type integer: \"one\""),
+        "{errors:?}"
+    );
 }
