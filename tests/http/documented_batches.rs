@@ -52,7 +52,7 @@ async fn assert_each_parcel_gets_its_own_retries(guide: &str) {
                       WHERE a.parcel % 3 > 0 AND a.parcel > b.parcel AND a.n < b.n";
     assert_eq!(session.number(overtaken).await, 0);
     let errors = session.one("SELECT string_agg(error, ' ' ORDER BY error) FROM queen.dlq('parcels')").await;
-    assert_eq!(errors, "TimeoutError('parcel 4') TimeoutError('parcel 7')");
+    assert_eq!(errors, "TimeoutError: parcel 4 TimeoutError: parcel 7");
 }
 
 #[tokio::test]
