@@ -25,9 +25,9 @@ test("pauses go on while they gather jobs, and end with the stream", () => {
   assert.deepEqual(pausesAfter([8, 30, 9, 40, 0]), [true, true, true, true, false]);
 });
 
-test("callers that each wait for their job get one pause in 20 ms", () => {
-  const pauses = pausesAfter(Array(17).fill(16)).flatMap((pauses, round) => (pauses ? [round] : []));
-  assert.deepEqual(pauses, [0, 8, 16]);
+test("callers that each wait for their job get ever fewer pauses, down to one in 160 ms", () => {
+  const pauses = pausesAfter(Array(170).fill(16)).flatMap((pauses, round) => (pauses ? [round] : []));
+  assert.deepEqual(pauses, [0, 8, 23, 51, 106, 161]);
 });
 
 test("eight new jobs save the wait before the next pop, and eight old ones do not", async (t) => {
