@@ -141,3 +141,30 @@ async fn quiet_consumer_checks_once_while_other_tables_and_queues_are_busy() {
     consumer.run("SELECT pg_stat_force_next_flush()").await;
     assert_eq!(consumer.number("SELECT idx_scan FROM pg_stat_user_tables WHERE relname = 'ready'").await, 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn woken_consumer_checks_only_the_queue_that_has_changed() {
+    const QUEUES: &str = "a,b,c,d,e,f,g,h,i,j";
+    // The invalidations of other tests would cause checks.
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER, ("track_counts", "off")]);
+    for change in ["SELECT queen.push('b', '1')", "SELECT queen.drop_consumer_group('g', 'b')"] {
+        let db = cluster.fresh_database().await;
+        let (application, consumer) = (Session::open(&cluster, &db).await, Session::open(&cluster, &db).await);
+        for queue in QUEUES.split(',') {
+            subscribe(&application, queue).await;
+        }
+        let_hints_age().await;
+        // The session learns the queues' ids, so that its next wait checks them once before it sleeps.
+        consumer.run(&format!("CALL queen.wait_any('{{{QUEUES}}}', 'g', 500)")).await;
+        consumer.run("SET track_counts = on").await;
+        let waiter = consumer.start(&format!("CALL queen.wait_any('{{{QUEUES}}}', 'g', 14000)"));
+        wait_until_asleep(&application, consumer.pid).await;
+        application.run(change).await;
+        assert_eq!(waiter.result().await, [[Some("{b}".to_owned())]], "{change}");
+        if change.contains("push") {
+            consumer.run("SELECT pg_stat_force_next_flush()").await;
+            let scans = consumer.number("SELECT idx_scan FROM pg_stat_user_tables WHERE relname = 'ready'").await;
+            assert!((11..20).contains(&scans), "{scans} scans for ten queues");
+        }
+    }
+}

@@ -52,6 +52,20 @@ impl QuietGroup {
         });
         (until > next_check).then_some(QuietGroup { gid, last_hint_at, until })
     }
+
+    /// Returns whether [`QuietGroup::find`] would still find the group quiet, if its queue has not changed.
+    pub fn lasts(&self, now: i64) -> bool {
+        now + CHECK_INTERVAL < self.until && self.has_no_new_hint()
+    }
+
+    fn has_no_new_hint(&self) -> bool {
+        hint_times::latest(self.gid) == Some(self.last_hint_at)
+    }
+
+    /// Records for the status that a consumer has waited until now.
+    pub fn note_consumer(&self) {
+        consumer_times::set(self.gid);
+    }
 }
 
 /// The result of a check that has found the group quiet in all its queues.
@@ -75,12 +89,11 @@ impl Quiet {
     /// Returns whether a check for messages that are due by now, or by `end` if that has passed, would find none.
     pub fn lasts(&self, end: i64) -> bool {
         clock::now().min(end) < self.until()
-            && self.groups.iter().all(|group| hint_times::latest(group.gid) == Some(group.last_hint_at))
+            && self.groups.iter().all(QuietGroup::has_no_new_hint)
             && Self::generation() == self.generation
     }
 
-    /// Records for the status that a consumer has waited until now.
     pub fn note_consumer(&self) {
-        self.groups.iter().for_each(|group| consumer_times::set(group.gid));
+        self.groups.iter().for_each(QuietGroup::note_consumer);
     }
 }

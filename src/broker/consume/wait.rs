@@ -16,6 +16,7 @@ use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
+use std::iter::zip;
 
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
 /// whole CPU core.
@@ -116,6 +117,8 @@ impl Wait {
         }
         let mut last_check: Vec<WatchedQueue> = Vec::new();
         let mut quiet: Option<Quiet> = None;
+        // The `Quiet::generation` of `last_check`, if `waiter` has watched its queues since before that check.
+        let mut watched_generation = None;
         loop {
             // Without background workers, waiting consumers store the scheduled messages that are due.
             if is_served && settings::background_worker() && !worker_times::lacks_worker_slot() {
@@ -134,9 +137,12 @@ impl Wait {
                 continue;
             }
             let mut may_gather = self.gather_ms > 0 && !waiter.was_woken_by_consumer();
-            waiter.arm();
+            let are_unchanged = waiter.arm();
             let generation = Quiet::generation();
-            let existing = commits.with_snapshot(|| self.check())?;
+            let is_current = watched_generation.take() == Some(generation);
+            let unchanged =
+                zip(&last_check, are_unchanged).filter_map(|(queue, is)| (is && is_current).then_some(queue));
+            let existing = commits.with_snapshot(|| self.check(unchanged))?;
             let now = clock::steady();
             let mut ready: Vec<WatchedQueue> = existing.iter().filter(|queue| queue.is_ready).cloned().collect();
             // If the group or its queue was dropped, let the consumer pop, which subscribes the group again.
@@ -177,6 +183,7 @@ impl Wait {
                 // A commit before this registration has not woken this backend, so look again before sleeping.
                 continue;
             }
+            watched_generation = Some(generation);
             waiter.note_empty_check();
             let due = waiter.watches_clock(existing.iter().filter_map(|queue| queue.at).min());
             let mut sleep_ms = self.sleep_ms(next_timer, due.unwrap_or(i64::MAX));
@@ -219,14 +226,23 @@ impl Wait {
     }
 
     /// Returns when the group may find a message in each existing queue, and records that a consumer waits.
-    fn check(&self) -> Result<Vec<WatchedQueue>> {
+    /// `unchanged` has the last results of the queues that no commit has changed since, in their order.
+    fn check<'a>(&self, unchanged: impl Iterator<Item = &'a WatchedQueue>) -> Result<Vec<WatchedQueue>> {
         self.require_rights()?;
         let (tables, now) = (Tables::default(), clock::now());
         let end = self.end_by(now);
         // A consumer that leaves before a message is due must know that, to wake another one in its place.
         let upto = if end > now { now + MAX_SLEEP_MS * 1000 } else { now };
         let mut existing = Vec::new();
+        let mut unchanged = unchanged.peekable();
         for name in &self.queues {
+            if let Some(before) = unchanged.next_if(|queue| queue.name == *name)
+                && let Some(group) = before.quiet.filter(|group| group.lasts(now))
+            {
+                group.note_consumer();
+                existing.push(before.clone());
+                continue;
+            }
             let queue = queue::find(&tables, self.tenant, name)?;
             let group = queue.as_ref().and_then(|queue| subscription::find(&tables, queue.qid, &self.group));
             match queue.as_ref().zip(group.as_ref()) {

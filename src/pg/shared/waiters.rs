@@ -211,14 +211,16 @@ impl Waiter {
     }
 
     /// Starts watching the queues again: if a commit changes one of them before the next `sleep`, that `sleep` returns
-    /// at once.
-    pub fn arm(&mut self) {
+    /// at once. Returns for each queue whether it is certain that no commit has changed it since the last call.
+    pub fn arm(&mut self) -> Vec<bool> {
         self.has_collected = self.set_flags(0) & COLLECTS != 0;
-        if let Some(s) = COUNTS.get(0) {
-            for (slot, commits_seen) in &mut self.queues {
-                *commits_seen = s.commits[*slot].load(SeqCst);
-            }
-        }
+        let is_unchanged = |(slot, commits_seen): &mut (usize, u64)| {
+            COUNTS.get(0).is_some_and(|s| {
+                let commits = s.commits[*slot].load(SeqCst);
+                std::mem::replace(commits_seen, commits) == commits
+            })
+        };
+        self.queues.iter_mut().map(is_unchanged).collect()
     }
 
     /// Sleeps until a commit changes one of the queues or `timeout_ms` has passed, but at most [`MAX_SLEEP_MS`].
