@@ -264,7 +264,7 @@ async function submit<Sent extends string | string[]>(
   const store = storeOf(database);
   const named = pushArguments(job, given);
   const options = given.key === undefined ? (given as EnqueueOptions) : { ...given, key: named.partition };
-  const texts = Array.from(payloads, encodePayload);
+  const texts = [...payloads].map(encodePayload);
   if (job.schema) {
     for (const json of texts) {
       // The schema sees what the worker will see.

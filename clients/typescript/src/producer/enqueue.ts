@@ -107,7 +107,7 @@ export interface Batch<Type extends JobType = JobType> {
   /** The partition of each job, instead of the one in `named`. */
   ownKeys?: string[] | undefined;
   /** If there are hooks, each job has its own headers instead of those in `named`. */
-  ownHeaders: (string | undefined)[] | undefined;
+  ownHeaders?: (string | undefined)[] | undefined;
 }
 
 /** Where jobs go: a database, or the recorder of a test. */
@@ -139,8 +139,8 @@ class DatabaseStore implements Store {
   ) {}
 
   async push({ job, bodies, named, ownKeys, ownHeaders }: Batch): Promise<string[]> {
-    const { headers, partition, ...others } = named;
-    const common = JSON.stringify({ queue: job.queue, ...others }).slice(0, -1);
+    const { headers, partition } = named;
+    const common = commonFields(job, named);
     const items = bodies.map((message, index) => {
       const key = JSON.stringify(ownKeys?.[index] ?? partition);
       const json = ownHeaders ? ownHeaders[index] : headers;
@@ -204,6 +204,14 @@ class DatabaseStore implements Store {
     const statement = `SELECT queen.${name}($1::text, $2::text::uuid, nullif($3::text, '')) AS result`;
     return fetchText(this.query, statement, [job.queue, id, group ?? ""]);
   }
+}
+
+/** Returns the start of an item's JSON. Most jobs have no options, and then `named` need not be copied. */
+function commonFields({ queue }: JobType, named: PushArguments): string {
+  // `pushArguments` sets the other fields only together with one that makes a job dependent.
+  if (isIndependent(named)) return `{"queue":${JSON.stringify(queue)}`;
+  const { headers, partition, ...others } = named;
+  return JSON.stringify({ queue, ...others }).slice(0, -1);
 }
 
 /** Returns whether a job can be no duplicate, and locks nothing but its partition: neither a timer nor a flow. */
@@ -273,7 +281,7 @@ export function withHooks<Ids extends string | string[]>(
   batch: Omit<Batch, "ownHeaders">,
   send: (batch: Batch) => Promise<Ids>,
 ): Promise<Ids> {
-  return hooks.before.length === 0 ? send({ ...batch, ownHeaders: undefined }) : announce(batch, send);
+  return hooks.before.length === 0 ? send(batch) : announce(batch, send);
 }
 
 async function announce<Ids extends string | string[]>(
