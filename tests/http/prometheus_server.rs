@@ -16,11 +16,16 @@ struct Prometheus {
 
 impl Prometheus {
     fn start(http: &Sidecar, rules: &str) -> Prometheus {
+        Prometheus::start_with(http, rules, "global: {scrape_interval: 2s, evaluation_interval: 1s}\n")
+    }
+
+    /// `settings` are added to those of the manual.
+    fn start_with(http: &Sidecar, rules: &str, settings: &str) -> Prometheus {
         let (folder, address) = (Folder::new("prometheus"), free_address(2));
         let rules = folder.write("alerts.yml", rules);
         let example = adapt(block_of_the_manual("yaml"), "/etc/prometheus/queen-alerts.yml", &rules);
         let example = adapt(&example, "queen.internal:6632", http.url().trim_start_matches("http://"));
-        let file = folder.write("prometheus.yml", example + "global: {scrape_interval: 2s, evaluation_interval: 1s}\n");
+        let file = folder.write("prometheus.yml", example + settings);
         let mut command = Command::new("prometheus");
         command.args([
             "--config.file",
@@ -95,6 +100,45 @@ async fn prometheus_scrapes_a_busy_sidecar_and_an_alert_fires() {
     let alert = &rules.iter().find(|rule| rule["name"] == "ReplaysFailAgain").unwrap()["alerts"][0];
     assert_eq!((&alert["labels"]["severity"], &alert["labels"]["owner"]), (&json!("critical"), &json!("payments")));
     assert_eq!(alert["annotations"]["summary"], "Replayed messages of eu/orders (billing) fail again");
+}
+
+#[tokio::test]
+async fn each_query_of_the_dashboard_has_data_with_the_settings_of_the_manual() {
+    let cluster = Box::leak(Box::new(queen_tests::Cluster::start()));
+    let http = Sidecar::start(cluster, &cluster.database_with_defaults(queen_tests::defaults::RECOMMENDED));
+    let sql = http.sql().await;
+    sql.batch_execute("SELECT queen.push('late', '1', 'ada')").await.unwrap();
+    http.ack(&http.pop("late", "consumerGroup=billing").await[0], "failed").await;
+    let scene = r#"
+        UPDATE queen.segment SET created_at = created_at - interval '20 minutes';
+        SELECT queen.configure('eu/orders', '{"owner": "payments"}');
+        SELECT queen.configure_group('eu/orders', 'billing', '{"blockOnDeadLetter": true}');
+        SELECT queen.push('eu/orders', '1', key) FROM unnest('{ada, bob}'::text[]) key;
+        SELECT queen.schedule('reports', 'daily', '@daily', '1')"#;
+    sql.batch_execute(scene).await.unwrap();
+    http.post("/api/v1/schedules/reports/daily/run", &json!({})).await.expect(200);
+    http.ack(&http.pop("reports", "").await[0], "completed").await;
+    fail_next_order(&http).await;
+    let id = http.get("/api/v1/dlq?queue=eu%2Forders").await.expect(200)["messages"][0]["id"].take();
+    http.post(&format!("/api/v1/dlq/{}/replay", id.as_str().unwrap()), &json!({})).await.expect(200);
+    fail_next_order(&http).await;
+    fail_next_order(&http).await;
+    http.configure("eu/orders", &json!({"deadLetterPayload": "redact"})).await;
+
+    let prometheus = Prometheus::start_with(&http, ALERTS, "");
+    let dashboard: Value = serde_json::from_str(include_str!("../../monitoring/grafana-dashboard.json")).unwrap();
+    let targets = dashboard["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array().unwrap());
+    let check_all = async {
+        for target in targets {
+            let query = target["expr"].as_str().unwrap().replace("$database", ".*").replace("$queue", ".*");
+            prometheus.wait_for(&query).await;
+        }
+    };
+    tokio::select! {
+        () = keep_busy(&http) => {}
+        _ = http.pop("empty", "wait=true&timeout=600000") => unreachable!(),
+        () = check_all => {}
+    }
 }
 
 /// Sends 20 events to each of these customers. `webhooks` fails for three of them, and `broken` for all.

@@ -104,6 +104,7 @@ def test_each_panel_shows_the_chosen_databases_apart(tmp_path):
             metrics.update(re.findall(r"queen_\w+", target["expr"]))
             for choice, shown in choices.items():
                 query = target["expr"].replace("$queue", every["queue"]).replace("$database", choice)
-                expectations.append(expect(f"count by (database) ({query})", "10m", shown))
+                # Between two scrapes, which are a minute apart by default.
+                expectations.append(expect(f"count by (database) ({query})", "10m30s", shown))
     inputs = [series(metric, database, "1+1", GROUP) for metric in metrics for database in ["shop0", "shop1", None]]
     promtool(tmp_path, inputs, expectations)
