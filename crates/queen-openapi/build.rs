@@ -80,8 +80,17 @@ fn main() -> Result<()> {
         resources.paths.text(),
         kinds.collect::<Vec<_>>().join(","),
     );
+    let document = with_wide_integers(document);
     members(&document).map_err(|error| format!("the joined document is not JSON; is an object empty? {error}"))?;
     Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("openapi.json"), document)?)
+}
+
+/// Without a format, generated clients in Java and Go have 32 bits for an offset or a number of bytes.
+fn with_wide_integers(mut document: String) -> String {
+    for kind in [r#": "integer""#, r#": ["integer", "null"]"#, r#":"integer""#, r#":["integer","null"]"#] {
+        document = document.replace(&format!(r#""type"{kind}"#), &format!(r#""type"{kind}, "format": "int64""#));
+    }
+    document
 }
 
 fn members(object: &str) -> Result<BTreeMap<String, &RawValue>> {

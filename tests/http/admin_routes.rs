@@ -306,16 +306,9 @@ async fn repeated_replay_returns_duplicate_and_keeps_the_dead_letter() {
 async fn replay_to_an_invalid_destination_is_rejected_and_keeps_the_dead_letter() {
     let http = shared_sidecar();
     let (q, listed) = file_dead_letters(http, 1).await;
-    for body in [
-        "null",
-        "[]",
-        "5",
-        "no",
-        "{\"queue\":\"\"}",
-        "{\"partition\":\" \"}",
-        "{\"queue\":5}",
-        "{\"queue\":\"a\\u0001\"}",
-    ] {
+    for body in
+        ["[]", "5", "no", "{\"queue\":\"\"}", "{\"partition\":\" \"}", "{\"queue\":5}", "{\"queue\":\"a\\u0001\"}"]
+    {
         let response = replay(http, &listed[0], body).await.expect(400);
         assert_eq!(response["success"], false, "{body}");
         assert_has_keys(&response, &["error", "message"]);

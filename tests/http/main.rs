@@ -26,6 +26,7 @@ mod discard_requests;
 mod disconnects;
 mod documented_batches;
 mod fresh_names;
+mod generated_clients;
 mod harmless_input;
 mod health;
 mod http_details;

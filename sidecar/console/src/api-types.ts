@@ -580,14 +580,7 @@ export interface Api {
         recordTrace: {
             transactionId: string
             partitionId: string
-            data:
-                | {
-                      [k: string]: unknown
-                  }
-                | unknown[]
-                | string
-                | number
-                | boolean
+            data: unknown
             consumerGroup?: string | null
             eventType?: string | null
             traceNames?: string[] | string | null
@@ -746,7 +739,7 @@ export interface Api {
                     pending: number
                     processing: number
                     deadLetter: number
-                    retainedBytes: null
+                    retainedBytes: number | null
                     partitions: number
                     groups: number
                     queuesWithoutGroup: number
@@ -1113,8 +1106,8 @@ export interface Api {
             runs: {
                 runAt: string
                 messageId: string
-                state: "waiting" | "running" | "ended" | "unknown" | null
-                outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+                state: ("waiting" | "running" | "ended" | "unknown") | null
+                outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
             }[]
         }
         getJobState: {
@@ -1176,7 +1169,7 @@ export interface Api {
                 }
                 completed: number
                 deadLetter: number
-                failed: null
+                failed: number | null
                 pending: number
                 processing: number
                 requests: {
@@ -1385,10 +1378,10 @@ export interface Ack {
     delay?: number | null
     job?: unknown
     traceback?: unknown
-    consumerGroup?: string | "" | null
+    consumerGroup?: string | null
 }
 export interface AckBatch {
-    consumerGroup?: string | "" | null
+    consumerGroup?: string | null
     /**
      * @maxItems 100000
      */
@@ -1411,35 +1404,7 @@ export interface Transaction {
     /**
      * @maxItems 100000
      */
-    operations?: (
-        | {
-              type: "push"
-              items: {
-                  queue: string
-                  partition?: string | number | null
-                  payload?: unknown
-                  data?: unknown
-                  transactionId?: string | null
-                  headers?: {
-                      [k: string]: unknown
-                  } | null
-              }[]
-          }
-        | {
-              type: "ack"
-              transactionId?: string | null
-              partitionId?: string | null
-              status?: string | null
-              leaseId?: string | null
-              error?: unknown
-              reason?: unknown
-              jobResult?: unknown
-              jobResultError?: unknown
-              job?: unknown
-              traceback?: unknown
-              consumerGroup?: string | null
-          }
-    )[]
+    operations?: (PushOperation | AckOperation)[]
     /**
      * @maxItems 100000
      */
@@ -1449,6 +1414,33 @@ export interface Transaction {
      */
     kv?: unknown[] | null
     timers?: TimerOperations | null
+}
+export interface PushOperation {
+    type: "push"
+    items: {
+        queue: string
+        partition?: string | number | null
+        payload?: unknown
+        data?: unknown
+        transactionId?: string | null
+        headers?: {
+            [k: string]: unknown
+        } | null
+    }[]
+}
+export interface AckOperation {
+    type: "ack"
+    transactionId?: string | null
+    partitionId?: string | null
+    status?: string | null
+    leaseId?: string | null
+    error?: unknown
+    reason?: unknown
+    jobResult?: unknown
+    jobResultError?: unknown
+    job?: unknown
+    traceback?: unknown
+    consumerGroup?: string | null
 }
 export interface Configure {
     queue: string
@@ -1673,7 +1665,7 @@ export interface MessageEntry {
 }
 export interface GroupOutcome {
     group: string
-    outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
     ignored?: boolean | null
     endedBy: string | null
     endedAt: string | null
@@ -1747,7 +1739,7 @@ export interface MessageLife {
         partitionId: string | null
         offset: number | null
         transactionId: string | null
-        outcome?: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+        outcome?: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
         ignored?: boolean | null
         now?: "waiting" | "in_progress" | "processed" | "failed_again" | "unknown" | null
         at: string
@@ -1762,7 +1754,7 @@ export interface MessageLife {
 export interface MessageGroup {
     group: string
     state: "processed" | "in_progress" | "waiting" | "resting" | "dead_letter" | "removed"
-    outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
     ignored: boolean | null
     endedBy: string | null
     endedAt: string | null
@@ -2164,7 +2156,7 @@ export interface SeekPreview {
 }
 export interface JobResult {
     state: "scheduled" | "waiting" | "running" | "ended" | "unknown"
-    outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
     jobResult?: unknown
     jobResultError: string | null
     progress: unknown
@@ -2347,7 +2339,7 @@ export interface TransactionResult {
 export interface Configured {
     configured: true
     queueId: string | null
-    partitionId: null
+    partitionId: string | null
     queue: string
     namespace: string
     task: string
@@ -2390,7 +2382,7 @@ export interface QueueDetail {
     }
     config: QueueConfig
     priority: number
-    queue?: null
+    queue?: string | null
 }
 export interface PartitionDetail {
     id: string
@@ -2411,7 +2403,7 @@ export interface Counts {
     pending: number
     processing: number
     completed: number
-    failed: null
+    failed: number | null
     deadLetter: number
 }
 export interface QueueConfig {
@@ -2471,7 +2463,7 @@ export interface QueueStatus {
         deadLetters: number
         due: number
         dueSeconds: number
-        reason: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
+        reason: ("paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause") | null
         workers: number
     }[]
     options: EffectiveOptions
@@ -2709,7 +2701,7 @@ export interface ReplayRecord {
     toPartition: string | null
     toPartitionId: string | null
     toOffset: number | null
-    outcome?: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    outcome?: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
     ignored?: boolean | null
     now: "waiting" | "in_progress" | "processed" | "failed_again" | "unknown" | null
     failedAgainAs: string | null
@@ -2729,8 +2721,8 @@ export interface Schedule {
     createdAt: string
     updatedAt: string
     skipIfUnfinished: boolean
-    lastState: "waiting" | "running" | "ended" | "unknown" | null
-    lastOutcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    lastState: ("waiting" | "running" | "ended" | "unknown") | null
+    lastOutcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
     lastCompletedRunAt: string | null
     skippedRuns: number
     declaredBy: string | null
@@ -2744,8 +2736,8 @@ export interface EndedSchedule {
     name: string
     lastRunAt: string
     lastMessageId: string
-    lastState: "waiting" | "running" | "ended" | "unknown" | null
-    lastOutcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
+    lastState: ("waiting" | "running" | "ended" | "unknown") | null
+    lastOutcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
 }
 export interface LiveStatus {
     at: string
@@ -2831,7 +2823,7 @@ export interface LiveStatus {
         since?: string | null
         text?: string | null
         by?: string | null
-        reason?: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
+        reason?: ("paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause") | null
         planId?: string | null
         expiresAt?: string
         perMinute?: number
@@ -2860,7 +2852,7 @@ export interface LiveStatus {
         paused: boolean
         due: number
         dueSeconds: number
-        reason: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
+        reason: ("paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause") | null
         workers: number
     }[]
     more: number
@@ -2945,12 +2937,12 @@ export interface Timer {
     txn?: string
     messageId?: string
     payload?: string
-    payloadZstd?: false
+    payloadZstd?: boolean
     encrypted?: boolean
     producerSub?: string | null
-    attempts?: 0
+    attempts?: number
     lastError?: string | null
-    claimed?: false
+    claimed?: boolean
     createdAt?: string
     updatedAt?: string
 }

@@ -72,13 +72,18 @@ pub fn object<'a, const N: usize>(
     Ok(fields)
 }
 
-/// Reads a JSON object like [`object`], but treats an empty body as an empty object.
+/// Generated clients in Go send null for an optional body that their caller has left out.
+fn is_left_out(body: &str) -> bool {
+    matches!(body.trim(), "" | "null")
+}
+
+/// Reads a JSON object like [`object`], but treats an empty body and null as an empty object.
 pub fn optional_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
 ) -> Result<[Option<&'a str>; N], Problem> {
     let text = text(body)?;
-    if text.trim().is_empty() { Ok([None; N]) } else { object(text, names) }
+    if is_left_out(text) { Ok([None; N]) } else { object(text, names) }
 }
 
 /// Reads a JSON object like [`optional_object`], and names its unknown keys to the client. Refuses one that asks for a
@@ -116,7 +121,7 @@ pub fn strict_optional_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
 ) -> Result<[Option<&'a str>; N], Problem> {
-    if matches!(text(body)?.trim(), "" | "null") { Ok([None; N]) } else { strict_object(body, names) }
+    if is_left_out(text(body)?) { Ok([None; N]) } else { strict_object(body, names) }
 }
 
 /// Reads an optional JSON string, and returns 400 for any other type.

@@ -59,8 +59,7 @@ pub async fn cancel(context: Context, Path(job): Path<(String, String)>, body: B
 
 async fn change(context: &Context, statement: Statement, (queue, id): (String, String), body: &Bytes) -> HandlerResult {
     let id = ids::parse(&id).ok_or_else(bad_id)?;
-    let body = if body.is_empty() { &Bytes::from_static(b"{}") } else { body };
-    let [group] = json_body::strict_object(body, &["group"])?;
+    let [group] = json_body::strict_optional_object(body, &["group"])?;
     let group = json_body::string(group, "group")?;
     Ok(ok(&json!({ "result": context.change(statement, &[&queue, &id, &group]).await? })))
 }
