@@ -1,7 +1,8 @@
 # `make` lists the targets.
 
-# Selects the PostgreSQL.
-PG_CONFIG ?= /usr/lib/postgresql/15/bin/pg_config
+# Selects the PostgreSQL. Without it, make chooses one, and says which.
+SAY_WHICH := $(if $(PG_CONFIG),,--say-which)
+override PG_CONFIG := $(shell scripts/pg-config.sh "$(PG_CONFIG)")
 # The build profile of `up`, `demo` and `shards`. Use `release` for measurements.
 PROFILE = quick
 BIOME_VERSION = 2.6.11
@@ -20,7 +21,7 @@ WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$P
 .DEFAULT_GOAL := help
 .PHONY: help console console-packages python-packages typescript-packages pictures demo test test-all test-rest t python-lock test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
 .PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
-.PHONY: check expected test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
+.PHONY: platform check expected test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -59,9 +60,11 @@ test-long: long-prerequisites ## run all tests on a release build, also on a Pos
 	@$(MAKE) test-site
 	@$(MAKE) test-install
 
-test-install: package package-libraries ## install each part from its package and from git, and run the scripts of the images
+test-install: package package-libraries ## install each part from its package and from git, and run the install guide and the scripts of the images
 	tests/install/packages.sh
 	tests/install/images.sh
+	tests/install/guide.sh
+	tests/install/cargo-pgrx.sh
 	$(CARGO) test --locked --manifest-path tests/install/cloudnative-pg/Cargo.toml --target-dir target/cloudnative-pg
 
 .PHONY: test-images test-languages test-rust-projects test-arm64
@@ -180,6 +183,13 @@ target/pgmq.sql: scripts/pgmq.sh
 tests/docs/imports/node_modules/.package-lock.json: tests/docs/imports/package-lock.json
 	cd tests/docs/imports && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
 
+# Installs the generator of HTTP clients that CI runs.
+.PHONY: generator-packages
+generator-packages: target/generators/bin/openapi-python-client
+target/generators/bin/openapi-python-client: tests/http/generated/requirements.txt
+	python3 -m venv --clear target/generators
+	target/generators/bin/pip install -q --disable-pip-version-check --requirement $<
+
 .PHONY: docs test-site
 docs: target/docs-python/bin/zensical scripts/site/node_modules/.package-lock.json clients/typescript/node_modules/.package-lock.json ## build the manual as a site with search, in target/docs/site/
 	PATH="$(CURDIR)/target/docs-python/bin:$$PATH" python scripts/site/build.py
@@ -215,18 +225,23 @@ package: prerequisites ## pack the extension and the sidecar as .tar.gz and .deb
 package-libraries: ## pack the libraries for jobs in target/package/
 	scripts/package-libraries.sh
 
-prerequisites:
+platform:
+	@scripts/check-platform.sh $(SAY_WHICH)
+
+prerequisites: platform
 	@scripts/prerequisites.sh
 
-test-prerequisites:
+test-prerequisites: platform
 	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool nginx dpkg-dev valgrind
-	@$(MAKE) --silent --jobs=2 python-packages console-packages typescript-packages import-packages
+	@$(MAKE) --silent --jobs=2 python-packages console-packages typescript-packages import-packages generator-packages
 
 long-prerequisites: test-prerequisites assert-prerequisites
-	@scripts/prerequisites.sh patroni
+	@scripts/prerequisites.sh patroni java go
+	target/generators/bin/pip install -q --disable-pip-version-check openapi-generator-cli==7.26.0
+	cd tests/http/generated && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
 	@scripts/conda.sh target/oauth2-proxy oauth2-proxy=7.15.1
 
-assert-prerequisites:
+assert-prerequisites: platform
 	@scripts/prerequisites.sh python bzip2
 
 lint-prerequisites:

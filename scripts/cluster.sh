@@ -2,7 +2,7 @@
 # PostgreSQL. PostgreSQL refuses to run as root, so root runs its programs as user postgres.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-: "${PG_CONFIG:=/usr/lib/postgresql/15/bin/pg_config}"
+: "${PG_CONFIG:=$("$root/scripts/pg-config.sh")}"
 bin=$("$PG_CONFIG" --bindir)
 
 # server PROGRAM ARGUMENT...: runs a program as the owner of the cluster.

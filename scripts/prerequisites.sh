@@ -2,11 +2,11 @@
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL, and changes none that runs. Prints nothing if everything exists.
 #   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool] [nginx] [pgq]
-#                    [debootstrap] [dpkg-dev] [flex] [arm64] [java] [go] [buildah] [valgrind]
+#                    [debootstrap] [dpkg-dev] [flex] [arm64] [java] [go] [buildah] [nspawn] [valgrind]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
 
-pg_config=${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}
+pg_config=${PG_CONFIG:-$("$(dirname "$0")/pg-config.sh")}
 
 has_postgres() {
     [ -x "$pg_config" ] &&
@@ -31,6 +31,13 @@ replaced_packages() {
     sed -nE "s/^(Inst|Remv|Purg) (postgresql-$1([-:][^ ]+)?) \[.*/\2/p" "$2"
 }
 
+if [ -n "${SUDO_USER:-}" ] && [ "$(id -u)" = 0 ] && ! command -v cargo >/dev/null; then
+    cat >&2 <<MESSAGE
+cargo is missing: sudo does not find a Rust in the home folder of $SUDO_USER. Run make without sudo.
+To install queen, run "make package", and install the package with sudo (docs/guides/install.md).
+MESSAGE
+    exit 1
+fi
 for program in cargo cc make; do
     command -v "$program" >/dev/null || {
         echo "$program is missing: install Rust (https://rustup.rs), gcc and make first" >&2
@@ -54,6 +61,9 @@ case " $* " in
 esac
 case " $* " in
 *" valgrind "*) { command -v valgrind && command -v faketime; } >/dev/null || packages+=(valgrind faketime) ;;
+esac
+case " $* " in
+*" nspawn "*) command -v systemd-nspawn >/dev/null || packages+=(systemd-container) ;;
 esac
 case " $* " in
 *" buildah "*) command -v buildah >/dev/null || packages+=(buildah) ;;
@@ -80,6 +90,7 @@ case " $* " in
 *" go "*)
     command -v go >/dev/null || packages+=(golang-go)
     [ -e /usr/share/gocode/src/github.com/lib/pq ] || packages+=(golang-github-lib-pq-dev)
+    [ -e /usr/share/gocode/src/gopkg.in/validator.v2 ] || packages+=(golang-gopkg-validator.v2-dev)
     ;;
 esac
 # Without apt-get, continue. The tests that need the browser or PgBouncer fail with a message.
@@ -134,7 +145,9 @@ if ! has_postgres; then
     case $pg_config in
     /usr/lib/postgresql/*/bin/pg_config) ;;
     *)
-        echo "$pg_config does not belong to a PostgreSQL with server headers, initdb and psql; set PG_CONFIG" >&2
+        problem="does not belong to a PostgreSQL with server headers, initdb and psql"
+        if [ ! -x "$pg_config" ]; then problem="is not a program that exists"; fi
+        echo "$pg_config $problem; set PG_CONFIG" >&2
         exit 1
         ;;
     esac

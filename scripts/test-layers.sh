@@ -6,7 +6,7 @@
 # QUEEN_TEST_DEFAULTS  a version, or `original`, in place of the recommended defaults
 # QUEEN_TEST_SEED      seed of the random tests (default: a fixed one, and a fresh one with QUEEN_LONG=1)
 
-pg_config=${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}
+pg_config=${PG_CONFIG:-$(scripts/pg-config.sh)}
 profile=${QUEEN_TEST_PROFILE:-quick}
 cargo=${CARGO:-cargo}
 

@@ -3,7 +3,7 @@
 # target/postgres, which it creates or refreshes.
 set -euo pipefail
 
-pg_config=${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}
+pg_config=${PG_CONFIG:-$("$(dirname "$0")/pg-config.sh")}
 if [ -w "$("$pg_config" --pkglibdir)" ] && [ -w "$("$pg_config" --sharedir)/extension" ]; then
     echo "$pg_config"
     exit

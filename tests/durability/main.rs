@@ -6,6 +6,7 @@ mod background;
 mod crash;
 mod damaged_pages;
 mod documented_consumers;
+mod documented_uninstall;
 mod dump;
 mod durable_calls;
 mod early_release;

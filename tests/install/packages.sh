@@ -3,7 +3,7 @@
 # with it. The libraries run the first program of their README. Needs the files of `make package package-libraries`.
 # shellcheck disable=SC2317 # `check` calls the functions
 set -euo pipefail
-pg_config=${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}
+pg_config=${PG_CONFIG:-$("$(dirname "$0")/../../scripts/pg-config.sh")}
 # shellcheck source=scripts/cluster.sh
 source "$(dirname "$0")/../../scripts/cluster.sh"
 # shellcheck source=scripts/steps.sh

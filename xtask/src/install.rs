@@ -79,5 +79,10 @@ fn replace_file(folder: &Path, name: &str, bytes: &[u8]) -> Result<()> {
     fs::create_dir_all(folder)
         .and_then(|()| fs::write(&new, bytes))
         .and_then(|()| fs::rename(&new, &path))
-        .wrap_err_with(|| format!("cannot write {}; run this as root, or set DESTDIR", path.display()))
+        .wrap_err_with(|| {
+            format!(
+                "cannot write {}; set DESTDIR, or run `make package` and install the package with sudo",
+                path.display()
+            )
+        })
 }

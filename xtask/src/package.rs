@@ -10,13 +10,20 @@ use std::process::Command;
 
 /// The contents of the packages.
 struct Parts {
-    library: Vec<u8>,
-    sidecar: Vec<u8>,
+    library: Binary,
+    sidecar: Binary,
     /// The systemd unit of the sidecar.
     unit: Vec<u8>,
     settings: Vec<u8>,
     extension: Vec<(String, Vec<u8>)>,
     documents: BTreeMap<String, Vec<u8>>,
+}
+
+#[derive(Default)]
+struct Binary {
+    bytes: Vec<u8>,
+    /// Debian's package of the C library, with the oldest version that has all the symbols it uses.
+    libc: String,
 }
 
 /// The document with the licences of the linked crates.
@@ -80,14 +87,14 @@ fn archive(
 ) -> Result<PathBuf> {
     let name = format!("{NAME}-{VERSION}-pg{}-{}", postgres.major, std::env::consts::ARCH);
     let top = stage.join(&name);
-    put(&top.join("lib").join(format!("{NAME}.so")), &parts.library)?;
+    put(&top.join("lib").join(format!("{NAME}.so")), &parts.library.bytes)?;
     for (file, bytes) in &parts.extension {
         put(&top.join("extension").join(file), bytes)?;
     }
     for (file, bytes) in &parts.documents {
         put(&top.join(file), bytes)?;
     }
-    put_program(&top.join("bin").join(NAME), &parts.sidecar)?;
+    put_program(&top.join("bin").join(NAME), &parts.sidecar.bytes)?;
     put_program(&top.join(UPDATE_DATABASES.0), UPDATE_DATABASES.1)?;
     put(&top.join("bin/queen.service"), &parts.unit)?;
     put(&top.join("bin/queen.env"), &parts.settings)?;
@@ -114,7 +121,7 @@ fn debian_extension(parts: &Parts, postgres: &Postgres, stage: &Path, out: &Path
     let package = format!("postgresql-{}-{NAME}", postgres.major);
     let top = stage.join(&package);
     let inside = |folder: &Path| top.join(folder.strip_prefix("/").unwrap_or(folder));
-    put(&inside(&postgres.libdir).join(format!("{NAME}.so")), &parts.library)?;
+    put(&inside(&postgres.libdir).join(format!("{NAME}.so")), &parts.library.bytes)?;
     for (file, bytes) in &parts.extension {
         put(&inside(&postgres.extensiondir).join(file), bytes)?;
     }
@@ -125,7 +132,8 @@ fn debian_extension(parts: &Parts, postgres: &Postgres, stage: &Path, out: &Path
         "To finish the upgrade of queen, restart PostgreSQL, and run as user postgres:",
         &format!("/usr/lib/postgresql/{major}/{}", UPDATE_DATABASES.0),
     )?;
-    let depends = format!("postgresql-{major}, ");
+    put_program(&top.join("DEBIAN/postrm"), include_bytes!("../../scripts/debian/extension.postrm"))?;
+    let depends = format!("postgresql-{major}, {}", parts.library.libc);
     let description = format!(
         "partitioned, replayable message broker inside PostgreSQL {major}
  Pushes are part of the producer's transaction, and acknowledgments of the
@@ -143,7 +151,7 @@ fn debian_extension(parts: &Parts, postgres: &Postgres, stage: &Path, out: &Path
 fn debian_sidecar(parts: &Parts, stage: &Path, out: &Path, timestamp: &str) -> Result<PathBuf> {
     let package = format!("{NAME}-sidecar");
     let top = stage.join(&package);
-    put_program(&top.join("usr/bin").join(NAME), &parts.sidecar)?;
+    put_program(&top.join("usr/bin").join(NAME), &parts.sidecar.bytes)?;
     put(&top.join("lib/systemd/system/queen.service"), &parts.unit)?;
     let settings = top.join("etc/queen/queen.env");
     put(&settings, &parts.settings)?;
@@ -155,6 +163,8 @@ fn debian_sidecar(parts: &Parts, stage: &Path, out: &Path, timestamp: &str) -> R
         "A running sidecar is still the old one. Update the extension queen first, and then run:",
         "systemctl daemon-reload && systemctl try-restart queen",
     )?;
+    put_program(&top.join("DEBIAN/prerm"), include_bytes!("../../scripts/debian/sidecar.prerm"))?;
+    put_program(&top.join("DEBIAN/postrm"), include_bytes!("../../scripts/debian/sidecar.postrm"))?;
     let examples = top.join("usr/share/doc").join(&package).join("examples");
     for (file, bytes) in MONITORING {
         put(&examples.join(file), bytes)?;
@@ -163,7 +173,7 @@ fn debian_sidecar(parts: &Parts, stage: &Path, out: &Path, timestamp: &str) -> R
  Provides the HTTP API of Queen MQ 1.6 for a PostgreSQL with the extension
  queen, and has commands for dead letters. Edit /etc/queen/queen.env, then
  run: systemctl enable --now queen";
-    debian(parts, &top, &package, "libgcc-s1, ", description, out, timestamp)
+    debian(parts, &top, &package, &format!("libgcc-s1, {}", parts.sidecar.libc), description, out, timestamp)
 }
 
 /// Makes a Debian package of the files below `top` and the documents.
@@ -193,12 +203,11 @@ Version: {VERSION}
 Section: database
 Priority: optional
 Architecture: {arch}
-Depends: {depends}libc6{libc}
+Depends: {depends}
 Installed-Size: {size}
 Maintainer: {maintainer}
 {homepage}Description: {description}
 ",
-        libc = libc_version(),
         maintainer = maintainer(),
         homepage = variable("QUEEN_REPOSITORY").map(|address| format!("Homepage: {address}\n")).unwrap_or_default(),
     );
@@ -272,13 +281,14 @@ fn timestamp(root: &Path) -> Result<String> {
     }
 }
 
-/// Returns the required version of the C library: the one of this machine, because the build may use any of its
-/// symbols.
-fn libc_version() -> String {
-    output(Command::new("getconf").arg("GNU_LIBC_VERSION"))
-        .ok()
-        .and_then(|v| v.strip_prefix("glibc ").map(|v| format!(" (>= {v})")))
-        .unwrap_or_default()
+/// Returns the dependency on the C library for the output of `objdump -p`, which lists the versions that a file needs.
+fn libc_dependency(headers: &str) -> String {
+    let versions = headers.split_whitespace().filter_map(|word| match word.strip_prefix("GLIBC_")? {
+        "ABI_DT_RELR" => Some("2.36"),
+        version => version.starts_with(|first: char| first.is_ascii_digit()).then_some(version),
+    });
+    let numbers = |version: &&str| version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>();
+    versions.max_by_key(numbers).map_or("libc6".to_owned(), |newest| format!("libc6 (>= {newest})"))
 }
 
 fn exists(program: &str) -> bool {
@@ -286,10 +296,11 @@ fn exists(program: &str) -> bool {
 }
 
 /// Returns a program without its debug symbols.
-fn stripped(binary: &Path, stage: &Path) -> Result<Vec<u8>> {
+fn stripped(binary: &Path, stage: &Path) -> Result<Binary> {
     let to = stage.join("stripped");
     call(Command::new("strip").arg("--strip-unneeded").arg("-o").args([&to, binary]))?;
-    Ok(fs::read(&to)?)
+    let libc = libc_dependency(&output(Command::new("objdump").arg("-p").arg(&to))?);
+    Ok(Binary { bytes: fs::read(&to)?, libc })
 }
 
 fn put_program(path: &Path, bytes: &[u8]) -> Result<()> {
@@ -321,6 +332,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_package_depends_on_the_newest_version_of_glibc_that_it_uses() {
+        let headers = "required from libgcc_s.so.1:\n 0x0b792650 0x00 09 GCC_4.2.0\n required from libc.so.6:
+            0x0d696919 0x00 05 GLIBC_2.9\n 0x069691b4 0x00 04 GLIBC_2.34\n 0x09691a75 0x00 02 GLIBC_2.2.5";
+        assert_eq!(libc_dependency(headers), "libc6 (>= 2.34)");
+        assert_eq!(libc_dependency(&format!("{headers} GLIBC_ABI_DT_RELR")), "libc6 (>= 2.36)");
+        assert_eq!(libc_dependency(""), "libc6");
+    }
+
+    #[test]
     fn a_debian_package_has_its_licences_a_changelog_and_the_files_that_the_manual_links_to() {
         if !exists("dpkg-deb") {
             return eprintln!("NOT RUN: only Debian builds this package");
@@ -328,8 +348,9 @@ mod tests {
         let folder = PathBuf::from(output(Command::new("mktemp").arg("-d")).unwrap());
         let mut documents = documents::with_linked_files(&crate::root()).unwrap();
         documents.insert(THIRD_PARTY.to_owned(), b"of other crates".to_vec());
+        let sidecar = stripped(Path::new("/bin/true"), &folder).unwrap();
         let parts =
-            Parts { library: vec![], sidecar: vec![], unit: vec![], settings: vec![], extension: vec![], documents };
+            Parts { library: Binary::default(), sidecar, unit: vec![], settings: vec![], extension: vec![], documents };
         let package = debian_sidecar(&parts, &folder, &folder, "1700000000").unwrap();
         let top = folder.join("unpacked");
         call(Command::new("dpkg-deb").arg("--raw-extract").args([&package, &top])).unwrap();
