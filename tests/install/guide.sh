@@ -46,7 +46,7 @@ trap 'kill $container && wait $container; rm -rf "$machine"' EXIT
 
 # as_user SCRIPT
 as_user() {
-    nsenter --all --target "$(pgrep -P $container)" runuser --login ada -c "set -euo pipefail; cd queen; $1" </dev/null
+    nsenter --all --target "$(pgrep -P "$container")" runuser --login ada -c "set -euo pipefail; cd queen; $1" </dev/null
 }
 as_postgres() { as_user "cd /; sudo -u postgres psql -XqAt -v ON_ERROR_STOP=1 <<'END'"$'\n'"$1"$'\nEND'; }
 
@@ -84,8 +84,8 @@ prepare() {
 }
 
 use() {
-    as_postgres "$(block $guide 'CREATE EXTENSION IF NOT EXISTS queen')" &&
-        as_user "echo \"$(sed -n 's/^    \(shared_preload_libraries = \)/\1/p' $guide)\" | sudo tee -a $settings" &&
+    as_postgres "$(block "$guide" 'CREATE EXTENSION IF NOT EXISTS queen')" &&
+        as_user "echo \"$(sed -n 's/^    \(shared_preload_libraries = \)/\1/p' "$guide")\" | sudo tee -a $settings" &&
         restart queen &&
         prints 'card declined' as_postgres "$(block README.md 'queen.push')"
 }
@@ -99,31 +99,31 @@ start_sidecar() {
 
 # leave COMMAND...: takes the steps before the removal of the files. The command restarts PostgreSQL.
 leave() {
-    prints $settings as_postgres "$(block $guide sourcefile)" &&
+    prints "$settings" as_postgres "$(block "$guide" sourcefile)" &&
         as_user "sudo sed -i '/^shared_preload_libraries/d' $settings" &&
         "$@" &&
-        as_postgres "$(block $guide 'DROP EXTENSION')" &&
-        as_postgres "$(block $guide 'DROP ROLE')"
+        as_postgres "$(block "$guide" 'DROP EXTENSION')" &&
+        as_postgres "$(block "$guide" 'DROP ROLE')"
 }
 
 remove_packages() {
-    leave prints 'The push buffer in /var/lib/private/queen stays' as_user "$(block $guide 'purge queen-sidecar')" &&
+    leave prints 'The push buffer in /var/lib/private/queen stays' as_user "$(block "$guide" 'purge queen-sidecar')" &&
         test "$(as_user 'systemctl is-active queen || true')" = inactive &&
         test -z "$(find "$machine/etc" -name 'queen*' | tee /dev/stderr)" &&
-        prints shared_preload_libraries as_user "$(block $guide 'purge postgresql')" &&
+        prints shared_preload_libraries as_user "$(block "$guide" 'purge postgresql')" &&
         has_no_file && restart ''
 }
 
-remove_files() { leave restart '' && as_user "$(block $guide 'sudo rm')" && has_no_file && restart ''; }
+remove_files() { leave restart '' && as_user "$(block "$guide" 'sudo rm')" && has_no_file && restart ''; }
 
 required_step "a minimal Debian with PostgreSQL" prepare
 step "sudo make says how to install" prints 'run "make package"' as_user 'sudo make install'
-required_step "build and install the package" as_user "$(block $guide 'make package')"
+required_step "build and install the package" as_user "$(block "$guide" 'make package')"
 step "the README's SQL, with preloading" use
-step "the guide's logins and checks" as_postgres "$(block $guide 'CREATE ROLE')$(block $guide puballtables)"
+step "the guide's logins and checks" as_postgres "$(block "$guide" 'CREATE ROLE')$(block "$guide" puballtables)"
 step "the sidecar's package" start_sidecar
 step "uninstall the packages, and restart" remove_packages
-step "install the archive" as_user "$(block $guide 'tar -xzf')"
+step "install the archive" as_user "$(block "$guide" 'tar -xzf')"
 step "the README's SQL again" use
 step "uninstall the archive's files, and restart" remove_files
 finish_steps

@@ -82,7 +82,10 @@ def test_without_a_server_make_takes_one_that_apt_can_install(machine, codename,
 def test_pg_config_can_be_a_name_on_the_path(machine):
     machine.server(debian(15), 15)
     machine.server("own/bin", 17)
-    for result in [machine.make("help", "platform", "PG_CONFIG=pg_config"), machine.make("help", PG_CONFIG="pg_config")]:
+    for result in [
+        machine.make("help", "platform", "PG_CONFIG=pg_config"),
+        machine.make("help", PG_CONFIG="pg_config"),
+    ]:
         assert (f"(now: {machine.root}/own/bin/pg_config)" in result.stdout, result.stderr) == (True, "")
     machine.write("bin/pg_config", f'exec {machine.root / debian(15)}/pg_config "$@"')
     assert f"(now: {machine.root / debian(15)}/pg_config)" in machine.make("help", "PG_CONFIG=pg_config").stdout
