@@ -110,7 +110,7 @@ def rarer_cases() -> list[Case]:
     """Return the cases with duplicates, dead letters and acknowledgments of a batch."""
     hot, keys = "(:n::int % 100)::text", "FROM generate_series(0, 99) g"
     bury = "WITH j AS (DELETE FROM job WHERE id = :id RETURNING *) INSERT INTO result SELECT id, payload FROM j;"
-    burial = Side(table(30_000), with_job(LEASE, bury))
+    burial = Side(table(80_000), with_job(LEASE, bury))
     reject = with_job(POP, "SELECT dlq FROM queen.nack(:lease, :message, 'no answer', status => 'dlq');")
     # A thousand causes, so that each stays below the limit. Fingerprints ignore digits.
     cause = "'no answer from ' || translate((:n::int % 1000)::text, '0123456789', 'ghijklmnop')"
@@ -142,9 +142,9 @@ def rarer_cases() -> list[Case]:
             Side(table(120_000), together(ORDER, with_job(delete_next))),
             Side([*queue(60_000, 20), *leases], together(ORDER, with_job(ack_next))),
         ),
-        Case("dead-letter-with-copy", 16, burial, Side(queue(30_000, 20, '{"deadLetterTo": ".dead"}'), reject)),
+        Case("dead-letter-with-copy", 16, burial, Side(queue(80_000, 20, '{"deadLetterTo": ".dead"}'), reject)),
         Case(
-            "dead-letter-below-pause", 16, burial, Side(queue(30_000, 20, '{"autoPauseCount": 100}'), reject_variously)
+            "dead-letter-below-pause", 16, burial, Side(queue(80_000, 20, '{"autoPauseCount": 100}'), reject_variously)
         ),
     ]
 
@@ -156,12 +156,12 @@ def cases() -> list[Case]:
         rows = f"INSERT INTO job (payload) SELECT :payload FROM generate_series(1, {groups});"
         return Case(f"push-{groups}-groups", 16, Side(table(), rows), Side(queue(groups=groups), push()))
 
-    def apart(batch: int, jobs: int = 50_000, end: tuple[str, str] = (DELETE, ACK)) -> tuple[Side, Side]:
+    def apart(batch: int, jobs: int = 100_000, end: tuple[str, str] = (DELETE, ACK)) -> tuple[Side, Side]:
         return Side(table(jobs), with_job(LEASE, end[0])), Side(queue(jobs, batch), with_job(POP, end[1]))
 
     def once(*work: str) -> tuple[Side, Side]:
         locks, pops = together(with_job(LOCK, *work, DELETE)), together(with_job(POP, *work, ACK))
-        return Side(table(40_000), locks), Side(queue(40_000), pops)
+        return Side(table(80_000), locks), Side(queue(80_000), pops)
 
     def waiting(call: str, script: str = "{}") -> tuple[Side, Side]:
         polls, waits = with_job(LEASE, DELETE, otherwise="\\sleep 100 ms"), with_job(POP, ACK, otherwise=call)
@@ -206,10 +206,10 @@ def cases() -> list[Case]:
         Case("push-pop-100-kB", 16, *trip, size=100_000),
         Case("pop-64", 64, *apart(1)),
         Case("pop-64-of-batches", 64, *apart(1000)),
-        Case("pop-10-kB-of-batches", 16, *apart(100, 20_000), size=10_000),
+        Case("pop-10-kB-of-batches", 16, *apart(100, 50_000), size=10_000),
         Case("pop-in-transaction-64", 64, *once(ORDER)),
         Case("pop-and-work-200", 200, *once("\\sleep 50 ms", ORDER)),
-        Case("pop-10-groups", 40, apart(1)[0], Side(queue(6000, groups=10), with_job(of_group, ACK))),
+        Case("pop-10-groups", 40, apart(1)[0], Side(queue(12_000, groups=10), with_job(of_group, ACK))),
         Case("pop-and-follow-up", 16, once(INSERT)[0], once(push())[1]),
         Case("result", 16, *apart(1, end=(KEEP, RESULT))),
         Case("result-of-batches", 16, *apart(1000, end=(KEEP, RESULT))),

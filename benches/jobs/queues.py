@@ -21,7 +21,7 @@ from compare import ROOT, URL, create_database, program, sql
 OURS = ["queen-jobs", "queen-jobs-ts", "queen-jobs-py"]
 LIBRARIES = [*OURS, "graphile-worker", "pg-boss"]
 CONCURRENCY = 16
-BACKLOG = 150_000
+BACKLOG = 300_000
 # A worker prints the number of each job that is a multiple of this.
 STEP = 100
 LONE_JOBS_PER_SECOND = 10
