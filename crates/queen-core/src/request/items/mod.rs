@@ -149,20 +149,23 @@ pub fn ignored_options(json: &str) -> Vec<&'static str> {
     (0..OPTION_KEYS.len()).filter(|&at| found.iter().any(|item| item[at])).map(|at| OPTION_KEYS[at]).collect()
 }
 
-/// Like [`ignored_options`], for the operations of a transaction and their lists of items.
+/// Like [`ignored_options`], for the operations of a transaction and their lists of items. An acknowledgment
+/// has no `delay` there.
 pub fn ignored_options_of_transaction(json: &str) -> Vec<&'static str> {
     #[derive(serde::Deserialize)]
     struct Request<'a> {
         #[serde(borrow)]
         operations: &'a serde_json::value::RawValue,
     }
-    if !OPTION_KEYS.iter().any(|key| json.contains(key)) {
+    if !json.contains("delay") && !OPTION_KEYS.iter().any(|key| json.contains(key)) {
         return Vec::new();
     }
     let operations = serde_json::from_str::<Request<'_>>(json).map_or(json, |request| request.operations.get());
     let lists = raw::list(operations, "operations", &["items"], |_, [items]| Ok(items)).unwrap_or_default();
     let found: Vec<_> = lists.into_iter().flatten().chain([operations]).flat_map(ignored_options).collect();
-    OPTION_KEYS.into_iter().filter(|key| found.contains(key)).collect()
+    let delays = raw::list(operations, "operations", &["delay"], |_, [delay]| Ok(raw::not_null(delay).is_some()));
+    let delay = delays.unwrap_or_default().contains(&true).then_some("delay");
+    OPTION_KEYS.into_iter().filter(|key| found.contains(key)).chain(delay).collect()
 }
 
 fn unknown_key(index: usize, key: &str, known: &[&str]) -> PayloadError {
