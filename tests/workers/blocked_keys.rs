@@ -122,6 +122,27 @@ pub async fn a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accide
     assert_eq!(scene.handled(), "a3 a2 a3");
 }
 
+pub async fn a_worker_that_ends_says_what_it_leaves_behind(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.publish("one", "a1").await;
+    let log = scene.subscribe_until_empty(json!({})).await;
+    assert!(!log.contains("the worker ends, but"), "{log}");
+
+    let leave = format!(
+        "SELECT queen.pause_group('{QUEUE}', 'service');
+         SELECT queen.push('{QUEUE}', '{{}}', 'one', delay => '1 day') FROM generate_series(1, 3)"
+    );
+    scene.session.run(&leave).await;
+    scene.publish("one", "a2 a3").await;
+    let log = scene.subscribe_until_empty(json!({})).await;
+    assert!(log.contains("but 2 message(s) of the queue `analytics` wait for the group `service`"), "{log}");
+    let scheduled = match scene.login() {
+        crate::rights::SERVICE => "may leave scheduled messages",
+        _ => "but the queue `analytics` has 3 scheduled message(s)",
+    };
+    assert!(log.contains(scheduled), "{log}");
+}
+
 pub async fn a_database_that_cannot_count_blocked_keys_causes_no_warning(language: Language) {
     let scene = Scene::new(language).await;
     scene.session.run("ALTER FUNCTION queen.count_blocked_keys RENAME TO hidden").await;

@@ -223,6 +223,7 @@ fn main() -> ExitCode {
         with_older_defaults_keys_block_from_the_first_subscriber_that_asks,
         a_new_group_starts_where_it_says_and_no_rebuild_has_a_gap_by_accident,
         a_database_that_cannot_count_blocked_keys_causes_no_warning,
+        a_worker_that_ends_says_what_it_leaves_behind,
         an_event_that_commits_early_blocks_its_key,
         a_batch_that_commits_early_is_replayed_in_order_before_later_events,
     }];

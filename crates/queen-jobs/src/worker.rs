@@ -5,6 +5,7 @@ mod attempt_end;
 pub(crate) mod connection;
 mod heartbeat;
 mod leases;
+mod left_behind;
 mod main_loop;
 mod message;
 mod probe;

@@ -77,6 +77,15 @@ export const HAS_WORK = `SELECT FROM unnest($2::text[]) queue WHERE queen.has_wo
 
 export const COUNT_BLOCKED_KEYS = `SELECT queen.count_blocked_keys($2, $3) WHERE ${LOCK_TIMEOUT}`;
 
+export const MAY_COUNT = `SELECT name FROM unnest('{backlog, job_counts}'::text[]) name
+  WHERE has_function_privilege(to_regprocedure('queen.' || name || '(text, text)'), 'execute') AND ${LOCK_TIMEOUT}`;
+
+export const COUNT_WAITING = `SELECT q, c.pending FROM unnest($2::text[]) q, queen.backlog(q, $3) c
+  WHERE c.pending > 0 AND ${LOCK_TIMEOUT}`;
+
+export const COUNT_SCHEDULED = `SELECT q, c.scheduled FROM unnest($2::text[]) q, queen.job_counts(q, $3) c
+  WHERE c.scheduled > 0 AND ${LOCK_TIMEOUT}`;
+
 export const REPORT = `SELECT queen.report_worker($2, $3, $4::text[], $5::jsonb) WHERE ${LOCK_TIMEOUT}`;
 
 /**

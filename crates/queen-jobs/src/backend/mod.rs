@@ -153,10 +153,21 @@ pub(crate) trait Backend: Send + Sync {
     fn has_work<'a>(&'a self, queue: &'a str, group: &'a str) -> BoxFuture<'a, Result<bool, Error>>;
     /// Returns how many keys of the group wait behind a dead letter.
     fn count_blocked_keys<'a>(&'a self, queue: &'a str, group: &'a str) -> BoxFuture<'a, Result<u64, Error>>;
+    /// Counts the messages that are not work for the group now. Must not run at the same time as [`Self::wait`].
+    fn count_left<'a>(&'a self, _queues: &'a [String], _group: &'a str) -> BoxFuture<'a, Result<Left, Error>> {
+        Box::pin(async { Ok(Left { waiting: Vec::new(), scheduled: Some(Vec::new()) }) })
+    }
     /// Replaces the progress of a job. Returns false if its lease has ended.
     fn set_progress<'a>(&'a self, message: &'a MessageKey, json: Box<RawValue>) -> BoxFuture<'a, Result<bool, Error>>;
     /// Stores a note about a message.
     fn note<'a>(&'a self, message: &'a MessageKey, group: &'a str, note: String) -> BoxFuture<'a, Result<(), Error>>;
+}
+
+/// The result of [`Backend::count_left`]: the queues that have such messages, with their number.
+pub(crate) struct Left {
+    pub waiting: Vec<(String, u64)>,
+    /// `None` if the login may not count them.
+    pub scheduled: Option<Vec<(String, u64)>>,
 }
 
 /// A request to take messages.

@@ -12,6 +12,7 @@
 use super::Worker;
 use super::attempt::{Shared, read};
 use super::leases::{Held, Leases};
+use super::left_behind::warn_of_left_messages;
 use super::probe::Probe;
 use super::queue_order::QueueOrder;
 use super::settler::Settler;
@@ -281,6 +282,7 @@ impl Run {
         }
         if self.is_drained {
             self.blocked_keys.warn_at_end(&*self.broker).await;
+            warn_of_left_messages(&*self.broker, &self.queue_order.to_wait_for().0, group).await;
         } else if self.pace.paused_until().is_none() {
             self.begin_to_wait(probe);
         }

@@ -12,7 +12,7 @@ use crate::backend::delivery::{Delivered, Leased, MessageKey};
 use crate::backend::settlement::{Acknowledgment, MAX_PAUSE, Mode, Settlement, acknowledgment, of_others, text};
 use crate::backend::statement::{Claimant, Statement};
 use crate::backend::{
-    BRIEF_LOCK_TIMEOUT, Backend, Heartbeat, Kept, Link, QueueSetup, Rate, Refusal, Settling, Take, Taken, Waited,
+    BRIEF_LOCK_TIMEOUT, Backend, Heartbeat, Kept, Left, Link, QueueSetup, Rate, Refusal, Settling, Take, Taken, Waited,
     broken,
 };
 use crate::errors::Error;
@@ -92,6 +92,9 @@ const JOB_SETUP: &str =
 const HAS_WORK: &str = "SELECT queen.has_work($1::json ->> 'queue', $1::json ->> 'group')::text";
 
 const COUNT_BLOCKED_KEYS: &str = "SELECT queen.count_blocked_keys($1::json ->> 'queue', $1::json ->> 'group')::text";
+
+const MAY_CALL: &str =
+    "SELECT concat(has_function_privilege(to_regprocedure('queen.' || $1::text || '(text, text)'), 'execute'))";
 
 const NOTE: &str = "\
 SELECT queen.record_trace(($1::json ->> 'partition_id')::uuid, $1::json ->> 'transaction_id', $1::json -> 'note',
@@ -365,6 +368,26 @@ impl<D: Executor> Backend for D {
             let argument = json!({"queue": queue, "group": group}).to_string();
             let sql = format!("{COUNT_BLOCKED_KEYS} WHERE {}", limit_lock_waits(Some(BRIEF_LOCK_TIMEOUT)));
             serde_json::from_str(&self.query(Line::Settling, &sql, &argument).await?.concat()).map_err(broken)
+        })
+    }
+
+    fn count_left<'a>(&'a self, queues: &'a [String], group: &'a str) -> BoxFuture<'a, Result<Left, Error>> {
+        let count = move |function: &'static str, column: &'static str| async move {
+            // PostgreSQL would log a refusal.
+            if self.query(Line::Taking, MAY_CALL, function).await? != ["t"] {
+                return Ok(None);
+            }
+            let sql = format!(
+                "SELECT coalesce(json_agg(json_build_array(q, c.{column})), '[]')::text
+                   FROM json_array_elements_text($1::json -> 'queues') q, queen.{function}(q, $1::json ->> 'group') c
+                  WHERE c.{column} > 0"
+            );
+            let argument = json!({"queues": queues, "group": group}).to_string();
+            serde_json::from_str(&self.query(Line::Taking, &sql, &argument).await?.concat()).map_err(broken)
+        };
+        Box::pin(async move {
+            let waiting: Option<Vec<(String, u64)>> = count("backlog", "pending").await?;
+            Ok(Left { waiting: waiting.unwrap_or_default(), scheduled: count("job_counts", "scheduled").await? })
         })
     }
 

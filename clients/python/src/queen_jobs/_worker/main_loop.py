@@ -18,6 +18,7 @@ from ..context import Context
 from .connection import WorkerConnection, explain, is_lasting
 from .heartbeat import Heartbeat
 from .leases import Held, Leases
+from .left_behind import warn_of_left_messages
 from .message import events_of, job_of, set_original
 from .probe import Readiness
 from .progress import ProgressSender
@@ -96,6 +97,7 @@ class Taker:
             else:
                 if self.worker.until_empty and await self.is_empty() and self.queue_order.confirm_end(time.monotonic()):
                     await self.blocked_keys.warn_at_end(self.connection)
+                    await warn_of_left_messages(self.connection, self.worker.queues, self.worker.group)
                     if not self.slots.own_stop.done():
                         self.slots.own_stop.set_result(None)
                     return

@@ -120,6 +120,18 @@ HAS_WORK = f"SELECT bool_or(queen.has_work(q, %(group)s)) FROM unnest(%(queues)s
 
 COUNT_BLOCKED_KEYS = f"SELECT queen.count_blocked_keys(%(queue)s, %(group)s) WHERE {_SHORT_LOCK_TIMEOUT}"
 
+MAY_COUNT = """
+SELECT has_function_privilege(to_regprocedure('queen.backlog(text, text)'), 'execute'),
+       has_function_privilege(to_regprocedure('queen.job_counts(text, text)'), 'execute')"""
+
+COUNT_WAITING = f"""
+SELECT q, c.pending FROM unnest(%(queues)s::text[]) q, queen.backlog(q, %(group)s) c
+ WHERE c.pending > 0 AND {_LOCK_TIMEOUT}"""
+
+COUNT_SCHEDULED = f"""
+SELECT q, c.scheduled FROM unnest(%(queues)s::text[]) q, queen.job_counts(q, %(group)s) c
+ WHERE c.scheduled > 0 AND {_LOCK_TIMEOUT}"""
+
 REPORT = f"""
 SELECT queen.report_worker(%(name)s, %(group)s, %(queues)s::text[], %(details)s::jsonb) WHERE {_SHORT_LOCK_TIMEOUT}"""
 
