@@ -33,6 +33,7 @@ from queen_jobs import (
     flow_state,
     job,
     job_state,
+    publish,
     seal_flow,
     wait_job,
 )
@@ -235,6 +236,34 @@ REFUSED: dict[str, Callable[[AsyncExitStack], Any]] = {
     "None": lambda _: None,
     "URL": lambda _: URL,
 }
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_a_function_can_run_the_statements(stack: AsyncExitStack, *, is_async: bool) -> None:
+    connection = stack.enter_context(psycopg.connect(URL, cursor_factory=psycopg.RawCursor))
+
+    def query(statement: str, argument: str) -> Any:
+        return connection.execute(statement, [argument]).fetchall()[0][0]
+
+    async def async_query(statement: str, argument: str) -> Any:
+        return query(statement, argument)
+
+    function: Any = async_query if is_async else query
+    queue = f"function-{uuid4()}"
+    sent = job(queue)(task.function)
+    await done(sent.enqueue(function, "rolled back"))
+    connection.rollback()
+    later = await done(sent.with_options(after=3600).enqueue(function, 1))
+    ids = [
+        await done(sent.with_options(key="a", unique="x").enqueue(function, AWKWARD)),
+        *await done(sent.enqueue_many(function, [{"n": 1}, {"n": 2}], keys=["a", "a"])),
+        await done(publish(function, queue, {"type": "Paid"}, key="a")),
+    ]
+    assert await done(cancel(function, queue, later)) == "cancelled"
+    connection.commit()
+    stored = connection.execute('SELECT message_id, payload FROM queen.messages($1) ORDER BY "offset"', [queue])
+    rows = stored.fetchall()
+    assert ([row[0] for row in rows], rows[0][1]["payload"]) == (ids, {"n": AWKWARD})
 
 
 @pytest.mark.parametrize("kind", REFUSED)

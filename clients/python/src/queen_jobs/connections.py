@@ -1,5 +1,6 @@
 """The types of the connections that the library accepts."""
 
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, TypeAlias
 
 
@@ -20,3 +21,9 @@ class _Asyncpg(Protocol):
 
 AsyncConnection: TypeAlias = _CommitsAsync | _Asyncpg
 """An async connection of psycopg 3 or asyncpg, or one of SQLAlchemy's async sessions and connections."""
+
+Query: TypeAlias = Callable[[str, str], str]
+"""A function that runs a statement with the text for its `$1`, and returns the text in its only row and column."""
+
+AsyncQuery: TypeAlias = Callable[[str, str], Awaitable[str]]
+"""The same as an `async def`."""

@@ -12,7 +12,7 @@ from ._producer.result import JobState as JobState
 from ._testing.recorder import recorders
 from ._values.encode import encode
 from ._values.keys import Key
-from .connections import AsyncConnection, Connection
+from .connections import AsyncConnection, AsyncQuery, Connection, Query
 
 Priority: TypeAlias = Literal["urgent", "normal", "low"]
 
@@ -36,13 +36,19 @@ class Options(TypedDict, total=False):
 
 
 @overload
-def cancel(connection: Connection, queue: str, job_id: UUID | str, *, group: str | None = None) -> Cancelled: ...
+def cancel(
+    connection: Connection | Query, queue: str, job_id: UUID | str, *, group: str | None = None
+) -> Cancelled: ...
 @overload
 def cancel(
-    connection: AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+    connection: AsyncConnection | AsyncQuery, queue: str, job_id: UUID | str, *, group: str | None = None
 ) -> Awaitable[Cancelled]: ...
 def cancel(
-    connection: Connection | AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+    connection: Connection | AsyncConnection | Query | AsyncQuery,
+    queue: str,
+    job_id: UUID | str,
+    *,
+    group: str | None = None,
 ) -> Cancelled | Awaitable[Cancelled]:
     """Cancel the job with the id that `enqueue` has returned, when the connection's transaction commits.
 
@@ -61,13 +67,19 @@ def cancel(
 
 
 @overload
-def job_state(connection: Connection, queue: str, job_id: UUID | str, *, group: str | None = None) -> JobState: ...
+def job_state(
+    connection: Connection | Query, queue: str, job_id: UUID | str, *, group: str | None = None
+) -> JobState: ...
 @overload
 def job_state(
-    connection: AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+    connection: AsyncConnection | AsyncQuery, queue: str, job_id: UUID | str, *, group: str | None = None
 ) -> Awaitable[JobState]: ...
 def job_state(
-    connection: Connection | AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+    connection: Connection | AsyncConnection | Query | AsyncQuery,
+    queue: str,
+    job_id: UUID | str,
+    *,
+    group: str | None = None,
 ) -> JobState | Awaitable[JobState]:
     """Return the state of the job with the id that `enqueue` has returned. Pass `group` if the workers have one.
 

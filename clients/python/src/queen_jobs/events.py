@@ -12,7 +12,7 @@ from ._producer.enqueue import ONE_ID, push_statement, tell_outcome
 from ._testing.recorder import recorders
 from ._values.encode import encode, encode_event
 from ._values.keys import key_text
-from .connections import AsyncConnection, Connection
+from .connections import AsyncConnection, AsyncQuery, Connection, Query
 
 
 class PublishOptions(TypedDict, total=False):
@@ -24,13 +24,16 @@ class PublishOptions(TypedDict, total=False):
 
 
 @overload
-def publish(connection: Connection, queue: str, event: object, **options: Unpack[PublishOptions]) -> UUID: ...
+def publish(connection: Connection | Query, queue: str, event: object, **options: Unpack[PublishOptions]) -> UUID: ...
 @overload
 def publish(
-    connection: AsyncConnection, queue: str, event: object, **options: Unpack[PublishOptions]
+    connection: AsyncConnection | AsyncQuery, queue: str, event: object, **options: Unpack[PublishOptions]
 ) -> Awaitable[UUID]: ...
 def publish(
-    connection: Connection | AsyncConnection, queue: str, event: object, **options: Unpack[PublishOptions]
+    connection: Connection | AsyncConnection | Query | AsyncQuery,
+    queue: str,
+    event: object,
+    **options: Unpack[PublishOptions],
 ) -> UUID | Awaitable[UUID]:
     """Store an event when the connection's transaction commits, and return its id. Await it if the connection is async.
 

@@ -8,16 +8,18 @@ from ._common.input import read_id
 from ._drivers.registry import driver_of
 from ._producer.flow import CANCEL, MEMBERS, SEAL, STATE, read_state
 from ._testing.recorder import recorders
-from .connections import AsyncConnection, Connection
+from .connections import AsyncConnection, AsyncQuery, Connection, Query
 from .flow_counts import CancelledFlow, FlowState
 from .result import JobResult, read_result
 
 
 @overload
-def seal_flow(connection: Connection, flow_id: UUID | str) -> bool: ...
+def seal_flow(connection: Connection | Query, flow_id: UUID | str) -> bool: ...
 @overload
-def seal_flow(connection: AsyncConnection, flow_id: UUID | str) -> Awaitable[bool]: ...
-def seal_flow(connection: Connection | AsyncConnection, flow_id: UUID | str) -> bool | Awaitable[bool]:
+def seal_flow(connection: AsyncConnection | AsyncQuery, flow_id: UUID | str) -> Awaitable[bool]: ...
+def seal_flow(
+    connection: Connection | AsyncConnection | Query | AsyncQuery, flow_id: UUID | str
+) -> bool | Awaitable[bool]:
     """Let a flow finish when all its members have ended. Return false if it was sealed before.
 
     A member that has not ended can still add others.
@@ -30,11 +32,11 @@ def seal_flow(connection: Connection | AsyncConnection, flow_id: UUID | str) -> 
 
 
 @overload
-def flow_state(connection: Connection, flow_id: UUID | str) -> FlowState | None: ...
+def flow_state(connection: Connection | Query, flow_id: UUID | str) -> FlowState | None: ...
 @overload
-def flow_state(connection: AsyncConnection, flow_id: UUID | str) -> Awaitable[FlowState | None]: ...
+def flow_state(connection: AsyncConnection | AsyncQuery, flow_id: UUID | str) -> Awaitable[FlowState | None]: ...
 def flow_state(
-    connection: Connection | AsyncConnection, flow_id: UUID | str
+    connection: Connection | AsyncConnection | Query | AsyncQuery, flow_id: UUID | str
 ) -> FlowState | Awaitable[FlowState | None] | None:
     """Return how far a flow is, or `None` if it is unknown, as it is 7 days after its end."""
     driver, checked_id = driver_of(connection, "queen_jobs.flow_state"), read_id(flow_id, "flow")
@@ -45,10 +47,10 @@ def flow_state(
 
 
 @overload
-def flow_members(connection: Connection, flow_id: UUID | str) -> list[JobResult[Any]]: ...
+def flow_members(connection: Connection | Query, flow_id: UUID | str) -> list[JobResult[Any]]: ...
 @overload
-def flow_members(connection: AsyncConnection, flow_id: UUID | str) -> Awaitable[list[JobResult[Any]]]: ...
-def flow_members(connection: Connection | AsyncConnection, flow_id: UUID | str) -> Any:
+def flow_members(connection: AsyncConnection | AsyncQuery, flow_id: UUID | str) -> Awaitable[list[JobResult[Any]]]: ...
+def flow_members(connection: Connection | AsyncConnection | Query | AsyncQuery, flow_id: UUID | str) -> Any:
     """Return what has become of each member, in the order in which they were added. Their values are plain JSON.
 
     The flow needs `keep_members` or `stop_on_failure`. In its last job, pass `current_job().job_id`.
@@ -65,10 +67,10 @@ def flow_members(connection: Connection | AsyncConnection, flow_id: UUID | str) 
 
 
 @overload
-def cancel_flow(connection: Connection, flow_id: UUID | str) -> CancelledFlow: ...
+def cancel_flow(connection: Connection | Query, flow_id: UUID | str) -> CancelledFlow: ...
 @overload
-def cancel_flow(connection: AsyncConnection, flow_id: UUID | str) -> Awaitable[CancelledFlow]: ...
-def cancel_flow(connection: Connection | AsyncConnection, flow_id: UUID | str) -> Any:
+def cancel_flow(connection: AsyncConnection | AsyncQuery, flow_id: UUID | str) -> Awaitable[CancelledFlow]: ...
+def cancel_flow(connection: Connection | AsyncConnection | Query | AsyncQuery, flow_id: UUID | str) -> Any:
     """Cancel a flow's last job, its unfinished members, and the flows among them."""
     driver, checked_id = driver_of(connection, "queen_jobs.cancel_flow"), read_id(flow_id, "flow")
     if recorders:

@@ -16,7 +16,7 @@ from ._values.decode import Parameters
 from ._values.keys import Key
 from ._worker.schedules_and_rates import Rate, Schedule, read_rate
 from ._worker.settlement import Settlement, settle
-from .connections import AsyncConnection, Connection
+from .connections import AsyncConnection, AsyncQuery, Connection, Query
 from .context import Context
 from .enqueue import Options, Priority
 from .policy import UNSET_RETRY, Fatal, Retry
@@ -157,11 +157,13 @@ class Job(Generic[P, R]):
         self.schedules.append(schedule(self, name, cron, self._parameters.signature.bind(*args, **kwargs).arguments))
 
     @overload
-    def enqueue(self, connection: Connection, /, *args: P.args, **kwargs: P.kwargs) -> UUID: ...
+    def enqueue(self, connection: Connection | Query, /, *args: P.args, **kwargs: P.kwargs) -> UUID: ...
     @overload
-    def enqueue(self, connection: AsyncConnection, /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[UUID]: ...
     def enqueue(
-        self, connection: Connection | AsyncConnection, /, *args: P.args, **kwargs: P.kwargs
+        self, connection: AsyncConnection | AsyncQuery, /, *args: P.args, **kwargs: P.kwargs
+    ) -> Awaitable[UUID]: ...
+    def enqueue(
+        self, connection: Connection | AsyncConnection | Query | AsyncQuery, /, *args: P.args, **kwargs: P.kwargs
     ) -> UUID | Awaitable[UUID]:
         """Enqueue a call of the function with these arguments, and return the id of the job.
 
@@ -177,19 +179,23 @@ class Job(Generic[P, R]):
 
     @overload
     def enqueue_many(
-        self, connection: Connection, calls: Iterable[Mapping[str, Any]], *, keys: Iterable[Key | None] | None = None
+        self,
+        connection: Connection | Query,
+        calls: Iterable[Mapping[str, Any]],
+        *,
+        keys: Iterable[Key | None] | None = None,
     ) -> list[UUID]: ...
     @overload
     def enqueue_many(
         self,
-        connection: AsyncConnection,
+        connection: AsyncConnection | AsyncQuery,
         calls: Iterable[Mapping[str, Any]],
         *,
         keys: Iterable[Key | None] | None = None,
     ) -> Awaitable[list[UUID]]: ...
     def enqueue_many(
         self,
-        connection: Connection | AsyncConnection,
+        connection: Connection | AsyncConnection | Query | AsyncQuery,
         calls: Iterable[Mapping[str, Any]],
         *,
         keys: Iterable[Key | None] | None = None,
@@ -231,11 +237,13 @@ class Job(Generic[P, R]):
         return changed
 
     @overload
-    def open_flow(self, connection: Connection, /, *args: P.args, **kwargs: P.kwargs) -> UUID: ...
+    def open_flow(self, connection: Connection | Query, /, *args: P.args, **kwargs: P.kwargs) -> UUID: ...
     @overload
-    def open_flow(self, connection: AsyncConnection, /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[UUID]: ...
     def open_flow(
-        self, connection: Connection | AsyncConnection, /, *args: P.args, **kwargs: P.kwargs
+        self, connection: AsyncConnection | AsyncQuery, /, *args: P.args, **kwargs: P.kwargs
+    ) -> Awaitable[UUID]: ...
+    def open_flow(
+        self, connection: Connection | AsyncConnection | Query | AsyncQuery, /, *args: P.args, **kwargs: P.kwargs
     ) -> UUID | Awaitable[UUID]:
         """Open a flow whose last job is this call. Return the id of the flow, which is also that of the job.
 
@@ -246,23 +254,35 @@ class Job(Generic[P, R]):
 
     @overload
     def result(
-        self: "Job[P, Coroutine[Any, Any, T]]", connection: Connection, job_id: UUID | str, *, group: str | None = None
+        self: "Job[P, Coroutine[Any, Any, T]]",
+        connection: Connection | Query,
+        job_id: UUID | str,
+        *,
+        group: str | None = None,
     ) -> JobResult[T]: ...
     @overload
     def result(
         self: "Job[P, Coroutine[Any, Any, T]]",
-        connection: AsyncConnection,
+        connection: AsyncConnection | AsyncQuery,
         job_id: UUID | str,
         *,
         group: str | None = None,
     ) -> Awaitable[JobResult[T]]: ...
     @overload
-    def result(self, connection: Connection, job_id: UUID | str, *, group: str | None = None) -> JobResult[R]: ...
+    def result(
+        self, connection: Connection | Query, job_id: UUID | str, *, group: str | None = None
+    ) -> JobResult[R]: ...
     @overload
     def result(
-        self, connection: AsyncConnection, job_id: UUID | str, *, group: str | None = None
+        self, connection: AsyncConnection | AsyncQuery, job_id: UUID | str, *, group: str | None = None
     ) -> Awaitable[JobResult[R]]: ...
-    def result(self, connection: Connection | AsyncConnection, job_id: UUID | str, *, group: str | None = None) -> Any:
+    def result(
+        self,
+        connection: Connection | AsyncConnection | Query | AsyncQuery,
+        job_id: UUID | str,
+        *,
+        group: str | None = None,
+    ) -> Any:
         """Return what is known about the job with this id now. Pass `group` if several groups read the queue.
 
         The value is converted by the function's return annotation, unless the job has `convert=False`.

@@ -1,6 +1,8 @@
 """Finds the driver or ORM to which a connection, a pool or an error belongs."""
 
+import inspect
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from .asyncpg import Asyncpg
@@ -66,12 +68,16 @@ def _find_driver(connection: Any) -> Driver:
         return connection
     if driver := adapter_of(connection).driver(connection):
         return driver
+    # A sessionmaker is callable, too.
+    if inspect.isfunction(connection) or inspect.ismethod(connection) or isinstance(connection, partial):
+        return Driver(connection, is_async=inspect.iscoroutinefunction(connection))
     # Only the type, because a URL can contain a password.
     kind = type(connection)
     given = "None" if connection is None else f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
     raise TypeError(
         "expected a connection of psycopg, psycopg2, asyncpg or Django, or a session or connection of SQLAlchemy, "
-        f"but got {given}. If you have a pool or an engine, take a connection from it"
+        f"or a function (statement, argument) -> text, but got {given}. "
+        "If you have a pool or an engine, take a connection from it"
     )
 
 
