@@ -203,6 +203,15 @@ async fn the_metrics_show_the_work_of_clients_that_use_only_sql() {
 }
 
 #[tokio::test]
+async fn the_metrics_tell_the_defaults_of_the_database() {
+    for (defaults, number) in [(queen_tests::defaults::ORIGINAL, 0), ("0.7", 7)] {
+        let cluster = queen_tests::shared_cluster();
+        let http = Sidecar::start(cluster, &cluster.database_with_defaults(defaults));
+        scrape_until(&http, "/metrics/prometheus", "*/*", &[&format!("\nqueen_defaults_version {number}\n")]).await;
+    }
+}
+
+#[tokio::test]
 async fn call_durations_are_quantiles_only_with_the_behaviour_of_0_0_1() {
     let http = sidecar().await;
     http.push("q", &[json!(1)]).await;
