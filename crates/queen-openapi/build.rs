@@ -80,15 +80,18 @@ fn main() -> Result<()> {
         resources.paths.text(),
         kinds.collect::<Vec<_>>().join(","),
     );
-    let document = with_wide_integers(document);
+    let document = with_wide_numbers(document);
     members(&document).map_err(|error| format!("the joined document is not JSON; is an object empty? {error}"))?;
     Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("openapi.json"), document)?)
 }
 
-/// Without a format, generated clients in Java and Go have 32 bits for an offset or a number of bytes.
-fn with_wide_integers(mut document: String) -> String {
-    for kind in [r#": "integer""#, r#": ["integer", "null"]"#, r#":"integer""#, r#":["integer","null"]"#] {
-        document = document.replace(&format!(r#""type"{kind}"#), &format!(r#""type"{kind}, "format": "int64""#));
+/// Without a format, generated clients in Java and Go have 32 bits for an offset, a number of bytes or a delay.
+fn with_wide_numbers(mut document: String) -> String {
+    for (name, format) in [("integer", "int64"), ("number", "double")] {
+        for kind in [r#": "N""#, r#": ["N", "null"]"#, r#":"N""#, r#":["N","null"]"#] {
+            let member = format!(r#""type"{}"#, kind.replace('N', name));
+            document = document.replace(&member, &format!(r#"{member}, "format": "{format}""#));
+        }
     }
     document
 }

@@ -1,4 +1,5 @@
 // Checks the console of a router whose shard 0 is down. CONSOLE_URL is the address of a sidecar without authentication.
+// DATABASE is the router's name, and QUEUE a queue of another shard whose key `blocked` is blocked.
 import { execFileSync } from "node:child_process"
 import { createRequire } from "node:module"
 
@@ -13,6 +14,16 @@ try {
     page.setDefaultTimeout(timeout)
     await page.goto(`${process.env.CONSOLE_URL}/console/`)
     await page.getByText("Shard 0 cannot be reached").first().waitFor()
+    await page.getByRole("banner").getByText(process.env.DATABASE, { exact: true }).waitFor()
+    await page.waitForFunction(title => document.title === title, `Overview · ${process.env.DATABASE} · queen`)
+
+    const refusal = page.waitForResponse(response => response.url().includes("dlq/failures") && response.status() === 400)
+    await page.goto(`${process.env.CONSOLE_URL}/console/key?queue=${process.env.QUEUE}&partition=blocked`)
+    await page.getByText("This key is blocked").waitFor()
+    await (await refusal).finished()
+    await page.evaluate(() => new Promise(resolve => setTimeout(resolve, 200)))
+    if (await page.getByText("cannot run through a router").count()) throw new Error("the page of a key shows the router's refusal")
+
     await page.getByRole("link", { name: "Audit", exact: true }).click()
     await page.getByRole("button", { name: "Download" }).click()
     await page.getByText("The file would lack the entries of a shard").waitFor()

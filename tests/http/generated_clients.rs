@@ -149,10 +149,12 @@ async fn null_stands_for_an_optional_body_except_in_a_seek() {
 }
 
 #[test]
-fn each_integer_has_64_bits() {
+fn each_number_has_64_bits() {
     fn check(value: &Value) {
-        if value["type"] == "integer" || value["type"] == json!(["integer", "null"]) {
-            assert_eq!(value["format"], "int64", "{value}");
+        for (name, format) in [("integer", "int64"), ("number", "double")] {
+            if value["type"] == name || value["type"] == json!([name, "null"]) {
+                assert_eq!(value["format"], format, "{value}");
+            }
         }
         value.as_array().into_iter().flatten().for_each(check);
         value.as_object().into_iter().flat_map(|members| members.values()).for_each(check);

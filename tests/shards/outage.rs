@@ -120,9 +120,23 @@ async fn no_route_or_command_hides_a_stopped_shard() {
 
     queen_tests::browser::require_chromium();
     let mut console = Command::new("node");
-    console.arg("console/shards.mjs").env("CONSOLE_URL", scene.http.url());
+    let router = scene.setup.session().await;
+    let queue = queue_of(&router, 1, "keys").await;
+    for statement in [
+        format!(r#"SELECT queen.push('{queue}', '1', 'blocked')"#),
+        format!(r#"SELECT queen.configure_group('{queue}', 'g', '{{"blockOnDeadLetter": true}}')"#),
+        format!("SELECT queen.nack(lease_id, transaction_id, status => 'dlq') FROM queen.pop('{queue}', 'g')"),
+    ] {
+        router.run(&statement).await;
+    }
+    console.arg("console/shards.mjs").envs([
+        ("CONSOLE_URL", scene.http.url()),
+        ("DATABASE", DATABASE),
+        ("QUEUE", &queue),
+    ]);
     let output = block_in_place(|| console.output()).expect("this test needs the program node");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    router.run(&format!("SELECT queen.drop_queue('{queue}')")).await;
 
     block_in_place(|| scene.setup.shards[0].restart());
     scene.check_recovery().await;

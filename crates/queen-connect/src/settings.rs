@@ -134,6 +134,19 @@ impl Settings {
         self.is_pooled
     }
 
+    /// Returns the database and its first host, for people. Leaves out a host that is this machine.
+    pub fn short_name(&self) -> String {
+        let database = self.driver.get_dbname().unwrap_or_default();
+        let is_local = |host: &Host| {
+            host.is_socket() || host.name == "localhost" || host.name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        match self.hosts.first().filter(|host| !is_local(host)) {
+            Some(host) if host.name.parse::<IpAddr>().is_ok() => format!("{database} on {}", host.name),
+            Some(host) => format!("{database} on {}", host.name.split('.').next().unwrap_or_default()),
+            None => database.to_owned(),
+        }
+    }
+
     /// Returns the hosts and the database, for a log.
     pub fn address(&self) -> String {
         let hosts: Vec<String> = self.hosts.iter().map(Host::to_string).collect();

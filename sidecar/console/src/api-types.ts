@@ -1106,8 +1106,8 @@ export interface Api {
             runs: {
                 runAt: string
                 messageId: string
-                state: ("waiting" | "running" | "ended" | "unknown") | null
-                outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+                state: "waiting" | "running" | "ended" | "unknown" | null
+                outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
             }[]
         }
         getJobState: {
@@ -1665,7 +1665,7 @@ export interface MessageEntry {
 }
 export interface GroupOutcome {
     group: string
-    outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+    outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
     ignored?: boolean | null
     endedBy: string | null
     endedAt: string | null
@@ -1739,7 +1739,7 @@ export interface MessageLife {
         partitionId: string | null
         offset: number | null
         transactionId: string | null
-        outcome?: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+        outcome?: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
         ignored?: boolean | null
         now?: "waiting" | "in_progress" | "processed" | "failed_again" | "unknown" | null
         at: string
@@ -1754,7 +1754,7 @@ export interface MessageLife {
 export interface MessageGroup {
     group: string
     state: "processed" | "in_progress" | "waiting" | "resting" | "dead_letter" | "removed"
-    outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+    outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
     ignored: boolean | null
     endedBy: string | null
     endedAt: string | null
@@ -2156,7 +2156,7 @@ export interface SeekPreview {
 }
 export interface JobResult {
     state: "scheduled" | "waiting" | "running" | "ended" | "unknown"
-    outcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+    outcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
     jobResult?: unknown
     jobResultError: string | null
     progress: unknown
@@ -2463,7 +2463,7 @@ export interface QueueStatus {
         deadLetters: number
         due: number
         dueSeconds: number
-        reason: ("paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause") | null
+        reason: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
         workers: number
     }[]
     options: EffectiveOptions
@@ -2701,7 +2701,7 @@ export interface ReplayRecord {
     toPartition: string | null
     toPartitionId: string | null
     toOffset: number | null
-    outcome?: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+    outcome?: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
     ignored?: boolean | null
     now: "waiting" | "in_progress" | "processed" | "failed_again" | "unknown" | null
     failedAgainAs: string | null
@@ -2721,8 +2721,8 @@ export interface Schedule {
     createdAt: string
     updatedAt: string
     skipIfUnfinished: boolean
-    lastState: ("waiting" | "running" | "ended" | "unknown") | null
-    lastOutcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+    lastState: "waiting" | "running" | "ended" | "unknown" | null
+    lastOutcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
     lastCompletedRunAt: string | null
     skippedRuns: number
     declaredBy: string | null
@@ -2736,10 +2736,11 @@ export interface EndedSchedule {
     name: string
     lastRunAt: string
     lastMessageId: string
-    lastState: ("waiting" | "running" | "ended" | "unknown") | null
-    lastOutcome: ("completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled") | null
+    lastState: "waiting" | "running" | "ended" | "unknown" | null
+    lastOutcome: "completed" | "cancelled" | "skipped" | "expired" | "dead" | "settled" | null
 }
 export interface LiveStatus {
+    database: string
     at: string
     nextIn: number
     version: string
@@ -2823,7 +2824,7 @@ export interface LiveStatus {
         since?: string | null
         text?: string | null
         by?: string | null
-        reason?: ("paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause") | null
+        reason?: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
         planId?: string | null
         expiresAt?: string
         perMinute?: number
@@ -2852,7 +2853,7 @@ export interface LiveStatus {
         paused: boolean
         due: number
         dueSeconds: number
-        reason: ("paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause") | null
+        reason: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
         workers: number
     }[]
     more: number

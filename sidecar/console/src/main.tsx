@@ -1,3 +1,4 @@
+import { computed } from "@preact/signals"
 import { render } from "preact"
 import { useEffect, useRef, useState } from "preact/hooks"
 import { followAddress, view } from "./address.ts"
@@ -38,14 +39,18 @@ const NAMES: Record<string, string> = {
     "dead-letters": "Dead letters", "dead-letter": "Dead letter", replays: "Replays", replay: "Replay", audit: "Audit", server: "Server",
 }
 
+/** Unlike the sample, this does not render the page again every few seconds. */
+const databaseName = computed(() => sample.value && visible(sample.value.database))
+
 function App() {
     const [help, setHelp] = useState(false)
     useEffect(() => listenForKeys(() => setHelp(true)), [])
     const { page } = view.value
     const main = useRef<HTMLElement>(null)
     const shown = useRef(page)
+    const database = databaseName.value
+    useEffect(() => { document.title = [NAMES[page] ?? "Not found", database, "queen"].filter(Boolean).join(" · ") }, [page, database])
     useEffect(() => {
-        document.title = `${NAMES[page] ?? "Not found"} · queen`
         // A new page begins at its top for the keyboard and for screen readers, too.
         if (shown.current !== page) main.current!.focus()
         shown.current = page
@@ -78,7 +83,7 @@ function TopBar({ help }: { help: () => void }) {
         {NAMES[to]}{count > 0 && <span class={`count ${color}`}>{number(count)}</span>}
     </Link>
     return <header>
-        <b>queen</b>
+        <b>queen{databaseName.value && <span class="database" title={`The database ${databaseName.value}`}>{databaseName.value}</span>}</b>
         <nav aria-label="Pages">
             {item("")}
             {item("queues", "queue")}

@@ -73,6 +73,10 @@ impl Target {
         self.connector.warnings()
     }
 
+    pub fn short_name(&self) -> String {
+        self.connector.settings().short_name()
+    }
+
     pub fn address(&self) -> String {
         self.connector.settings().address()
     }

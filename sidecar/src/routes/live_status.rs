@@ -33,6 +33,7 @@ pub async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
     totals["approvals"] = json!(approvals);
     let mut body = json!({
         "version": *console::VERSION, "totals": totals, "attention": attention, "groups": status.groups, "more": status.more,
+        "database": context.app.database.target.short_name(),
     });
     // Compute the ETag before adding the timestamp to the response, so that unchanged data keeps its ETag.
     let mut hasher = DefaultHasher::new();

@@ -173,3 +173,16 @@ fn fuzz_target_passes_on_random_text() {
         fuzz::connection_string(random_text(&mut random, &pieces, 12).as_bytes());
     }
 }
+
+#[test]
+fn the_short_name_has_the_first_host_unless_that_is_this_machine() {
+    for (text, name) in [
+        ("postgresql://u:secret@db2.example.com:5433,db1/shop", "shop on db2"),
+        ("host=10.0.0.7 user=u dbname=shop", "shop on 10.0.0.7"),
+        ("host=/run/postgresql user=u dbname=shop", "shop"),
+        ("postgresql://u@localhost/shop", "shop"),
+        ("postgresql://u@[::1]/shop", "shop"),
+    ] {
+        assert_eq!(read(text).unwrap().short_name(), name);
+    }
+}

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks"
-import { getFailures } from "../api.ts"
+import { RequestError, getFailures } from "../api.ts"
 import { count, groupPhrase, number, shortError, visible } from "../format.ts"
 import { changeJobs } from "../job-api.ts"
 import { REASONS, leftText } from "../job-texts.ts"
@@ -23,9 +23,15 @@ function titleOf({ blockedBy, current, waiting }: KeyGroup) {
     return current ? "An event is in progress" : waiting ? "Events wait" : "Dead letters wait for a decision"
 }
 
+/** A router cannot count the dead letters of one key. */
+function unlessRouter(error: unknown): null {
+    if (error instanceof RequestError && error.status === 400) return null
+    throw error
+}
+
 /** Says why a key stands in each group that has not finished it, and offers the actions for this key alone. */
 export function KeyStates({ queue, partition, history, changed }: { queue: string; partition: string; history: KeyHistory; changed: Reload }) {
-    const failures = useLoaded(history.groups.some(hasKeyActions) ? "failures" : null, () => getFailures({ queue, partition }), 5)
+    const failures = useLoaded(history.groups.some(hasKeyActions) ? "failures" : null, () => getFailures({ queue, partition }).catch(unlessRouter), 5)
     const { say, onClick, outcome } = useOutcome(() => Promise.all([changed(), failures.reload()]))
     const [givingUp, setGivingUp] = useState<KeyGroup>()
     const refusal = readOnlyReason()
