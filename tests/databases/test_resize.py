@@ -1,0 +1,136 @@
+"""Runs "Add, split or remove a database" of docs/guides/several-servers.md, and checks the bookings against the payments."""
+
+import contextlib
+import os
+import re
+import runpy
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import psycopg
+import pytest
+from move import ROOT, Guide, cluster_sh
+
+PAGE = (ROOT / "docs/guides/several-servers.md").read_text().split("\n## Add, split or remove a database\n")[1]
+BLOCKS = re.findall(r"^ *```\w[^\n]*\n(.*?)^ *```", PAGE.split("\n## ")[0], re.MULTILINE | re.DOTALL)
+# This fails if a step is added to the page but not to the test.
+ADD, COPY, ERASE, DRAIN, WORK_LEFT, REPLAY = map(textwrap.dedent, BLOCKS)
+OLD, NEW = ("db1", "shop0"), ("db2", "shop5")
+CUSTOMERS = ["ada", "bob", "mia", "zoe"]
+
+
+class Shop(Guide):
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.run(self.create)
+        (folder / "shop.py").write_text(self.program)
+        self.names = runpy.run_path(str(folder / "shop.py"))
+        self.paid = dict.fromkeys(CUSTOMERS, 0)
+        self.sql(*OLD, "ALTER TABLE booking ADD at timestamptz DEFAULT clock_timestamp()")
+
+    def shell(self, commands):
+        """Returns what the commands have logged."""
+        commands = re.sub(r"\bdb[12]\b", lambda host: str(self.folder / host[0]), commands)
+        script = ["bash", "-euc", f'source "$0"; PATH=$bin:$PATH\n{commands}', ROOT / "scripts/cluster.sh"]
+        result = subprocess.run(script, cwd=self.folder, capture_output=True, text=True, timeout=120, check=False)
+        assert result.returncode == 0, result.stderr
+        return result.stderr
+
+    def drain(self, place):
+        return self.shell(DRAIN.replace("host=db2 dbname=shop5", "host={} dbname={}".format(*place)))
+
+    def connect(self, place):
+        return psycopg.connect(host=str(self.folder / place[0]), dbname=place[1], autocommit=True)
+
+    def pay(self, place, customers):
+        with self.connect(place) as connection:
+            for customer in customers * 3:
+                self.names["pay"](connection, customer, self.paid[customer])
+                self.paid[customer] += 1
+
+    def booked(self, place):
+        return self.sql(*place, "SELECT customer, number FROM booking ORDER BY at")
+
+
+@pytest.fixture
+def shop(monkeypatch):
+    for name in [name for name in os.environ if re.fullmatch("PG[A-Z]+", name)]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("PGUSER", "postgres")
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{ROOT}/target/debug:{os.environ['PATH']}")
+    with contextlib.ExitStack() as cleanup:
+        folder = Path(cluster_sh("server mktemp -d"))
+        cleanup.callback(cluster_sh, 'rm -rf "$1"', folder)
+        for host in [folder / "db1", folder / "db2"]:
+            cleanup.callback(cluster_sh, 'if is_up "$1"; then stop_cluster "$1" immediate; fi', host)
+            cluster_sh(
+                'private_folder "$1"; new_cluster "$1" unused; start_cluster "$1" listen_addresses= fsync=off', host
+            )
+        yield Shop(folder)
+
+
+def leave_work_of_each_kind(shop):
+    shop.pay(OLD, CUSTOMERS)
+    shop.drain(OLD)
+    shop.pay(OLD, CUSTOMERS)
+    shop.sql(*OLD, """SELECT queen.configure_group('payments', '__QUEUE_MODE__', '{"blockOnDeadLetter": true}')""")
+    for key in ["bob", "mia"]:
+        pop = f"FROM queen.pop('payments', partition => '{key}')"
+        shop.sql(*OLD, f"SELECT queen.nack(lease_id, transaction_id, 'away', status => 'dlq') {pop}")
+    shop.sql(
+        *OLD, "SELECT queen.schedule('reports', 'yearly', '@yearly', '1'), queen.push('new', '1', delay => '1 day')"
+    )
+    book = shop.names["book"]
+    with shop.connect(OLD) as connection:
+        book.enqueue(connection, "no key", 0)
+        for key in ["amy", "tom"]:
+            book.with_options(key=key, after=86400).enqueue(connection, key, 0)
+        flow = book.with_options(key="sue").open_flow(connection, "sue", 1)
+        book.with_options(key="sue", flow=flow).enqueue(connection, "sue", 0)
+        connection.execute("SELECT queen.seal_flow(%s)", [flow])
+
+
+def test_a_split_and_a_removal_keep_the_order_and_repeat_nothing(shop):
+    leave_work_of_each_kind(shop)
+    shop.shell(COPY)
+    shop.shell(ERASE)
+    for place, leaves in [(OLD, ">="), (NEW, "<")]:
+        shop.sql(
+            *place, f"DELETE FROM payment WHERE customer {leaves} 'm'; DELETE FROM booking WHERE customer {leaves} 'm'"
+        )
+    assert [len(shop.sql(*place, "SELECT * FROM queen.schedules")) for place in [OLD, NEW]] == [1, 0]
+    shop.pay(OLD, ["ada", "bob"])
+    shop.pay(NEW, ["mia", "zoe"])
+    for place in [OLD, NEW]:
+        log = shop.drain(place)
+        assert "has 1 blocked key" in log
+        assert "the queue `payments` has 1 scheduled message" in log
+
+    assert {what for what, *_ in shop.sql(*NEW, WORK_LEFT)} == {"unsettled", "scheduled", "dead letters"}
+    worker = DRAIN.replace("host=db2 dbname=shop5", "host=db1 dbname=shop0").replace("--until-empty", "&")
+    shop.shell(f"{worker}trap 'kill $!' EXIT\n{REPLAY}")
+    assert shop.sql(*OLD, "SELECT * FROM queen.blocked_keys") == []
+    shop.sql(*NEW, "SELECT queen.dlq_move_all('payments')")
+    for place in [OLD, NEW]:
+        shop.sql(*place, """SELECT queen.run_jobs_now('{"queue": "payments", "state": "scheduled"}')""")
+        assert "the worker ends, but" not in shop.drain(place)
+        assert shop.sql(*place, "SELECT * FROM queen.verify()") == []
+    assert shop.sql(*NEW, WORK_LEFT) == []
+
+    shop.shell("pg_dump -h db2 shop5 -a -t payment -t booking -T '*_seq' | psql -h db1 shop0 -v ON_ERROR_STOP=1")
+    shop.pay(OLD, CUSTOMERS)
+    shop.drain(OLD)
+    booked = {}
+    for customer, number in shop.booked(OLD):
+        booked.setdefault(customer, []).append(number)
+    others = {"no key": [0], "amy": [0], "tom": [0], "sue": [0, 1]}
+    assert booked == {customer: list(range(paid)) for customer, paid in shop.paid.items()} | others
+
+
+def test_an_added_database_has_the_queues_and_defaults_of_the_others(shop):
+    shop.drain(OLD)
+    shop.shell(ADD)
+    setup = "SELECT queue, options, queen.defaults() FROM queen.queues ORDER BY queue"
+    assert shop.sql("db2", "shop4", setup) == shop.sql(*OLD, setup) != []
