@@ -67,9 +67,12 @@ test-install: package package-libraries ## install each part from its package an
 	tests/install/cargo-pgrx.sh
 	$(CARGO) test --locked --manifest-path tests/install/cloudnative-pg/Cargo.toml --target-dir target/cloudnative-pg
 
-.PHONY: test-images test-languages test-rust-projects test-arm64
+.PHONY: test-citus test-images test-languages test-rust-projects test-arm64
 test-images: prerequisites ## build the Dockerfiles with buildah, and deliver messages through the images; needs root
 	tests/install/dockerfiles.sh
+
+test-citus: prerequisites python-packages typescript-packages ## run the guide for Citus through crashes and a rebalancing; needs an installed Citus
+	@scripts/test-citus.sh
 
 test-languages: install ## run the examples in Java and Go
 	tests/install/languages.sh

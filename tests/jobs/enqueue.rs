@@ -80,3 +80,36 @@ async fn a_statement_for_another_driver_has_the_options_of_its_job_or_event() {
     assert_eq!(db.session.one(&stored("tasks")).await, r#"ada 1 {"job_type":"task","payload":{"n":1}}"#);
     assert_eq!(db.session.one(&stored("shop")).await, r#"bo 2 {"n":4}"#);
 }
+
+/// `make test-citus` sets `QUEEN_CITUS_URL` to a real coordinator.
+#[tokio::test]
+async fn a_push_statement_runs_through_the_function_of_the_guide_for_citus() {
+    let db = Database::new().await;
+    let guide = include_str!("../../docs/guides/citus.md");
+    let function = &guide
+        [guide.find("CREATE FUNCTION on_node").unwrap()..guide.find("SELECT create_distributed_function").unwrap()];
+    db.session.run(&format!("CREATE FUNCTION is_on_this_node(text) RETURNS boolean RETURN true; {function}")).await;
+    let pool = match std::env::var("QUEEN_CITUS_URL") {
+        Ok(url) => crate::support::connect(&url).await,
+        Err(_) => db.pool.clone(),
+    };
+
+    #[derive(Serialize, Deserialize)]
+    struct Book(u32);
+    impl Job for Book {
+        const NAME: &'static str = "task";
+        const QUEUE: &'static str = "payments";
+    }
+    let job = || PushStatement::job(&Book(1), Options::default().key("rs").unique("x")).unwrap();
+    let event =
+        PushStatement::event("payments", &serde_json::json!({"type": "Paid"}), PublishOptions::default().key("rs"));
+    let mut client = pool.get().await.unwrap();
+    let (transaction, mut ids) = (client.transaction().await.unwrap(), Vec::<String>::new());
+    for push in [job(), job(), event.unwrap()] {
+        let (customer, arguments) = ("rs", vec![push.parameter]);
+        let row = transaction.query_one("SELECT on_node($1, $2, $3)", &[&customer, &push.sql, &arguments]).await;
+        ids.push(row.unwrap().get(0));
+    }
+    transaction.commit().await.unwrap();
+    assert!(ids[0] == ids[1] && ids[1] != ids[2], "{ids:?}");
+}

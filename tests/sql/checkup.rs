@@ -92,6 +92,14 @@ pub fn each_statement_ends_its_finding() {
            SELECT queen.configure('{queue}.new.failed'), queen.configure('{queue}.new', '{{"deadLetterTo": ".failed"}}');"#
     );
     paste(&cluster, ODD, &copies);
+    // `make test-citus` has the real catalog.
+    let citus = "SET allow_system_table_mods = on;
+        CREATE TABLE pg_catalog.pg_dist_local_group AS SELECT 0 AS groupid;
+        CREATE TABLE pg_catalog.pg_dist_placement AS SELECT 1 AS groupid;
+        CREATE TABLE pg_catalog.pg_dist_partition (logicalrelid regclass);
+        CREATE FUNCTION citus_add_local_table_to_metadata(regclass) RETURNS void LANGUAGE sql
+            AS 'INSERT INTO pg_dist_partition VALUES ($1)';";
+    paste(&cluster, ODD, citus);
     cluster.psql(ODD, "ALTER SYSTEM SET shared_preload_libraries = plpgsql, queen");
     cluster.restart();
     kinds.extend(mend_all(&cluster));

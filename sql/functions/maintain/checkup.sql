@@ -10,6 +10,7 @@
 -- - no_worker_slot: max_worker_processes has no room for a background worker.
 -- - few_connections: over 80 % of the connections for ordinary logins are in use.
 -- - no_autovacuum: autovacuum or track_counts is off.
+-- - citus_not_atomic: this is a Citus coordinator with queues, and it lacks the table two_phase of docs/guides/citus.md.
 -- - trigger_tenant: a trigger pushes to a queue that one tenant reads, and that also exists in others. Only superusers get this row,
 --   and only if the function or the trigger's arguments name the queue.
 -- - backup_fails: a role can read the tables of an earlier release, but not the newer ones, as after the restore of an older dump.
@@ -121,6 +122,20 @@ BEGIN
           FROM finding f JOIN pg_settings s ON s.name = f.name
          CROSS JOIN LATERAL (SELECT s.context = 'postmaster' OR s.source = 'command line') r(is_needed)
          ORDER BY f.place, f.name;
+
+        -- Citus commits a write to a single node first, without two-phase commit, unless one of its local tables takes part.
+        IF to_regclass('pg_catalog.pg_dist_placement') IS NOT NULL THEN
+            RETURN QUERY
+            SELECT 'citus_not_atomic', db,
+                   'A crash can store a distributed row without its job, or let once repeat a change. Keep the queues on the nodes. Or '
+                   'run the statement, and DELETE FROM two_phase in each transaction that pushes, and in each handler of once.',
+                   'CREATE TABLE two_phase (); SELECT citus_add_local_table_to_metadata(''two_phase'');', false
+             WHERE (SELECT l.groupid = 0 FROM pg_catalog.pg_dist_local_group l)
+               AND EXISTS (SELECT FROM pg_catalog.pg_dist_placement p WHERE p.groupid <> 0)
+               AND EXISTS (SELECT FROM queen.queue)
+               AND NOT EXISTS (SELECT FROM pg_catalog.pg_dist_partition d JOIN pg_class c ON c.oid = d.logicalrelid
+                                WHERE c.relname = 'two_phase');
+        END IF;
 
         -- This row tells of other tenants. A function can set the tenant only with the rights of an owner who may.
         RETURN QUERY

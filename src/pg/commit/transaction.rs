@@ -171,21 +171,19 @@ pub fn may_write() -> bool {
 /// Whether this library's commit callback runs after the commit callbacks of all other libraries.
 static CALLED_LAST: AtomicBool = AtomicBool::new(false);
 
-/// Returns whether `queen` is the first library in `shared_preload_libraries`. Must be called while PostgreSQL loads
-/// `queen`.
-fn is_preloaded_first() -> bool {
+/// Returns the name of the first library in `shared_preload_libraries`, if PostgreSQL is loading `queen` from that list.
+fn first_preloaded_library() -> Option<String> {
     // SAFETY: PostgreSQL does not change `shared_preload_libraries` while it loads libraries.
     let list = unsafe {
         if !pg_sys::process_shared_preload_libraries_in_progress || pg_sys::shared_preload_libraries_string.is_null() {
-            return false;
+            return None;
         }
         std::ffi::CStr::from_ptr(pg_sys::shared_preload_libraries_string).to_string_lossy()
     };
-    // Compare only the library's name, because an entry of `shared_preload_libraries` may also contain a folder, the
-    // suffix `.so` and quotes.
+    // An entry may also contain a folder, the suffix `.so` and quotes.
     let first = list.split(',').next().unwrap_or_default().trim().trim_matches('"');
     let file = first.rsplit('/').next().unwrap_or_default();
-    file.strip_suffix(".so").unwrap_or(file) == "queen"
+    Some(file.strip_suffix(".so").unwrap_or(file).to_owned())
 }
 
 /// Returns whether a transaction that has written nothing may still fail after queen's commit callback. After queen's
@@ -282,13 +280,14 @@ pub fn wake_worker_at(time: i64) {
 /// When the library is loaded, registers the broker's functions that run at the end of transactions and savepoints.
 pub fn register(callbacks: &'static Callbacks) {
     let callbacks = std::ptr::from_ref(callbacks).cast_mut().cast::<c_void>();
-    CALLED_LAST.store(is_preloaded_first(), Relaxed);
-    // SAFETY: `process_shared_preload_libraries_in_progress` is a global variable of this process, which has only one
-    // thread.
-    if unsafe { pg_sys::process_shared_preload_libraries_in_progress } && !CALLED_LAST.load(Relaxed) {
+    let first = first_preloaded_library();
+    CALLED_LAST.store(first.as_deref() == Some("queen"), Relaxed);
+    if let Some(first) = first.filter(|first| first != "queen") {
+        // Citus refuses to start unless it is the first.
+        let advice = if first == "citus" { "" } else { "; put queen first" };
         report::log!(
             "queen is not the first of shared_preload_libraries: single pushes to one partition take turns instead of sharing \
-             a commit; put queen first"
+             a commit{advice}"
         );
     }
     // SAFETY: neither `callbacks` nor the registered functions are ever freed, and callbacks that can return an error

@@ -1,0 +1,281 @@
+"""Runs docs/guides/citus.md on a coordinator and two nodes."""
+
+import contextlib
+import json
+import os
+import subprocess
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from nodes import ROOT, block, citus
+from queen_jobs import cancel, hooks, publish
+
+from tests.databases.move import wait_for
+
+PROGRAM = block("def pay(")
+CUSTOMERS = [f"customer-{n}" for n in range(24)]
+# A commit waits this long before it writes its record. Without that, few crashes fall between the commits of two servers.
+SLOW_COMMITS = ["commit_delay=15000", "commit_siblings=0"]
+FINDING = "SELECT statement FROM queen.checkup() WHERE kind = 'citus_not_atomic'"
+
+
+def set_up_nodes(cluster, program=PROGRAM):
+    cluster.psql(block("CREATE FUNCTION on_node"))
+    cluster.psql(block("refuse_queues"))
+    return cluster.load(program)
+
+
+@contextlib.contextmanager
+def payments(cluster, pay, producers=8):
+    """Pays for all customers until the block ends. Each customer's numbers have no gap."""
+    ended = threading.Event()
+
+    def produce(customers):
+        number = 0
+        while not ended.is_set():
+            with contextlib.suppress(psycopg.Error), psycopg.connect(cluster.url(), autocommit=True) as connection:
+                while not ended.wait(0.02):
+                    pay(connection, customers[number % len(customers)], number // len(customers))
+                    number += 1
+            time.sleep(0.1)
+
+    with ThreadPoolExecutor(producers) as threads:
+        running = [threads.submit(produce, CUSTOMERS[n::producers]) for n in range(producers)]
+        try:
+            yield
+        finally:
+            ended.set()
+            for producer in running:
+                producer.result()
+
+
+def wait_for_more(cluster, table, rows):
+    def count():
+        with contextlib.suppress(psycopg.Error):
+            return cluster.sql(f"SELECT count(*) FROM {table}")[0][0]
+
+    wait_for("the cluster answers", lambda: count() is not None)
+    goal = count() + rows
+    wait_for(f"{table} has more rows", lambda: (count() or 0) >= goal)
+
+
+def ledger(cluster):
+    """Returns the numbers of payments, of those without a booking, of further bookings, and of bookings out of order."""
+    paid = cluster.sql("SELECT customer, number FROM payment")
+    booked = cluster.sql("SELECT customer, number FROM booking ORDER BY customer, at")
+    counts = Counter(booked)
+    assert counts.keys() <= set(paid)
+    late = sum(one[0] == before[0] and one[1] < before[1] for before, one in zip(booked, booked[1:], strict=False))
+    return len(paid), len(set(paid) - counts.keys()), len(booked) - len(counts), late
+
+
+def run_through_crashes(cluster, pay, hosts):
+    for host in hosts:
+        cluster.start_worker(host)
+    with payments(cluster, pay):
+        for victim in ["coordinator", "node1", "coordinator", "node2", "coordinator", "coordinator"] * 2:
+            wait_for_more(cluster, "payment", 150)
+            wait_for_more(cluster, "booking", 20)
+            cluster.crash(victim)
+            for host in ["coordinator", *cluster.nodes]:
+                cluster.sql("SELECT recover_prepared_transactions()", host)
+    wait_for("all jobs have run", lambda: not cluster.has_work(hosts))
+    for host in hosts:
+        assert cluster.sql("SELECT * FROM queen.verify()", host) == cluster.sql("SELECT * FROM queen.dlq()", host) == []
+    paid, lost, twice, late = ledger(cluster)
+    print(f"\n{paid} rows, {lost} without their job, {twice} booked twice, {late} out of order")
+    return lost, twice, late
+
+
+def program_for_the_coordinator(statement="SELECT"):
+    program = PROGRAM.replace("node_of(connection, customer), ", "connection, ")
+    program = program.replace("    tx.execute(", f'    tx.execute("{statement}")\n    tx.execute(')
+    return program.replace("        insert =", f'        connection.execute("{statement}")\n        insert =')
+
+
+def test_queues_on_each_node_lose_and_repeat_nothing_in_crashes():
+    with citus(2, *SLOW_COMMITS) as cluster:
+        assert run_through_crashes(cluster, set_up_nodes(cluster)["pay"], cluster.nodes) == (0, 0, 0)
+        assert [cluster.sql(FINDING, host) for host in ["coordinator", *cluster.nodes]] == [[], [], []]
+
+
+def test_queues_on_the_coordinator_lose_and_repeat_nothing_with_two_phase_commit():
+    with citus(2, *SLOW_COMMITS) as cluster:
+        cluster.psql(
+            block("CREATE TABLE two_phase") + "SELECT queen.grant('push, consume, declare', 'payments', 'shop')"
+        )
+        pay = cluster.load(program_for_the_coordinator("DELETE FROM two_phase"))["pay"]
+        assert run_through_crashes(cluster, pay, ["coordinator"]) == (0, 0, 0)
+        assert cluster.sql(FINDING) == []
+
+
+def test_the_same_check_catches_a_plain_push_on_the_coordinator_and_so_does_the_checkup():
+    with citus(2, *SLOW_COMMITS) as cluster:
+        cluster.sql("SELECT queen.grant('push, consume, declare', 'payments', 'shop')")
+        lost, twice, _ = run_through_crashes(
+            cluster, cluster.load(program_for_the_coordinator())["pay"], ["coordinator"]
+        )
+        assert lost > 0
+        assert twice > 0
+        [(statement,)] = cluster.sql(FINDING)
+        cluster.psql(statement)
+        assert cluster.sql(FINDING) == []
+
+
+def test_a_third_node_keeps_the_order_of_moved_keys_also_behind_a_dead_letter():
+    fails = "    if tx.execute('SELECT FROM outage WHERE customer = %s', [customer]).rowcount:\n        raise Fatal('away')\n"
+    program = PROGRAM.replace("import job,", "import Fatal, job,").replace("    tx.execute(", f"{fails}    tx.execute(")
+    with citus(2) as cluster:
+        pay = set_up_nodes(cluster, program)["pay"]
+        cluster.psql("""CREATE TABLE outage (customer text PRIMARY KEY); GRANT SELECT ON outage TO shop;
+                        SELECT create_distributed_table('outage', 'customer')""")
+        old_nodes = list(cluster.nodes)
+        for node in old_nodes:
+            cluster.start_worker(node)
+        with payments(cluster, pay):
+            wait_for_more(cluster, "booking", 100)
+            for node in old_nodes:
+                cluster.sql(
+                    """SELECT queen.configure_group('payments', '__QUEUE_MODE__', '{"blockOnDeadLetter": true}')""",
+                    node,
+                )
+            cluster.sql(f"INSERT INTO outage SELECT unnest(ARRAY{CUSTOMERS[:12]})")
+            blocked = "SELECT count(*) FROM queen.blocked_keys"
+            wait_for("keys are blocked", lambda: sum(cluster.sql(blocked, node)[0][0] for node in old_nodes) == 12)
+
+            cluster.create("node3")
+            cluster.psql(block("citus_add_node"))
+            assert cluster.shell(block("--declare")).wait() == 0
+            assert cluster.psql(block("rebalance_table_shards()")) == [str(cluster.folder / "node3")]
+            wait_for_more(cluster, "payment", 100)
+
+            def moved_keys_with_work():
+                return sum(int(line.split("|")[1]) for line in cluster.psql(block("queen.group_partitions")))
+
+            moved_and_blocked = f"{blocked} WHERE NOT is_on_this_node(partition)"
+            moved = sum(cluster.sql(moved_and_blocked, node)[0][0] for node in old_nodes)
+            wait_for("only blocked keys are left", lambda: moved_keys_with_work() == moved)
+            assert moved > 0
+            cluster.sql("DELETE FROM outage")
+            for node in old_nodes:
+                cluster.sql("SELECT queen.dlq_move_all('payments')", node)
+            wait_for("the old nodes have finished the moved keys", lambda: moved_keys_with_work() == 0)
+            assert cluster.has_work(["node3"])
+            cluster.start_worker("node3")
+            wait_for_more(cluster, "payment", 100)
+        wait_for("all jobs have run", lambda: not cluster.has_work([*old_nodes, "node3"]))
+        paid, *faults = ledger(cluster)
+        print(f"\n{paid} rows, {moved} blocked keys moved; lost, twice, out of order: {faults}")
+        assert faults == [0, 0, 0]
+
+
+@pytest.fixture(scope="module")
+def shop():
+    with citus(2) as cluster:
+        yield cluster, set_up_nodes(cluster)
+
+
+def stored(cluster, key):
+    """Returns the payloads and headers of a key, which must all be on its node."""
+    messages = f"""SELECT is_on_this_node('{key}'), payload, headers FROM queen.messages('payments')
+                    WHERE partition = '{key}' ORDER BY "offset" """
+    has_queue = "SELECT 1 FROM queen.queues WHERE queue = 'payments'"
+    rows = [row for node in cluster.nodes if cluster.sql(has_queue, node) for row in cluster.sql(messages, node)]
+    assert all(is_here for is_here, *_ in rows)
+    return [tuple(row) for _, *row in rows]
+
+
+def test_python_has_its_options_and_hooks(shop, monkeypatch):
+    cluster, program = shop
+    monkeypatch.setattr(hooks, "before", [lambda job: job.headers.update(hook=True)])
+    book = program["book"].with_options(key="py")
+    with psycopg.connect(cluster.url()) as connection:
+        node = program["node_of"](connection, "py")
+        book.enqueue(node, "py", 0)
+        connection.rollback()
+        # psycopg prepares a statement after five calls.
+        assert len({book.with_options(unique="x").enqueue(node, "py", 1) for _ in range(12)}) == 1
+        book.enqueue_many(node, [{"customer": "py", "number": 2}])
+        publish(node, "payments", {"type": "Paid", "payload": {"number": "100% 'é'"}}, key="py")
+        assert cancel(node, "payments", book.with_options(after=3600).enqueue(node, "py", 4)) == "cancelled"
+    found = [(payload["payload"]["number"], headers) for payload, headers in stored(cluster, "py")]
+    assert found == [(number, {"hook": True}) for number in [1, 2, "100% 'é'"]]
+
+
+def test_typescript_has_its_options_and_hooks(shop, tmp_path):
+    cluster, _ = shop
+    package = ROOT / "clients/typescript"
+    program = f"""{block("function nodeOf")}
+        import pg from "pg";
+        import {{ beforeEnqueue, job, publish }} from "{package}/dist/index.js";
+        beforeEnqueue((job) => {{ job.headers.hook = true; }});
+        const client = new pg.Client({json.dumps({"host": str(cluster.folder / "coordinator"), "user": "shop", "database": "shop"})});
+        await client.connect();
+        const [book, node] = [job({{ queue: "payments", name: "book" }}), nodeOf(client, "ts")];
+        await client.query("BEGIN");
+        await book.enqueue(node, 0, {{ key: "ts" }});
+        await client.query("ROLLBACK AND CHAIN");
+        for (const n of [1, 1]) await book.enqueue(node, n, {{ key: "ts", unique: "x" }});
+        await book.enqueueMany(node, [2], {{ key: "ts" }});
+        await publish(node, "payments", {{ type: "Paid", payload: 3 }}, {{ key: "ts" }});
+        await book.cancel(node, await book.enqueue(node, 4, {{ key: "ts", delay: "1h" }}));
+        await client.query("COMMIT");
+        await client.end();"""
+    (tmp_path / "main.mts").write_text(program)
+    (tmp_path / "node_modules").symlink_to(package / "node_modules")
+    script = "node_modules/.bin/tsc --noCheck --module nodenext --target es2022 main.mts && node main.mjs"
+    subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True, timeout=60)
+    found = [(payload["payload"], headers) for payload, headers in stored(cluster, "ts")]
+    assert found == [(number, {"hook": True}) for number in [1, 2, 3]]
+
+
+def test_rust_has_its_options(shop):
+    cluster, _ = shop
+    script = 'source scripts/test-layers.sh; run_layer "$pg_config" jobs the_function_of_the_guide_for_citus'
+    subprocess.run(["bash", "-ec", script], cwd=ROOT, env=os.environ | {"QUEEN_CITUS_URL": cluster.url()}, check=True)
+    assert [payload.get("job_type", payload.get("type")) for payload, _ in stored(cluster, "rs")] == ["task", "Paid"]
+
+
+def test_a_push_on_the_wrong_node_fails(shop):
+    cluster, _ = shop
+    assert cluster.psql(block("SELECT on_node('ada'")) == ["queued"]
+    push = """$$SELECT status FROM queen.push('payments', '1')$$, '{}'"""
+    for statement, error in [
+        (f"SELECT on_node(c, {push}) FROM unnest('{{ada}}'::text[]) c", "wrong node"),
+        (f"SELECT on_node('ada' || left(random()::text, 0), {push})", "wrong node"),
+        (f"DO $do$ BEGIN PERFORM on_node('ada', {push}); END $do$", "wrong node"),
+        (
+            f"SET plan_cache_mode = force_generic_plan; PREPARE p(text) AS SELECT on_node($1, {push}); EXECUTE p('ada')",
+            "wrong node",
+        ),
+        ("SELECT queen.push('payments', '1')", "has no queues"),
+        ("SELECT queen.push('payments', '1', delay => '1 day')", "has no queues"),
+        ("SET ROLE shop; SELECT queen.push('payments', '1')", "permission denied"),
+    ]:
+        with pytest.raises(psycopg.Error, match=error):
+            cluster.sql(statement)
+    assert cluster.sql("SELECT queue FROM queen.queues UNION ALL SELECT queue FROM queen.timers") == []
+    assert "put queen first" not in (cluster.folder / "coordinator/log").read_text()
+
+
+def test_pushes_to_two_nodes_do_not_deadlock_if_they_are_flushed_in_order(shop):
+    cluster, program = shop
+    on_first = {cluster.sql(f"SELECT is_on_this_node('{customer}')", "node1")[0][0]: customer for customer in CUSTOMERS}
+    customers = sorted(on_first.values())
+
+    def produce(_):
+        with psycopg.connect(cluster.url(), options="-c statement_timeout=60s") as connection:
+            for number in range(25):
+                for customer in customers:
+                    node = program["node_of"](connection, customer)
+                    program["book"].with_options(key=customer).enqueue(node, customer, number)
+                    connection.execute("SELECT on_node(%s, 'SELECT queen.flush()', '{}')", [customer])
+                connection.commit()
+
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(produce, range(4)))
+    assert [len(stored(cluster, customer)) for customer in customers] == [100, 100]
