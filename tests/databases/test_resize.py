@@ -72,9 +72,16 @@ def shop(monkeypatch):
 
 
 def leave_work_of_each_kind(shop):
+    book = shop.names["book"]
+    with shop.connect(OLD) as connection:
+        flow = book.with_options(key="sue").open_flow(connection, "sue", 1)
+        book.with_options(key="sue", flow=flow).enqueue(connection, "sue", 0)
+        connection.execute("SELECT queen.seal_flow(%s)", [flow])
     shop.pay(OLD, CUSTOMERS)
     shop.drain(OLD)
+    assert shop.sql(*OLD, "SELECT * FROM queen.flows WHERE ended_at IS NULL") == []
     shop.pay(OLD, CUSTOMERS)
+    shop.sql(*OLD, "SELECT queen.schedule('reports', 'of zoe', '@yearly', '1', 'zoe')")
     shop.sql(*OLD, """SELECT queen.configure_group('payments', '__QUEUE_MODE__', '{"blockOnDeadLetter": true}')""")
     for key in ["bob", "mia"]:
         pop = f"FROM queen.pop('payments', partition => '{key}')"
@@ -82,14 +89,10 @@ def leave_work_of_each_kind(shop):
     shop.sql(
         *OLD, "SELECT queen.schedule('reports', 'yearly', '@yearly', '1'), queen.push('new', '1', delay => '1 day')"
     )
-    book = shop.names["book"]
     with shop.connect(OLD) as connection:
         book.enqueue(connection, "no key", 0)
         for key in ["amy", "tom"]:
             book.with_options(key=key, after=86400).enqueue(connection, key, 0)
-        flow = book.with_options(key="sue").open_flow(connection, "sue", 1)
-        book.with_options(key="sue", flow=flow).enqueue(connection, "sue", 0)
-        connection.execute("SELECT queen.seal_flow(%s)", [flow])
 
 
 def test_a_split_and_a_removal_keep_the_order_and_repeat_nothing(shop):
@@ -100,7 +103,8 @@ def test_a_split_and_a_removal_keep_the_order_and_repeat_nothing(shop):
         shop.sql(
             *place, f"DELETE FROM payment WHERE customer {leaves} 'm'; DELETE FROM booking WHERE customer {leaves} 'm'"
         )
-    assert [len(shop.sql(*place, "SELECT * FROM queen.schedules")) for place in [OLD, NEW]] == [1, 0]
+    schedules = [shop.sql(*place, "SELECT name FROM queen.schedules") for place in [OLD, NEW]]
+    assert schedules == [[("yearly",)], [("of zoe",)]]
     shop.pay(OLD, ["ada", "bob"])
     shop.pay(NEW, ["mia", "zoe"])
     for place in [OLD, NEW]:

@@ -16,8 +16,7 @@ const GRANTS: &str = "
     SELECT queen.grant('push', 'booked', 'worker_service')";
 
 /// The cases that run with `queen_admin` also without `QUEEN_LONG=1`.
-const SHORT: &[&str] =
-    &["a_worker_can_run_until_its_queues_are_empty", "a_worker_that_ends_says_what_it_leaves_behind"];
+const SHORT: &[&str] = &["a_worker_can_run_until_its_queues_are_empty"];
 
 pub fn select_wide(trials: Vec<Trial>) -> Vec<Trial> {
     let is_chosen = |trial: &Trial| is_long() || SHORT.iter().any(|case| trial.name().ends_with(case));
