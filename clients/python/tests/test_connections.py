@@ -234,6 +234,8 @@ REFUSED: dict[str, Callable[[AsyncExitStack], Any]] = {
     "psycopg2's cursor": lambda stack: stack.enter_context(closing(psycopg2.connect(URL))).cursor(),
     "Django's connections": lambda _: django.db.connections,
     "None": lambda _: None,
+    "a function that connects": lambda _: lambda url=URL, name="": psycopg.connect(url, application_name=name),
+    "an async function that connects": lambda _: psycopg.AsyncConnection.connect,
     "URL": lambda _: URL,
 }
 
@@ -264,6 +266,18 @@ async def test_a_function_can_run_the_statements(stack: AsyncExitStack, *, is_as
     stored = connection.execute('SELECT message_id, payload FROM queen.messages($1) ORDER BY "offset"', [queue])
     rows = stored.fetchall()
     assert ([row[0] for row in rows], rows[0][1]["payload"]) == (ids, {"n": AWKWARD})
+
+
+def test_a_function_with_a_wrong_result_gets_advice() -> None:
+    async def query(_statement: str, _argument: str) -> str:
+        return "[]"
+
+    for function, advice in [
+        (lambda s, a: query(s, a), "pass an `async def`"),
+        (lambda _s, _a: ("[]",), "returned tuple"),
+    ]:
+        with pytest.raises(TypeError, match=advice):
+            task.enqueue(function, 1)  # type: ignore[call-overload]
 
 
 @pytest.mark.parametrize("kind", REFUSED)

@@ -1,6 +1,6 @@
 """The types of the connections that the library accepts."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from typing import Any, Protocol, TypeAlias
 
 
@@ -22,8 +22,23 @@ class _Asyncpg(Protocol):
 AsyncConnection: TypeAlias = _CommitsAsync | _Asyncpg
 """An async connection of psycopg 3 or asyncpg, or one of SQLAlchemy's async sessions and connections."""
 
-Query: TypeAlias = Callable[[str, str], str]
-"""A function that runs a statement with the text for its `$1`, and returns the text in its only row and column."""
 
-AsyncQuery: TypeAlias = Callable[[str, str], Awaitable[str]]
-"""The same as an `async def`."""
+class _Function(Protocol):
+    """Keeps a session that is callable, as SQLAlchemy's scoped ones are, from passing for a function."""
+
+    @property
+    def __name__(self) -> str: ...
+
+
+class Query(_Function, Protocol):
+    """A function in place of a connection."""
+
+    def __call__(self, statement: str, argument: str, /) -> str:
+        """Run the statement with the argument as its `$1`, and return the text in its only row and column."""
+
+
+class AsyncQuery(_Function, Protocol):
+    """The same as an `async def`."""
+
+    def __call__(self, statement: str, argument: str, /) -> Awaitable[str]:
+        """See `Query`."""

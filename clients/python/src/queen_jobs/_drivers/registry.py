@@ -1,13 +1,12 @@
 """Finds the driver or ORM to which a connection, a pool or an error belongs."""
 
-import inspect
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from .asyncpg import Asyncpg
 from .base import Adapter, Driver, is_instance
 from .django import Django
+from .function import driver_of_function
 from .psycopg import Psycopg
 from .psycopg2 import Psycopg2
 from .sqlalchemy import SqlAlchemy
@@ -66,11 +65,8 @@ def driver_of(connection: Any, call: str) -> Driver:
 def _find_driver(connection: Any) -> Driver:
     if isinstance(connection, Driver):
         return connection
-    if driver := adapter_of(connection).driver(connection):
+    if driver := adapter_of(connection).driver(connection) or driver_of_function(connection):
         return driver
-    # A sessionmaker is callable, too.
-    if inspect.isfunction(connection) or inspect.ismethod(connection) or isinstance(connection, partial):
-        return Driver(connection, is_async=inspect.iscoroutinefunction(connection))
     # Only the type, because a URL can contain a password.
     kind = type(connection)
     given = "None" if connection is None else f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
