@@ -141,6 +141,14 @@ pub async fn a_worker_that_ends_says_what_it_leaves_behind(language: Language) {
         _ => "but the queue `analytics` has 3 scheduled message(s)",
     };
     assert!(log.contains(scheduled), "{log}");
+
+    let storage = scene.storage().await;
+    storage.run("BEGIN; LOCK queen.trimmed").await;
+    if !matches!(language.route, crate::router::Route::Router) {
+        let log = scene.subscribe_until_empty(json!({})).await;
+        assert!(log.contains("cannot count the messages that the worker leaves behind"), "{log}");
+    }
+    storage.run("ROLLBACK").await;
 }
 
 pub async fn a_database_that_cannot_count_blocked_keys_causes_no_warning(language: Language) {

@@ -256,6 +256,8 @@ fn main() -> ExitCode {
         trials![Route::Router; round_trips::{a_refusal_of_ack_leases_causes_no_warning}],
         rights,
         rights::select_wide(suite(Route::Wide)),
+        trials![Route::Wide; blocked_keys::{a_worker_that_ends_says_what_it_leaves_behind,}],
+        trials![Route::Router; blocked_keys::{a_worker_that_ends_says_what_it_leaves_behind,}],
         outages,
         router::select(suite(Route::Router)),
     ];

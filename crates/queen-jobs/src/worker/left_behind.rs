@@ -5,6 +5,9 @@ use tracing::{info, warn};
 
 const LOG_TARGET: &str = "queen_jobs::worker";
 
+/// `queen.job_counts` stops there.
+const MAX_COUNTED: u64 = 10_000;
+
 pub(super) async fn warn_of_left_messages(broker: &dyn Backend, queues: &[String], group: &str) {
     let Left { waiting, scheduled } = match broker.count_left(queues, group).await {
         Ok(left) => left,
@@ -25,6 +28,7 @@ pub(super) async fn warn_of_left_messages(broker: &dyn Backend, queues: &[String
         return;
     };
     for (queue, messages) in scheduled {
-        warn!(target: LOG_TARGET, "the worker ends, but the queue `{queue}` has {messages} scheduled message(s)");
+        let at_least = if messages < MAX_COUNTED { "" } else { "at least " };
+        warn!(target: LOG_TARGET, "the worker ends, but the queue `{queue}` has {at_least}{messages} scheduled message(s)");
     }
 }

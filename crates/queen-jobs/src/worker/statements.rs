@@ -380,7 +380,8 @@ impl<D: Executor> Backend for D {
             let sql = format!(
                 "SELECT coalesce(json_agg(json_build_array(q, c.{column})), '[]')::text
                    FROM json_array_elements_text($1::json -> 'queues') q, queen.{function}(q, $1::json ->> 'group') c
-                  WHERE c.{column} > 0"
+                  WHERE c.{column} > 0 AND {}",
+                limit_lock_waits(Some(BRIEF_LOCK_TIMEOUT))
             );
             let argument = json!({"queues": queues, "group": group}).to_string();
             serde_json::from_str(&self.query(Line::Taking, &sql, &argument).await?.concat()).map_err(broken)

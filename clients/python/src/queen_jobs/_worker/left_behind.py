@@ -8,6 +8,9 @@ from .._common.log import logger
 from .connection import WorkerConnection, explain
 from .statements import COUNT_SCHEDULED, COUNT_WAITING, MAY_COUNT
 
+MAX_COUNTED = 10_000
+"""`queen.job_counts` stops there."""
+
 
 async def warn_of_left_messages(connection: WorkerConnection, queues: Sequence[str], group: str) -> None:
     """Count only what the login may count, because PostgreSQL would log a refusal."""
@@ -25,7 +28,8 @@ async def warn_of_left_messages(connection: WorkerConnection, queues: Sequence[s
                 )
         if may_count_scheduled:
             for queue, messages in await connection.fetch(COUNT_SCHEDULED, arguments):
-                logger.warning("the worker ends, but the queue `%s` has %s scheduled message(s)", queue, messages)
+                count = messages if messages < MAX_COUNTED else f"at least {messages}"
+                logger.warning("the worker ends, but the queue `%s` has %s scheduled message(s)", queue, count)
         else:
             logger.info("the worker ends, and may leave scheduled messages: only a queen_viewer can count them")
     except psycopg.Error as error:

@@ -126,11 +126,11 @@ SELECT has_function_privilege(to_regprocedure('queen.backlog(text, text)'), 'exe
 
 COUNT_WAITING = f"""
 SELECT q, c.pending FROM unnest(%(queues)s::text[]) q, queen.backlog(q, %(group)s) c
- WHERE c.pending > 0 AND {_LOCK_TIMEOUT}"""
+ WHERE c.pending > 0 AND {_SHORT_LOCK_TIMEOUT}"""
 
 COUNT_SCHEDULED = f"""
 SELECT q, c.scheduled FROM unnest(%(queues)s::text[]) q, queen.job_counts(q, %(group)s) c
- WHERE c.scheduled > 0 AND {_LOCK_TIMEOUT}"""
+ WHERE c.scheduled > 0 AND {_SHORT_LOCK_TIMEOUT}"""
 
 REPORT = f"""
 SELECT queen.report_worker(%(name)s, %(group)s, %(queues)s::text[], %(details)s::jsonb) WHERE {_SHORT_LOCK_TIMEOUT}"""
