@@ -190,7 +190,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}The database has older defaults than others of its scrape job"
-          description: "Its queues retry, block keys and keep messages differently. Compare SELECT queen.defaults() in each database, and call queen.use_defaults here. Existing queues keep their options, and queen.checkup() lists the harmful ones."
+          description: "Its queues retry, block keys and keep messages differently. Compare SELECT queen.defaults() in each database, and call queen.use_defaults here. Existing queues keep their options, and queen.checkup() lists the harmful ones. If the databases serve different programs, give each a scrape job of its own instead."
 
       - alert: QueenKeysInvalid
         expr: queen_keys_invalid == 1
