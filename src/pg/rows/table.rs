@@ -9,6 +9,7 @@ use crate::pg::rows::scan_state::ScanState;
 use crate::pg::rows::table_layout::{Layout, LazyTables, Open};
 use crate::pg::rows::table_shape;
 use crate::pg::rows::table_writer::{Insertion, TableWriter, has_row_triggers, refuse_unsupported};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::{RowBuffer, Value};
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
 use pgrx::pg_sys::{self, Datum};
@@ -293,7 +294,12 @@ impl Table {
         self.layout.types.len()
     }
 
-    /// Returns the position, from 0, of the column with this name and type, behind those of the layout.
+    /// Returns the column with this name and type, behind those of the layout.
+    pub fn added_column<T>(&self, name: &str, type_oid: pg_sys::Oid) -> Option<Column<Option<T>>> {
+        self.position_of(name, type_oid).map(Column::at)
+    }
+
+    /// Like [`Self::added_column`], and returns its position, from 0.
     pub fn position_of(&self, name: &str, type_oid: pg_sys::Oid) -> Option<usize> {
         // SAFETY: the table is open, so its tuple descriptor lives, and the name of a column ends with NUL.
         unsafe {

@@ -5,7 +5,8 @@
 
 use crate::pg::rows::index_scan::eq;
 use crate::pg::rows::table::Table;
-use crate::pg::values::datum::Value;
+use crate::pg::values::column::Column;
+use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Origin, Row, Tid, block_of};
 use foldhash::HashMap;
 use pgrx::pg_sys::{self, Datum};
@@ -20,16 +21,23 @@ thread_local! {
     static POSITIONS: RefCell<HashMap<u64, Tid>> = RefCell::default();
 }
 
-/// One column of a unique key: its number in the table (counted from 0), and the wanted value. Every column of the key
-/// must be NOT NULL.
+/// One column of a unique key, which must be NOT NULL, and the wanted value.
 #[derive(Clone, Copy)]
 pub enum KeyColumn<'a> {
-    Int8(usize, i64),
-    Uuid(usize, u128),
-    Text(usize, &'a str),
+    Int8(Column<i64>, i64),
+    Uuid(Column<u128>, u128),
+    Text(Column<&'static str>, &'a str),
 }
 
 impl<'a> KeyColumn<'a> {
+    pub fn int8<T: Bigint>(column: Column<T>, number: T) -> Self {
+        Self::Int8(Column::at(column.position()), number.to_bigint())
+    }
+
+    pub fn uuid(column: Column<u128>, id: u128) -> Self {
+        Self::Uuid(column, id)
+    }
+
     fn value(self) -> Value<'a> {
         match self {
             KeyColumn::Int8(_, number) => Value::Int8(number),
@@ -48,9 +56,9 @@ impl<'a> KeyColumn<'a> {
 
     fn matches(self, row: &Row<'_>) -> bool {
         match self {
-            KeyColumn::Int8(column, number) => row.int8(column) == number,
-            KeyColumn::Uuid(column, id) => row.uuid(column) == id,
-            KeyColumn::Text(column, text) => row.text(column) == text,
+            KeyColumn::Int8(column, number) => row.get(column) == number,
+            KeyColumn::Uuid(column, id) => row.get(column) == id,
+            KeyColumn::Text(column, text) => row.get(column) == text,
         }
     }
 }

@@ -81,6 +81,23 @@ impl Value<'_> {
     }
 }
 
+/// A type that PostgreSQL stores as a `bigint`.
+pub trait Bigint: Copy {
+    fn from_bigint(number: i64) -> Self;
+    fn to_bigint(self) -> i64;
+}
+
+impl Bigint for i64 {
+    #[inline]
+    fn from_bigint(number: i64) -> Self {
+        number
+    }
+    #[inline]
+    fn to_bigint(self) -> i64 {
+        self
+    }
+}
+
 /// A buffer for those values of a row that PostgreSQL passes by reference. One buffer for all values of a row saves
 /// allocations. Datums that point into a `RowBuffer` are valid only as long as it exists.
 #[derive(Default)]

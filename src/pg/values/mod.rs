@@ -1,5 +1,6 @@
 //! PostgreSQL's values and rows, as Rust reads and builds them.
 
+pub mod column;
 pub mod datum;
 pub mod hash;
 pub mod jsonb;

@@ -1,7 +1,8 @@
 //! Defines the rows that index scans return, and the kinds of row locks.
 #![allow(unsafe_code)]
 
-use crate::pg::values::datum::{bytes_of, copy_of, uuid_of};
+use crate::pg::values::column::{Column, FromColumn};
+use crate::pg::values::datum::copy_of;
 use pgrx::pg_sys::{self, Datum};
 
 /// The physical position of a row in its table (`ctid`).
@@ -65,7 +66,7 @@ impl Origin {
     }
 }
 
-/// One row of an index scan, valid until the scan reads the next row. The methods of `Row` count columns from 0.
+/// One row of an index scan, valid until the scan reads the next row.
 pub struct Row<'s> {
     pub tid: Tid,
     pub origin: Origin,
@@ -74,74 +75,39 @@ pub struct Row<'s> {
 }
 
 impl<'s> Row<'s> {
-    pub fn bool(&self, column: usize) -> bool {
-        self.values[column].value() as u8 != 0
+    #[inline]
+    pub fn get<T: FromColumn>(&self, column: Column<T>) -> T::Value<'s> {
+        // SAFETY: callers pass a column of this row's table, and the index scan pins the row's page.
+        unsafe { T::read(self.values[column.position()], self.is_null(column)) }
     }
-    pub fn opt_bool(&self, column: usize) -> Option<bool> {
-        (!self.nulls[column]).then(|| self.bool(column))
+
+    #[inline]
+    pub fn is_null<T>(&self, column: Column<T>) -> bool {
+        self.nulls[column.position()]
     }
-    pub fn int4(&self, column: usize) -> i32 {
-        self.values[column].value() as i32
+
+    /// Returns whether the column at this position, from 0, or a later one is not NULL.
+    pub fn has_value_from(&self, position: usize) -> bool {
+        self.nulls.iter().skip(position).any(|is_null| !is_null)
     }
-    pub fn int8(&self, column: usize) -> i64 {
-        self.values[column].value() as i64
+
+    /// Returns the length of a value, without reading it from TOAST.
+    pub fn length(&self, column: Column<&[u8]>) -> i64 {
+        // SAFETY: the column is a bytea that is not NULL, and the index scan pins the row's page.
+        (unsafe { pg_sys::toast_raw_datum_size(self.values[column.position()]) } - pg_sys::VARHDRSZ) as i64
     }
-    /// Returns whether this column or a later one is not NULL.
-    pub fn has_value_from(&self, column: usize) -> bool {
-        self.nulls.iter().skip(column).any(|is_null| !is_null)
+
+    /// Returns `None` if the value is stored in TOAST, where that of an uncommitted row can vanish.
+    pub fn inline_bytes(&self, column: Column<&[u8]>) -> Option<&'s [u8]> {
+        // SAFETY: the column is a bytea that is not NULL, and the index scan pins the row's page.
+        let is_external = unsafe { pgrx::varlena::varatt_is_1b_e(self.values[column.position()].cast_mut_ptr()) };
+        (!is_external).then(|| self.get(column))
     }
-    pub fn opt_int8(&self, column: usize) -> Option<i64> {
-        (!self.nulls[column]).then(|| self.int8(column))
-    }
-    pub fn uuid(&self, column: usize) -> u128 {
-        // SAFETY: callers pass the number of a uuid column that is not NULL.
-        unsafe { uuid_of(self.values[column]) }
-    }
-    pub fn opt_uuid(&self, column: usize) -> Option<u128> {
-        (!self.nulls[column]).then(|| self.uuid(column))
-    }
-    pub fn text(&self, column: usize) -> &'s str {
-        // SAFETY: callers pass the number of a text column that is not NULL, and the index scan pins the row's page.
-        let bytes = unsafe { bytes_of(self.values[column]) };
-        std::str::from_utf8(bytes).unwrap_or_default()
-    }
-    pub fn opt_text(&self, column: usize) -> Option<&'s str> {
-        (!self.nulls[column]).then(|| self.text(column))
-    }
-    /// Copies an array of texts, without its NULL elements.
-    pub fn opt_texts(&self, column: usize) -> Option<Vec<String>> {
-        // SAFETY: callers pass the number of a `text[]` column, and the index scan pins the row's page.
-        let texts: Vec<Option<String>> =
-            unsafe { pgrx::FromDatum::from_datum(self.values[column], self.nulls[column]) }?;
-        Some(texts.into_iter().flatten().collect())
-    }
-    pub fn bytes(&self, column: usize) -> &'s [u8] {
-        // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the index scan pins the row's
-        // page.
-        unsafe { bytes_of(self.values[column]) }
-    }
-    pub fn is_null(&self, column: usize) -> bool {
-        self.nulls[column]
-    }
-    pub fn opt_bytes(&self, column: usize) -> Option<&'s [u8]> {
-        (!self.nulls[column]).then(|| self.bytes(column))
-    }
-    /// Returns the length of a bytea value, without reading it from TOAST.
-    pub fn length(&self, column: usize) -> i64 {
-        // SAFETY: callers pass the number of a bytea column that is not NULL, and the index scan pins the row's page.
-        (unsafe { pg_sys::toast_raw_datum_size(self.values[column]) } - pg_sys::VARHDRSZ) as i64
-    }
-    /// Returns a bytea value, or `None` if it is stored in TOAST, where that of an uncommitted row can vanish.
-    pub fn inline_bytes(&self, column: usize) -> Option<&'s [u8]> {
-        // SAFETY: callers pass the number of a bytea column that is not NULL, and the index scan pins the row's page.
-        let is_external = unsafe { pgrx::varlena::varatt_is_1b_e(self.values[column].cast_mut_ptr()) };
-        (!is_external).then(|| self.bytes(column))
-    }
-    /// Copies a bytea or text value, and frees the memory that PostgreSQL has allocated to read it from TOAST. Prefer
-    /// `copy_bytes()` for long values, because `bytes()` leaves the detoasted value in the current memory context.
-    pub fn copy_bytes(&self, column: usize) -> Vec<u8> {
-        // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the index scan pins the row's
-        // page.
-        unsafe { copy_of(self.values[column]) }
+
+    /// Copies a value, and frees the memory that PostgreSQL has allocated to read it from TOAST. Prefer this for long
+    /// values, because [`Self::get`] leaves the detoasted value in the current memory context.
+    pub fn copy_bytes(&self, column: Column<&[u8]>) -> Vec<u8> {
+        // SAFETY: the column is a bytea or text that is not NULL, and the index scan pins the row's page.
+        unsafe { copy_of(self.values[column.position()]) }
     }
 }

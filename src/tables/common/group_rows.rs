@@ -4,9 +4,15 @@
 use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use serde::{Deserialize, Serialize};
 use std::cell::Ref;
+
+const GID: Column<i64> = Column::at(0);
+const PID: Column<i64> = Column::at(1);
+const HINT_DUE_AT: Column<i64> = Column::at(1);
+const HINT_PID: Column<i64> = Column::at(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum GroupRows {
@@ -35,18 +41,17 @@ impl Place {
         Place { time, pid: 0 }
     }
 
-    /// Returns the next place in the index `index`, which has the columns `owner`, time and partition. `columns` are the
-    /// positions of the last two in the table.
+    /// Returns the next place in the index `index`, which has the columns `owner`, `time` and `pid`.
     pub(in crate::tables) fn next_in(
         self,
         table: &Table,
         index: usize,
         owner: i64,
-        columns: [usize; 2],
+        (time, pid): (Column<i64>, Column<i64>),
     ) -> Option<Place> {
         let first = |keys: &[Key<'_>]| {
             let mut scan = table.scan(index, keys, Visibility::CommittedNow);
-            scan.forward().map(|row| Place { time: row.int8(columns[0]), pid: row.int8(columns[1]) })
+            scan.forward().map(|row| Place { time: row.get(time), pid: row.get(pid) })
         };
         let owner = eq(1, Value::Int8(owner));
         first(&[owner, eq(2, Value::Time(self.time)), cmp(3, Compare::Greater, Value::Int8(self.pid))])
@@ -89,25 +94,25 @@ impl GroupRows {
     /// Returns the first group from `gid` on that has rows. It may not exist any more.
     pub fn first_group_from(self, tables: &Tables, gid: i64) -> Option<i64> {
         let keys = [cmp(1, Compare::GreaterOrEqual, Value::Int8(gid))];
-        self.table(tables).scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(0))
+        self.table(tables).scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(GID))
     }
 
     /// Returns the next place at which the group has rows. The `pid` of a sweep is negative.
     pub fn next(self, tables: &Tables, gid: i64, after: Place) -> Option<Place> {
         let table = self.table(tables);
         if self == Self::Hints {
-            return after.next_in(&table, 0, gid, [1, 2]);
+            return after.next_in(&table, 0, gid, (HINT_DUE_AT, HINT_PID));
         }
         let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Int8(after.pid))];
-        table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| Place { pid: row.int8(1), ..after })
+        table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| Place { pid: row.get(PID), ..after })
     }
 
     /// Returns the last place at which the group has rows.
     pub fn last(self, tables: &Tables, gid: i64) -> Option<Place> {
         self.table(tables).scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow).backward().map(
             |row| match self {
-                Self::Hints => Place { time: row.int8(1), pid: row.int8(2) },
-                _ => Place { pid: row.int8(1), ..Place::START },
+                Self::Hints => Place { time: row.get(HINT_DUE_AT), pid: row.get(HINT_PID) },
+                _ => Place { pid: row.get(PID), ..Place::START },
             },
         )
     }
@@ -115,10 +120,9 @@ impl GroupRows {
     /// Returns the `pid` of each of the group's rows, or `None` if there are more than `limit`.
     pub fn few_partitions(self, tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>> {
         let table = self.table(tables);
-        let column = if self == Self::Hints { 2 } else { 1 };
+        let column = if self == Self::Hints { HINT_PID } else { PID };
         let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::LatestSnapshot);
-        let pids: Vec<i64> =
-            std::iter::from_fn(|| scan.forward().map(|row| row.int8(column))).take(limit + 1).collect();
+        let pids: Vec<i64> = std::iter::from_fn(|| scan.forward().map(|row| row.get(column))).take(limit + 1).collect();
         (pids.len() <= limit).then_some(pids)
     }
 

@@ -7,11 +7,18 @@ use crate::error::Result;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Scan, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use queen_core::rate_limit::{CountedPop, Limited, RateLimit};
+
+const GID: Column<i64> = Column::at(0);
+const TOTAL: Column<i64> = Column::at(1);
+const MESSAGES: Column<i64> = Column::at(2);
+const AT: Column<i64> = Column::at(3);
+const EXPIRED: Column<i64> = Column::at(4);
 
 /// Maximum number of old rows that a pop deletes. It adds one, so they still dwindle.
 const MAX_DELETED: usize = 8;
@@ -27,7 +34,7 @@ pub struct Window {
 }
 
 fn from_row(row: &Row<'_>) -> CountedPop {
-    CountedPop { before: row.int8(1) - row.int8(2), total: row.int8(1), at: row.int8(3) }
+    CountedPop { before: row.get(TOTAL) - row.get(MESSAGES), total: row.get(TOTAL), at: row.get(AT) }
 }
 
 impl Window {
@@ -36,7 +43,7 @@ impl Window {
         let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
         // Numbers begin at the clock, which is above those of any deleted rows.
         let first = clock::now();
-        let (total, expired) = scan.backward().map_or((first, first), |row| (row.int8(1), row.int8(4)));
+        let (total, expired) = scan.backward().map_or((first, first), |row| (row.get(TOTAL), row.get(EXPIRED)));
         Window { gid, limit, total, expired }
     }
 
@@ -67,7 +74,7 @@ impl Window {
         let since = cmp(2, Compare::Greater, Value::Int8(now - self.limit.period));
         let keys = [eq(1, Value::Int8(-self.gid)), since, cmp(2, Compare::LessOrEqual, Value::Int8(now))];
         let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
-        std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).sum()
+        std::iter::from_fn(|| scan.forward().map(|row| row.get(MESSAGES))).sum()
     }
 
     /// Counts a pop. The caller has kept the group's other pops out since it read the window.
@@ -95,7 +102,7 @@ pub fn refund(tables: &Tables, gid: i64, limit: RateLimit, popped_at: i64) {
     let (table, at) = (tables.rate_window().borrow(), limit.time_of_refund(popped_at));
     let [gid, total] = [-gid, at].map(Value::Int8);
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, total)], Visibility::CommittedNow);
-    let earlier: Vec<_> = std::iter::from_fn(|| scan.backward().map(|row| (row.tid, row.int8(2)))).collect();
+    let earlier: Vec<_> = std::iter::from_fn(|| scan.backward().map(|row| (row.tid, row.get(MESSAGES)))).collect();
     let merged: i64 =
         earlier.into_iter().filter_map(|(tid, messages)| table.delete_unless_locked(tid).then_some(messages)).sum();
     table.insert_next_state(&[gid, total, Value::Int8(merged + 1), Value::Time(at), Value::Int8(0)]);
@@ -128,7 +135,7 @@ fn remove_outside(tables: &Tables, gid: i64, limit: Option<RateLimit>) {
 pub fn remove_unused(tables: &Tables) {
     let next = |after| {
         let keys = [cmp(1, Compare::Greater, Value::Int8(after))];
-        tables.rate_window().borrow().find(0, &keys, |row| row.int8(0))
+        tables.rate_window().borrow().find(0, &keys, |row| row.get(GID))
     };
     let mut after = i64::MIN;
     while let Some(gid) = next(after) {

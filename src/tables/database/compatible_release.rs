@@ -5,11 +5,14 @@ use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::invalidation::compatibility_generation;
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::settings;
 use queen_core::compatibility::Compatibility;
 use queen_core::defaults::{Defaults, Rule};
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::Cell;
+
+const RELEASE: Column<&str> = Column::at(0);
 
 /// The row of the defaults has this before their version.
 const DEFAULTS: &str = "defaults ";
@@ -40,9 +43,9 @@ fn choices() -> Choices {
     let table = tables.compatible_release().borrow();
     let (mut scan, mut choices) = (table.scan(0, &[], Visibility::CommittedNow), (Compatibility::Current, None));
     while let Some(row) = scan.forward() {
-        match row.text(0).strip_prefix(DEFAULTS) {
+        match row.get(RELEASE).strip_prefix(DEFAULTS) {
             Some(version) => choices.1 = Defaults::parse(version).ok(),
-            None => choices.0 = Compatibility::of_release(Some(row.text(0))).unwrap_or(choices.0),
+            None => choices.0 = Compatibility::of_release(Some(row.get(RELEASE))).unwrap_or(choices.0),
         }
     }
     CACHED.set(Some((generation, choices)));

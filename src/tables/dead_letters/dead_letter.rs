@@ -9,6 +9,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::tables::dead_letters::blocked_key::IS_BLOCKING;
 use crate::tables::dead_letters::dead_letter_filter::{BLOCKING, Filter, STATUSES};
+use crate::tables::dead_letters::dead_letter_record::PARTITION_ID;
 use crate::tables::dead_letters::dead_letter_record::{COLUMNS, Record, insert, kind, read};
 use crate::tables::dead_letters::dead_letter_state::Address;
 use crate::tables::groups::subscription;
@@ -494,7 +495,7 @@ pub fn partition_ids(tables: &Tables) -> impl Iterator<Item = u128> {
     let first_from = move |id: u128| {
         let table = tables.dead_letter_record().borrow();
         let keys = [cmp(1, Compare::GreaterOrEqual, Value::Uuid(id))];
-        table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.uuid(5))
+        table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(PARTITION_ID))
     };
     std::iter::successors(first_from(0), move |id| first_from(id.checked_add(1)?))
 }

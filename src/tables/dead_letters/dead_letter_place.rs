@@ -5,6 +5,7 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::dead_letter_record::{AT_OFFSET, CONSUMER_GROUP};
 use pgrx::datum::Uuid;
 use queen_core::id;
 use queen_core::replay::replay_headers::has_replay_prefix;
@@ -91,7 +92,7 @@ pub fn offsets(tables: &Tables, partition_id: u128, group: &str, mut limit: usiz
     let mut offsets = Vec::new();
     while let Some(row) = scan.forward() {
         limit = limit.checked_sub(1)?;
-        offsets.extend((row.text(6) == group).then(|| row.int8(7)));
+        offsets.extend((row.get(CONSUMER_GROUP) == group).then(|| row.get(AT_OFFSET)));
     }
     offsets.sort_unstable();
     Some(offsets)

@@ -2,6 +2,7 @@
 
 use crate::pg::calls::spi;
 use crate::pg::rows::table::Table;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::common::stored_record::stored_record;
 use pgrx::spi::SpiHeapTupleData;
@@ -9,6 +10,19 @@ use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
 use xxhash_rust::xxh3::xxh3_128;
+
+pub(in crate::tables) const ID: Column<u128> = Column::at(0);
+pub(in crate::tables) const TENANT: Column<u128> = Column::at(1);
+pub(in crate::tables) const QID: Column<i64> = Column::at(2);
+pub(in crate::tables) const QUEUE: Column<&str> = Column::at(3);
+pub(in crate::tables) const PARTITION: Column<&str> = Column::at(4);
+pub(in crate::tables) const PARTITION_ID: Column<u128> = Column::at(5);
+pub(in crate::tables) const CONSUMER_GROUP: Column<&str> = Column::at(6);
+pub(in crate::tables) const AT_OFFSET: Column<i64> = Column::at(7);
+pub(in crate::tables) const HEADERS: Column<&[u8]> = Column::at(11);
+pub(in crate::tables) const ENQUEUED_AT: Column<i64> = Column::at(17);
+pub(in crate::tables) const FAILED_AT: Column<i64> = Column::at(19);
+pub(in crate::tables) const STATUS: Column<&[u8]> = Column::at(29);
 
 stored_record! {
     /// A row of `dead_letter_record`, in the order of the table. It leaves out the two columns that [`insert`] computes.

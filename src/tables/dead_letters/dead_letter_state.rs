@@ -5,6 +5,9 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength};
 use crate::tables::dead_letters::dead_letter_record::Record;
+use crate::tables::dead_letters::dead_letter_record::{
+    AT_OFFSET, CONSUMER_GROUP, ENQUEUED_AT, FAILED_AT, HEADERS, ID, PARTITION, PARTITION_ID, QID, QUEUE, STATUS, TENANT,
+};
 use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
 
@@ -42,13 +45,19 @@ pub struct State {
 }
 
 fn from_row(row: &Row<'_>) -> State {
-    let group = row.text(6).to_owned();
-    let address = Address { id: row.uuid(0), qid: row.int8(2), partition_id: row.uuid(5), group, offset: row.int8(7) };
+    let group = row.get(CONSUMER_GROUP).to_owned();
+    let address = Address {
+        id: row.get(ID),
+        qid: row.get(QID),
+        partition_id: row.get(PARTITION_ID),
+        group,
+        offset: row.get(AT_OFFSET),
+    };
     State { address, status: status_of(row), origin: row.origin }
 }
 
 fn status_of(row: &Row<'_>) -> Status {
-    match row.bytes(29) {
+    match row.get(STATUS) {
         b"replayed" => Status::Replayed,
         b"discarded" => Status::Discarded,
         _ => Status::Open,
@@ -56,7 +65,7 @@ fn status_of(row: &Row<'_>) -> Status {
 }
 
 fn failed_at_if_open(row: &Row<'_>) -> Option<i64> {
-    (status_of(row) == Status::Open).then(|| row.int8(19))
+    (status_of(row) == Status::Open).then(|| row.get(FAILED_AT))
 }
 
 /// Tells when open dead letters have failed.
@@ -78,7 +87,7 @@ impl FailureTimes {
         while misses < SPARE_MISSES + 2 * found.len()
             && let Some(row) = scan.forward()
         {
-            match ids.binary_search(&row.uuid(0)) {
+            match ids.binary_search(&row.get(ID)) {
                 Ok(at) => _ = found.insert(ids[at], failed_at_if_open(&row)),
                 Err(_) => misses += 1,
             }
@@ -125,11 +134,11 @@ impl Source {
         let table = tables.dead_letter_record().borrow();
         table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::LatestSnapshot).forward().map(|row| Self {
             address: from_row(&row).address,
-            tenant: row.uuid(1),
-            headers: (!row.is_null(11)).then(|| row.copy_bytes(11)),
-            queue: row.text(3).to_owned(),
-            partition: row.text(4).to_owned(),
-            enqueued_at: row.int8(17),
+            tenant: row.get(TENANT),
+            headers: (!row.is_null(HEADERS)).then(|| row.copy_bytes(HEADERS)),
+            queue: row.get(QUEUE).to_owned(),
+            partition: row.get(PARTITION).to_owned(),
+            enqueued_at: row.get(ENQUEUED_AT),
         })
     }
 }

@@ -3,12 +3,17 @@
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq, within};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::substitute::Substitutes;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::storage::segment;
 use std::ops::RangeInclusive;
+
+const PID: Column<i64> = Column::at(1);
+const AT_OFFSET: Column<i64> = Column::at(2);
+const CONSUMER_GROUP: Column<&str> = Column::at(3);
 
 /// Takes queue, partition, offset and group of messages that this transaction has appended.
 pub fn insert(tables: &Tables, replays: &[(i64, i64, i64, &str)]) {
@@ -31,16 +36,18 @@ pub fn partitions_between(tables: &Tables, qid: i64, pids: &RangeInclusive<i64>,
     let table = tables.group_replay().borrow();
     let [from, upto] = within(2, pids);
     let mut scan = table.scan(0, &[eq(1, Value::Int8(qid)), from, upto], Visibility::CommittedNow);
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).take(limit).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).take(limit).collect()
 }
 
 /// Returns partition and offset of the replays for a group's name.
 pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
     let table = tables.group_replay().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(group.qid))], Visibility::CommittedNow);
-    std::iter::from_fn(|| scan.forward().map(|row| (row.text(3) == group.name).then(|| (row.int8(1), row.int8(2)))))
-        .flatten()
-        .collect()
+    std::iter::from_fn(|| {
+        scan.forward().map(|row| (row.get(CONSUMER_GROUP) == group.name).then(|| (row.get(PID), row.get(AT_OFFSET))))
+    })
+    .flatten()
+    .collect()
 }
 
 /// Counts the stored replays of a queue that are for other groups than this.
@@ -49,7 +56,8 @@ pub fn count_for_others(tables: &Tables, qid: i64, group: &str) -> i64 {
     let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
     let mut count = 0;
     while let Some(row) = scan.forward() {
-        count += i64::from(row.text(3) != group && row.int8(2) > segment::trimmed(tables, row.int8(1)));
+        count +=
+            i64::from(row.get(CONSUMER_GROUP) != group && row.get(AT_OFFSET) > segment::trimmed(tables, row.get(PID)));
     }
     count
 }
@@ -105,8 +113,10 @@ impl Foreign<'_> {
             cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
         ];
         let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-        std::iter::from_fn(|| scan.forward().map(|row| (row.int8(2), row.text(3) != self.group.name)))
-            .all(|(offset, is_foreign)| visit(offset, is_foreign))
+        std::iter::from_fn(|| {
+            scan.forward().map(|row| (row.get(AT_OFFSET), row.get(CONSUMER_GROUP) != self.group.name))
+        })
+        .all(|(offset, is_foreign)| visit(offset, is_foreign))
     }
 
     pub fn first_in(self, offsets: RangeInclusive<i64>) -> Option<i64> {

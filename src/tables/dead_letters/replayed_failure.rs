@@ -3,8 +3,14 @@
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use queen_core::replay::earlier_failure::EarlierFailure;
+
+const CONSUMER_GROUP: Column<Option<&str>> = Column::at(2);
+const JOB: Column<Option<&str>> = Column::at(3);
+const ERROR: Column<Option<&str>> = Column::at(4);
+const TRACEBACK: Column<Option<&str>> = Column::at(5);
 
 /// Takes a message that this transaction has appended. Without a `group`, the failure counts for all groups.
 pub fn insert(tables: &Tables, pid: i64, offset: i64, group: Option<&str>, failure: EarlierFailure<'_>) {
@@ -22,8 +28,8 @@ pub fn find<T>(
 ) -> Option<T> {
     let table = tables.replayed_failure().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid)), eq(2, Value::Int8(offset))], Visibility::CommittedNow);
-    let row = scan.forward().filter(|row| row.opt_text(2).is_none_or(|failed| failed == group))?;
-    Some(read(EarlierFailure { job: row.opt_text(3), error: row.opt_text(4), traceback: row.opt_text(5) }))
+    let row = scan.forward().filter(|row| row.get(CONSUMER_GROUP).is_none_or(|failed| failed == group))?;
+    Some(read(EarlierFailure { job: row.get(JOB), error: row.get(ERROR), traceback: row.get(TRACEBACK) }))
 }
 
 /// Deletes the failures whose messages are gone.

@@ -4,12 +4,20 @@
 
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq, within};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::dead_letter_state;
 use crate::tables::groups::subscription::Subscription;
 use std::ops::RangeInclusive;
+
+const PID: Column<i64> = Column::at(1);
+const PLACE: Column<i64> = Column::at(2);
+const REPLAY_AT: Column<Option<i64>> = Column::at(3);
+const DLQ_ID: Column<Option<u128>> = Column::at(4);
+const TAKEN: Column<bool> = Column::at(5);
+const CONSUMER_GROUP: Column<&str> = Column::at(6);
 
 const BY_PLACE: usize = 0;
 const BY_REPLAY: usize = 1;
@@ -71,10 +79,10 @@ impl Substitute {
 
 fn from_row(row: &Row<'_>) -> Substitute {
     Substitute {
-        place: row.int8(2),
-        replay_at: row.opt_int8(3),
-        dlq_id: row.opt_uuid(4),
-        is_taken: row.bool(5),
+        place: row.get(PLACE),
+        replay_at: row.get(REPLAY_AT),
+        dlq_id: row.get(DLQ_ID),
+        is_taken: row.get(TAKEN),
         origin: row.origin,
         tid: Some(row.tid),
     }
@@ -92,7 +100,7 @@ fn has_any(tables: &Tables, group: &Subscription, visibility: Visibility) -> boo
 pub fn of_group(tables: &Tables, qid: i64, group: &str) -> Vec<(i64, Substitute)> {
     let table = tables.substitute().borrow();
     let mut scan = table.scan(BY_PLACE, &group_keys(qid, group), Visibility::LatestSnapshot);
-    std::iter::from_fn(|| scan.forward().map(|row| (row.int8(1), from_row(&row)))).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| (row.get(PID), from_row(&row)))).collect()
 }
 
 /// Returns the partition of each of the group's first `limit` rows in these partitions.
@@ -100,7 +108,7 @@ pub fn partitions_between(tables: &Tables, group: &Subscription, pids: &RangeInc
     let table = tables.substitute().borrow();
     let keys = [group_keys(group.qid, &group.name), within(3, pids)];
     let mut scan = table.scan(BY_PLACE, keys.as_flattened(), Visibility::LatestSnapshot);
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).take(limit).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).take(limit).collect()
 }
 
 /// The substitutes of one group in one partition.
@@ -253,7 +261,7 @@ fn remove_if(tables: &Tables, (qid, pid): (i64, i64), last_place: i64, is_unused
     let table = tables.substitute().borrow();
     let name_after = |name: &str| {
         let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(name))];
-        table.scan(BY_PLACE, &keys, Visibility::CommittedNow).forward().map(|row| row.text(6).to_owned())
+        table.scan(BY_PLACE, &keys, Visibility::CommittedNow).forward().map(|row| row.get(CONSUMER_GROUP).to_owned())
     };
     for name in std::iter::successors(name_after(""), |name| name_after(name)) {
         let [queue, group] = group_keys(qid, &name);

@@ -2,11 +2,22 @@
 
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::flows::flow_wait;
 use queen_core::jobs::outcome::Outcome;
 use std::ops::RangeInclusive;
+
+const FLOW_ID: Column<u128> = Column::at(0);
+const MEMBER_ID: Column<u128> = Column::at(1);
+const MESSAGE_ID: Column<u128> = Column::at(2);
+const TENANT: Column<u128> = Column::at(3);
+const ADDED_AT: Column<i64> = Column::at(4);
+const KIND: Column<i64> = Column::at(5);
+const QUEUE: Column<&str> = Column::at(6);
+const OUTCOME: Column<Option<&str>> = Column::at(7);
+const IS_DUPLICATE: Column<bool> = Column::at(8);
 
 const BY_FLOW: usize = 0;
 const BY_QUEUE: usize = 1;
@@ -56,19 +67,18 @@ impl Listed {
     }
 
     fn read(row: &Row<'_>) -> Self {
-        let [flow_id, member_id, message_id, tenant] = [0, 1, 2, 3].map(|n| row.uuid(n));
-        let kind = [Kind::Member, Kind::Failed, Kind::NewReplay].into_iter().find(|&kind| kind as i64 == row.int8(5));
-        let (kind, outcome) = (kind.unwrap_or(Kind::Replay), row.opt_text(7).map(Outcome::from_stored));
+        let kind = [Kind::Member, Kind::Failed, Kind::NewReplay].into_iter().find(|&kind| kind as i64 == row.get(KIND));
+        let (kind, outcome) = (kind.unwrap_or(Kind::Replay), row.get(OUTCOME).map(Outcome::from_stored));
         Self {
-            flow_id,
-            member_id,
-            message_id,
-            tenant,
-            added_at: row.int8(4),
+            flow_id: row.get(FLOW_ID),
+            member_id: row.get(MEMBER_ID),
+            message_id: row.get(MESSAGE_ID),
+            tenant: row.get(TENANT),
+            added_at: row.get(ADDED_AT),
             kind,
-            queue: row.text(6).to_owned(),
+            queue: row.get(QUEUE).to_owned(),
             outcome,
-            is_duplicate: row.bool(8),
+            is_duplicate: row.get(IS_DUPLICATE),
         }
     }
 }

@@ -5,10 +5,16 @@ use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::flows::watched_job::{self, SCHEDULES};
 use std::collections::BTreeSet;
+
+const PID: Column<i64> = Column::at(0);
+const AT_OFFSET: Column<i64> = Column::at(1);
+const FLOW_ID: Column<u128> = Column::at(2);
+const CONSUMER_GROUP: Column<&str> = Column::at(3);
 
 /// Stands in place of a flow's id.
 pub const ALL_FLOWS: u128 = u128::MAX;
@@ -33,7 +39,7 @@ impl Line {
     pub fn join(&self, tables: &Tables, offset: i64, flow_id: u128) {
         let (table, [pid, group]) = (tables.flow_wait().borrow(), self.keys());
         let mut scan = table.scan(0, &[pid, group, eq(3, Value::Int8(offset))], Visibility::CommittedNow);
-        if !std::iter::from_fn(|| scan.forward().map(|row| row.uuid(2))).any(|other| other == flow_id) {
+        if !std::iter::from_fn(|| scan.forward().map(|row| row.get(FLOW_ID))).any(|other| other == flow_id) {
             self.insert(tables, offset, flow_id);
         }
     }
@@ -42,7 +48,8 @@ impl Line {
     pub fn reached(&self, tables: &Tables, limit: usize, is_reached: impl Fn(i64) -> bool) -> Vec<(Tid, u128)> {
         let table = tables.flow_wait().borrow();
         let mut scan = table.scan(0, &self.keys(), Visibility::CommittedNow);
-        let next = || scan.forward().filter(|row| is_reached(row.int8(1))).map(|row| (row.tid, row.uuid(2)));
+        let next =
+            || scan.forward().filter(|row| is_reached(row.get(AT_OFFSET))).map(|row| (row.tid, row.get(FLOW_ID)));
         std::iter::from_fn(next).take(limit).collect()
     }
 
@@ -52,7 +59,7 @@ impl Line {
             table
                 .scan(0, keys, Visibility::CommittedNow)
                 .forward()
-                .map(|row| Line { pid: row.int8(0), group: row.text(3).to_owned() })
+                .map(|row| Line { pid: row.get(PID), group: row.get(CONSUMER_GROUP).to_owned() })
         };
         first(&[eq(1, pid), cmp(2, Compare::Greater, Value::Text(&self.group))])
             .or_else(|| first(&[cmp(1, Compare::Greater, pid)]))
@@ -60,7 +67,7 @@ impl Line {
 }
 
 pub fn delete(tables: &Tables, tid: Tid, flow_id: u128) {
-    tables.flow_wait().borrow().delete_if(tid, |row| row.uuid(2) == flow_id);
+    tables.flow_wait().borrow().delete_if(tid, |row| row.get(FLOW_ID) == flow_id);
 }
 
 /// Lets a flow be counted after this transaction's commit.

@@ -2,10 +2,19 @@
 
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength, Tid};
 use queen_core::jobs::outcome::Outcome;
 use std::ops::RangeInclusive;
+
+const WATCHER: Column<u128> = Column::at(0);
+const MESSAGE_ID: Column<u128> = Column::at(1);
+const TENANT: Column<u128> = Column::at(2);
+const IS_DUPLICATE: Column<bool> = Column::at(3);
+const QUEUE: Column<&str> = Column::at(4);
+const CONSUMER_GROUP: Column<Option<&str>> = Column::at(5);
+const OUTCOME: Column<Option<&str>> = Column::at(6);
 
 const BY_WATCHER: usize = 0;
 const BY_QUEUE: usize = 1;
@@ -77,16 +86,16 @@ fn read(
     let table = tables.watched_job().borrow();
     let (mut scan, mut found) = (table.scan(index, &keys, Visibility::LatestSnapshot), Vec::<(Tid, Watched)>::new());
     while let Some(row) = scan.forward()
-        && (found.len() < limit || found.last().is_some_and(|(_, last)| last.message_id == row.uuid(1)))
+        && (found.len() < limit || found.last().is_some_and(|(_, last)| last.message_id == row.get(MESSAGE_ID)))
     {
         let job = Watched {
-            watcher: row.uuid(0),
-            message_id: row.uuid(1),
-            tenant: row.uuid(2),
-            is_duplicate: row.bool(3),
-            queue: row.text(4).to_owned(),
-            group: row.opt_text(5).map(str::to_owned),
-            outcome: row.opt_text(6).map(Outcome::from_stored),
+            watcher: row.get(WATCHER),
+            message_id: row.get(MESSAGE_ID),
+            tenant: row.get(TENANT),
+            is_duplicate: row.get(IS_DUPLICATE),
+            queue: row.get(QUEUE).to_owned(),
+            group: row.get(CONSUMER_GROUP).map(str::to_owned),
+            outcome: row.get(OUTCOME).map(Outcome::from_stored),
         };
         found.push((row.tid, job));
     }

@@ -3,15 +3,18 @@
 use crate::pg::commit::transaction;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::groups::subscription;
 use std::collections::BTreeSet;
 
+const NAME: Column<&str> = Column::at(1);
+
 fn rows(tables: &Tables, gid: i64) -> Vec<(Tid, String)> {
     let table = tables.event_type().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow);
-    std::iter::from_fn(|| scan.forward().map(|row| (row.tid, row.text(1).to_owned()))).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| (row.tid, row.get(NAME).to_owned()))).collect()
 }
 
 pub fn of_group(tables: &Tables, gid: i64) -> BTreeSet<String> {

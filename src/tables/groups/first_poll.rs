@@ -4,10 +4,16 @@ use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Key, Visibility, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::queues::queue::Queue;
 use queen_core::rights;
+
+const NAMESPACE: Column<Option<&str>> = Column::at(3);
+const TASK: Column<Option<&str>> = Column::at(4);
+const AT: Column<i64> = Column::at(5);
+const NEWEST_QID: Column<i64> = Column::at(6);
 
 /// The values that the options of a queue must have. `None` stands for any.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -34,8 +40,8 @@ pub struct Poll {
     pub newest_qid: i64,
 }
 
-fn position_of_names(table: &Table) -> Option<usize> {
-    table.position_of("queue_names", pgrx::pg_sys::TEXTOID)
+fn names_column(table: &Table) -> Option<Column<Option<&'static str>>> {
+    table.added_column("queue_names", pgrx::pg_sys::TEXTOID)
 }
 
 fn keys(tenant: u128, group: &str, dropped_qid: i64) -> [Key<'_>; 3] {
@@ -48,9 +54,9 @@ pub fn of_group(tables: &Tables, tenant: u128, group: &str) -> Vec<Poll> {
     let mut scan = table.scan(0, &keys(tenant, group, 0), Visibility::CommittedNow);
     let next = || {
         let row = scan.forward()?;
-        let [namespace, task] = [3, 4].map(|column| row.opt_text(column).map(str::to_owned));
-        let names = position_of_names(&table).and_then(|column| row.opt_text(column)).map(str::to_owned);
-        Some(Poll { filter: QueueFilter { namespace, task, names }, at: row.int8(5), newest_qid: row.int8(6) })
+        let [namespace, task] = [NAMESPACE, TASK].map(|column| row.get(column).map(str::to_owned));
+        let names = names_column(&table).and_then(|column| row.get(column)).map(str::to_owned);
+        Some(Poll { filter: QueueFilter { namespace, task, names }, at: row.get(AT), newest_qid: row.get(NEWEST_QID) })
     };
     std::iter::from_fn(next).collect()
 }
@@ -64,8 +70,8 @@ fn insert_row(tables: &Tables, keys: [Key<'_>; 3], Poll { filter, at, newest_qid
     let [namespace, task] = [&filter.namespace, &filter.task].map(|text| Value::opt_text(text.as_deref()));
     let mut row = vec![tenant, group, dropped, namespace, task, Value::Time(*at), Value::Int8(*newest_qid)];
     let table = tables.first_poll().borrow();
-    if let Some((names, column)) = filter.names.as_deref().zip(position_of_names(&table)) {
-        row.resize(column, Value::Null);
+    if let Some((names, column)) = filter.names.as_deref().zip(names_column(&table)) {
+        row.resize(column.position(), Value::Null);
         row.push(Value::Text(names));
     }
     table.insert(&row);

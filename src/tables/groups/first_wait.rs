@@ -4,9 +4,13 @@
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use std::collections::BTreeMap;
+
+const CONSUMER_GROUP: Column<&str> = Column::at(2);
+const AT: Column<i64> = Column::at(3);
 
 /// How far the last recorded wait may lag behind, in microseconds.
 const MAX_LAG: i64 = 3_600_000_000;
@@ -18,7 +22,7 @@ fn of_group(tables: &Tables, tenant: u128, queue: &str, group: &str, visibility:
     let table = tables.first_wait().borrow();
     let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Text(group))];
     let mut scan = table.scan(0, &keys, visibility);
-    let mut rows: Vec<_> = std::iter::from_fn(|| scan.forward().map(|row| (row.int8(3), row.tid))).collect();
+    let mut rows: Vec<_> = std::iter::from_fn(|| scan.forward().map(|row| (row.get(AT), row.tid))).collect();
     rows.sort_unstable_by_key(|&(at, _)| at);
     rows
 }
@@ -46,8 +50,8 @@ fn last_waits(tables: &Tables, tenant: u128, queue: &str) -> BTreeMap<String, i6
     let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))];
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     while let Some(row) = scan.forward() {
-        let last = groups.entry(row.text(2).to_owned()).or_insert(i64::MIN);
-        *last = (row.int8(3) + MAX_LAG).max(*last);
+        let last = groups.entry(row.get(CONSUMER_GROUP).to_owned()).or_insert(i64::MIN);
+        *last = (row.get(AT) + MAX_LAG).max(*last);
     }
     groups
 }

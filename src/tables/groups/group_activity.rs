@@ -5,14 +5,17 @@ use crate::pg::commit::advisory_lock::{Resource, share};
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::rollback_times;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Tid};
+
+const AT: Column<i64> = Column::at(1);
 
 /// Returns the group's last activity. Transactions that are open or have rolled back count, too.
 pub fn last(tables: &Tables, gid: i64) -> Option<i64> {
     let table = tables.group_activity().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
-    let stored = scan.backward()?.int8(1);
+    let stored = scan.backward()?.get(AT);
     Some(rollback_times::get(gid).map_or(stored, |at| at.max(stored)))
 }
 
@@ -28,7 +31,7 @@ pub fn insert_excuse(tables: &Tables, gid: i64, at: i64) {
 
 pub fn last_excuse(tables: &Tables, gid: i64) -> Option<i64> {
     let table = tables.group_activity().borrow();
-    table.scan(0, &[eq(1, Value::Int8(-gid))], Visibility::CommittedNow).backward().map(|row| row.int8(1))
+    table.scan(0, &[eq(1, Value::Int8(-gid))], Visibility::CommittedNow).backward().map(|row| row.get(AT))
 }
 
 /// Shows until the transaction ends that it uses the group. Never waits.

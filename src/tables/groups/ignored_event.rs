@@ -5,9 +5,12 @@
 
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength, Tid};
 use std::ops::RangeInclusive;
+
+const BITS: Column<i64> = Column::at(3);
 
 const BLOCK_OFFSETS: i64 = 64;
 
@@ -30,7 +33,7 @@ fn parts(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Vec<Part> {
     let table = tables.ignored_event().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(block_of(offset)))];
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
-    std::iter::from_fn(|| scan.forward().map(|row| Part { tid: row.tid, bits: row.int8(3) })).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| Part { tid: row.tid, bits: row.get(BITS) })).collect()
 }
 
 fn combined(parts: &[Part]) -> i64 {

@@ -3,10 +3,15 @@
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::groups::subscription;
 use std::cell::Cell;
+
+const GID: Column<i64> = Column::at(0);
+const CAUSE: Column<&str> = Column::at(1);
+const MESSAGES: Column<i64> = Column::at(3);
 
 #[derive(Clone, Copy)]
 pub enum Cause {
@@ -35,8 +40,8 @@ pub fn add_passed(tables: &Tables, gid: i64, events: i64) {
     }
     let (table, earlier) = (tables.missed_count().borrow(), Cell::new(0));
     let is_count = |row: &Row<'_>| {
-        earlier.set(row.int8(3));
-        row.int8(0) == gid && row.text(1) == "passed"
+        earlier.set(row.get(MESSAGES));
+        row.get(GID) == gid && row.get(CAUSE) == "passed"
     };
     let sum = events + if LAST.take().is_some_and(|tid| table.delete_if(tid, is_count)) { earlier.get() } else { 0 };
     LAST.set(Some(table.insert_next_state(&[

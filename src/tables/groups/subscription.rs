@@ -11,6 +11,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::rows::table_layout::next_value;
 use crate::pg::rows::unique_row::KeyColumn;
 use crate::pg::shared::group_changes;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::rare_feature::{self, Users};
@@ -20,6 +21,18 @@ use foldhash::HashMap;
 use queen_core::options::{GroupOptions, QueueOptions};
 use queen_core::segment::transaction_hash;
 use std::rc::Rc;
+
+const GID: Column<i64> = Column::at(0);
+const QID: Column<i64> = Column::at(1);
+const NAME: Column<&str> = Column::at(2);
+const REGISTERED: Column<bool> = Column::at(3);
+const MODE: Column<&str> = Column::at(4);
+const START_AT: Column<i64> = Column::at(5);
+const CREATED_AT: Column<i64> = Column::at(6);
+const CONFLATION: Column<bool> = Column::at(7);
+const PAUSED_AT: Column<Option<i64>> = Column::at(8);
+const PAUSE_REASON: Column<Option<&str>> = Column::at(9);
+const RESUMED_AT: Column<Option<i64>> = Column::at(10);
 
 /// The name of the default group, which consumers join if they name no group.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
@@ -112,35 +125,34 @@ impl Subscription {
     }
 }
 
-fn options_column(table: &Table) -> Option<usize> {
-    table.position_of("options", pgrx::pg_sys::TEXTOID)
+fn options_column(table: &Table) -> Option<Column<Option<&'static str>>> {
+    table.added_column("options", pgrx::pg_sys::TEXTOID)
 }
 
 fn from_row(table: &Table, row: &Row<'_>) -> Subscription {
-    let options =
-        row.has_value_from(table.columns_by_position()).then(|| row.opt_text(options_column(table)?)).flatten();
+    let options = row.has_value_from(table.columns_by_position()).then(|| row.get(options_column(table)?)).flatten();
     Subscription {
-        gid: row.int8(0),
-        qid: row.int8(1),
-        name: row.text(2).to_owned(),
-        registered: row.bool(3),
-        start_at: row.int8(5),
-        starts_with_new: row.int8(5) != BEGINNING && row.bytes(4) == b"new",
-        conflation: row.bool(7),
-        paused: row.opt_int8(8).is_some(),
-        resumed_by: row.opt_int8(10).map_or(Origin::NONE, |_| row.origin),
-        own: options.map(|text| Parsed::of(row.int8(0), text)),
+        gid: row.get(GID),
+        qid: row.get(QID),
+        name: row.get(NAME).to_owned(),
+        registered: row.get(REGISTERED),
+        start_at: row.get(START_AT),
+        starts_with_new: row.get(START_AT) != BEGINNING && row.get(MODE) == "new",
+        conflation: row.get(CONFLATION),
+        paused: row.get(PAUSED_AT).is_some(),
+        resumed_by: row.get(RESUMED_AT).map_or(Origin::NONE, |_| row.origin),
+        own: options.map(|text| Parsed::of(row.get(GID), text)),
     }
 }
 
 pub fn find(tables: &Tables, qid: i64, name: &str) -> Option<Subscription> {
     let table = tables.subscription().borrow();
-    table.find_unique(0, &[KeyColumn::Int8(1, qid), KeyColumn::Text(2, name)], |row| from_row(&table, row))
+    table.find_unique(0, &[KeyColumn::int8(QID, qid), KeyColumn::Text(NAME, name)], |row| from_row(&table, row))
 }
 
 pub fn by_gid(tables: &Tables, gid: i64) -> Option<Subscription> {
     let table = tables.subscription().borrow();
-    table.find_unique(1, &[KeyColumn::Int8(0, gid)], |row| from_row(&table, row))
+    table.find_unique(1, &[KeyColumn::int8(GID, gid)], |row| from_row(&table, row))
 }
 
 pub fn is_known(tables: &Tables, gid: i64) -> bool {
@@ -153,12 +165,12 @@ pub fn is_known(tables: &Tables, gid: i64) -> bool {
 
 /// Returns whether the group is registered now, or will be if an open transaction commits.
 pub fn may_be_registered(tables: &Tables, gid: i64) -> bool {
-    may_have_row(tables, gid, |_, row| row.bool(3))
+    may_have_row(tables, gid, |_, row| row.get(REGISTERED))
 }
 
 /// Returns whether the group has got an earlier start since the caller read it, perhaps in an open transaction.
 pub fn may_start_earlier(tables: &Tables, group: &Subscription) -> bool {
-    group.start_at != BEGINNING && may_have_row(tables, group.gid, |_, row| row.int8(5) < group.start_at)
+    group.start_at != BEGINNING && may_have_row(tables, group.gid, |_, row| row.get(START_AT) < group.start_at)
 }
 
 fn may_have_row(tables: &Tables, gid: i64, fits: impl Fn(&Table, &Row<'_>) -> bool) -> bool {
@@ -207,7 +219,7 @@ pub fn unless_changing(tables: &Tables, qid: i64) -> Option<Vec<Subscription>> {
     drop(scan);
     // The first scan misses both versions of a row if their writer ends between them.
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
-    let committed = std::iter::from_fn(|| scan.forward().map(|row| row.int8(0)));
+    let committed = std::iter::from_fn(|| scan.forward().map(|row| row.get(GID)));
     committed.eq(found.iter().map(|group| group.gid)).then_some(found)
 }
 
@@ -341,14 +353,14 @@ fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumn
         let table = tables.subscription().borrow();
         let found = table.find(1, &[eq(1, Value::Int8(gid))], |row| {
             let pause = Pause {
-                since: row.opt_int8(8),
-                reason: row.opt_text(9).map(str::to_owned),
-                resumed_at: row.opt_int8(10),
+                since: row.get(PAUSED_AT),
+                reason: row.get(PAUSE_REASON).map(str::to_owned),
+                resumed_at: row.get(RESUMED_AT),
             };
             (
                 row.tid,
                 from_row(&table, row),
-                OtherColumns { mode: row.text(4).to_owned(), created_at: row.int8(6), pause },
+                OtherColumns { mode: row.get(MODE).to_owned(), created_at: row.get(CREATED_AT), pause },
             )
         })?;
         if table.lock(found.0, Strength::Change, IfLocked::Wait) == Lock::Held {
@@ -444,7 +456,7 @@ pub fn resume(tables: &Tables, gid: i64) -> bool {
 pub fn counts_since(tables: &Tables, gid: i64) -> Option<i64> {
     let table = tables.subscription().borrow();
     table
-        .find(1, &[eq(1, Value::Int8(gid))], |row| (row.opt_int8(8).is_none(), row.opt_int8(10)))
+        .find(1, &[eq(1, Value::Int8(gid))], |row| (row.get(PAUSED_AT).is_none(), row.get(RESUMED_AT)))
         .and_then(|(active, resumed_at)| active.then_some(resumed_at.unwrap_or(i64::MIN)))
 }
 
@@ -460,7 +472,7 @@ fn update(tables: &Tables, tid: Tid, s: &Subscription, rest: &OtherColumns) {
     let (table, options) = (tables.subscription().borrow(), s.own_options().to_stored());
     let mut row = values(s, rest).to_vec();
     if let Some(column) = options_column(&table) {
-        row.resize(column, Value::Null);
+        row.resize(column.position(), Value::Null);
         row.push(Value::opt_text(options.as_deref()));
     }
     table.update(tid, &row);

@@ -7,6 +7,7 @@ use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::groups::ignored_event;
+use crate::tables::outcomes::job_value::AT_OFFSET;
 use std::ops::RangeInclusive;
 
 pub(in crate::tables) fn delete(table: &Table, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {
@@ -36,7 +37,7 @@ fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[i64]) {
         [(tables.outcome(), keys, &[][..]), (tables.job_value(), &results, kept), (tables.ignored_event(), keys, &[])]
     {
         let table = table.borrow();
-        let stays = |row: &Row<'_>| kept.contains(&row.int8(2)) || job_value::outlasts_seek(&table, row);
+        let stays = |row: &Row<'_>| kept.contains(&row.get(AT_OFFSET)) || job_value::outlasts_seek(&table, row);
         let mut scan = table.scan(0, keys, Visibility::CommittedNow);
         while let Some((tid, stays)) = scan.forward().map(|row| (row.tid, stays(&row))) {
             if !stays

@@ -5,9 +5,18 @@
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Row;
 use std::ops::RangeInclusive;
+
+pub(in crate::tables) const AT_OFFSET: Column<i64> = Column::at(2);
+const AT: Column<i64> = Column::at(3);
+const STARTED_AT: Column<Option<i64>> = Column::at(4);
+const ATTEMPTS: Column<i32> = Column::at(5);
+const IS_ENCRYPTED: Column<bool> = Column::at(7);
+const VALUE: Column<Option<&str>> = Column::at(8);
+const PROBLEM: Column<Option<&str>> = Column::at(9);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -26,12 +35,12 @@ pub struct JobValue {
     pub outlasts_seek: bool,
 }
 
-fn position_of_outlasts_seek(table: &Table) -> Option<usize> {
-    table.position_of("outlasts_seek", pgrx::pg_sys::BOOLOID)
+fn outlasts_seek_column(table: &Table) -> Option<Column<Option<bool>>> {
+    table.added_column("outlasts_seek", pgrx::pg_sys::BOOLOID)
 }
 
 pub(in crate::tables) fn outlasts_seek(table: &Table, row: &Row<'_>) -> bool {
-    position_of_outlasts_seek(table).is_some_and(|column| row.opt_bool(column) == Some(true))
+    outlasts_seek_column(table).is_some_and(|column| row.get(column) == Some(true))
 }
 
 fn keys(gid: i64, pid: i64, offset: i64, kind: Kind) -> [Key<'static>; 4] {
@@ -46,7 +55,7 @@ pub fn put(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind, val
     if kind == Kind::Progress
         && let Some(newest) = table.scan(0, &keys(gid, pid, offset, kind), Visibility::CommittedNow).backward()
     {
-        at = at.max(newest.int8(3) + 1);
+        at = at.max(newest.get(AT) + 1);
         table.delete_unless_locked(newest.tid);
     }
     let mut row = vec![
@@ -62,9 +71,9 @@ pub fn put(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind, val
         Value::opt_text(value.problem.as_deref()),
     ];
     if value.outlasts_seek
-        && let Some(column) = position_of_outlasts_seek(&table)
+        && let Some(column) = outlasts_seek_column(&table)
     {
-        row.resize(column, Value::Null);
+        row.resize(column.position(), Value::Null);
         row.push(Value::Bool(true));
     }
     table.insert_next_state(&row);
@@ -74,12 +83,12 @@ pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) ->
     let table = tables.job_value().borrow();
     let mut scan = table.scan(0, &keys(gid, pid, offset, kind), Visibility::LatestSnapshot);
     scan.backward().map(|row| JobValue {
-        at: row.int8(3),
-        started_at: row.opt_int8(4),
-        attempts: row.int4(5),
-        is_encrypted: row.bool(7),
-        json: row.opt_text(8).map(str::to_owned),
-        problem: row.opt_text(9).map(str::to_owned),
+        at: row.get(AT),
+        started_at: row.get(STARTED_AT),
+        attempts: row.get(ATTEMPTS),
+        is_encrypted: row.get(IS_ENCRYPTED),
+        json: row.get(VALUE).map(str::to_owned),
+        problem: row.get(PROBLEM).map(str::to_owned),
         outlasts_seek: outlasts_seek(&table, &row),
     })
 }
@@ -87,12 +96,12 @@ pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) ->
 /// Returns when the job has stored a result, without reading that.
 pub fn completed_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
     let table = tables.job_value().borrow();
-    table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).backward().map(|row| row.int8(3))
+    table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).backward().map(|row| row.get(AT))
 }
 
 pub fn last_progress_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
     let table = tables.job_value().borrow();
-    table.scan(0, &keys(gid, pid, offset, Kind::Progress), Visibility::LatestSnapshot).backward().map(|row| row.int8(3))
+    table.scan(0, &keys(gid, pid, offset, Kind::Progress), Visibility::LatestSnapshot).backward().map(|row| row.get(AT))
 }
 
 /// Returns the first offset in `offsets` with a result that was stored at or after `since`.
@@ -111,7 +120,7 @@ pub fn first_result_since(
         eq(4, Value::Bool(true)),
     ];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    let mut results = std::iter::from_fn(|| scan.forward().map(|row| (row.int8(2), row.int8(3))));
+    let mut results = std::iter::from_fn(|| scan.forward().map(|row| (row.get(AT_OFFSET), row.get(AT))));
     results.find(|&(_, at)| at >= since).map(|(offset, _)| offset)
 }
 

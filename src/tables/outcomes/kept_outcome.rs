@@ -3,6 +3,7 @@
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Key, Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::outcomes::job_value::JobValue;
@@ -10,6 +11,15 @@ use crate::tables::queues::queue::Queue;
 use queen_core::jobs::lifecycle::{Ending, Kept};
 use queen_core::jobs::outcome::Outcome;
 use std::collections::BTreeMap;
+
+const AT: Column<Option<i64>> = Column::at(2);
+const IS_ENCRYPTED: Column<bool> = Column::at(3);
+const IS_FORMER: Column<bool> = Column::at(4);
+const CONSUMER_GROUP: Column<&str> = Column::at(7);
+const OUTCOME: Column<&str> = Column::at(8);
+const ACTOR: Column<Option<&str>> = Column::at(9);
+const VALUE: Column<Option<&str>> = Column::at(10);
+const PROBLEM: Column<Option<&str>> = Column::at(11);
 
 pub type KeptOutcome = Kept<JobValue>;
 
@@ -60,15 +70,15 @@ fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Ti
     let mut scan = table.scan(0, &keys(tenant, queue, message_id), Visibility::LatestSnapshot);
     let next = || {
         let row = scan.forward()?;
-        let [by, json, problem] = [9, 10, 11].map(|n| row.opt_text(n).map(str::to_owned));
-        let result = row.has_value_from(10).then(|| JobValue {
-            is_encrypted: row.bool(3),
+        let [by, json, problem] = [ACTOR, VALUE, PROBLEM].map(|column| row.get(column).map(str::to_owned));
+        let result = row.has_value_from(VALUE.position()).then(|| JobValue {
+            is_encrypted: row.get(IS_ENCRYPTED),
             json,
             problem,
             ..JobValue::default()
         });
-        let ending = Ending { outcome: Outcome::from_stored(row.text(8)), by, at: row.opt_int8(2) };
-        Some((row.tid, row.text(7).to_owned(), Kept { ending, result, is_former: row.bool(4) }))
+        let ending = Ending { outcome: Outcome::from_stored(row.get(OUTCOME)), by, at: row.get(AT) };
+        Some((row.tid, row.get(CONSUMER_GROUP).to_owned(), Kept { ending, result, is_former: row.get(IS_FORMER) }))
     };
     std::iter::from_fn(next).collect()
 }

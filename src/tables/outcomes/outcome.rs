@@ -5,11 +5,17 @@ use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Row;
 use crate::tables::outcomes::group_offsets;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
+
+const FIRST_OFFSET: Column<i64> = Column::at(3);
+const AT: Column<i64> = Column::at(4);
+const OUTCOME: Column<&str> = Column::at(5);
+const ACTOR: Column<Option<&str>> = Column::at(6);
 
 /// The `pid` of the rows that remember a group's former start.
 const NO_PARTITION: i64 = 0;
@@ -30,8 +36,8 @@ pub fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<(i64,
     let table = tables.outcome().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
     let read = |row: Row<'_>| {
-        let (outcome, by) = (Outcome::from_stored(row.text(5)), row.opt_text(6).map(str::to_owned));
-        (row.int8(3), Ending { outcome, by, at: Some(row.int8(4)) })
+        let (outcome, by) = (Outcome::from_stored(row.get(OUTCOME)), row.get(ACTOR).map(str::to_owned));
+        (row.get(FIRST_OFFSET), Ending { outcome, by, at: Some(row.get(AT)) })
     };
     table.scan(0, &keys, Visibility::LatestSnapshot).forward().map(read).filter(|&(first, _)| first <= offset)
 }
@@ -45,7 +51,8 @@ pub fn find_own(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Outc
     let table = tables.outcome().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    let outcome = scan.forward().filter(|row| row.int8(3) <= offset).map(|row| Outcome::from_stored(row.text(5)));
+    let outcome =
+        scan.forward().filter(|row| row.get(FIRST_OFFSET) <= offset).map(|row| Outcome::from_stored(row.get(OUTCOME)));
     outcome.filter(|_| scan.is_own())
 }
 

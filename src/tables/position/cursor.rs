@@ -9,6 +9,7 @@ use crate::pg::commit::advisory_lock::{Guard, Resource};
 use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Scan, Visibility, cmp, eq, within};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::shared::group_changes;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
@@ -20,6 +21,20 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
+
+const GID: Column<i64> = Column::at(0);
+const PID: Column<i64> = Column::at(1);
+const SEQ: Column<i64> = Column::at(2);
+const COMMITTED: Column<i64> = Column::at(3);
+const RETRIES: Column<i32> = Column::at(4);
+pub(in crate::tables) const LEASE_ID: Column<Option<u128>> = Column::at(5);
+const BATCH_END: Column<i64> = Column::at(6);
+pub(in crate::tables) const EXPIRES_AT: Column<i64> = Column::at(7);
+const DELIVERIES: Column<Option<&[u8]>> = Column::at(8);
+const FAILING_SINCE: Column<Option<i64>> = Column::at(9);
+const NOT_BEFORE: Column<Option<i64>> = Column::at(10);
+const HINT_AT: Column<Option<i64>> = Column::at(11);
+const INDEXED_LEASE_ID: Column<Option<u128>> = Column::at(12);
 
 /// The state of a consumer group in a partition. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug)]
@@ -180,33 +195,34 @@ impl Cursor {
     }
 }
 
-/// Returns the positions of `blocked_by` and `replay_at`, which an update may have added behind an administrator's columns.
-fn block_columns(table: &Table) -> (usize, usize) {
-    let found = table.position_of("blocked_by", UUIDOID).zip(table.position_of("replay_at", INT8OID));
+/// Returns the columns `blocked_by` and `replay_at`, which an update may have added behind an administrator's columns.
+fn block_columns(table: &Table) -> (Column<Option<u128>>, Column<Option<i64>>) {
+    let found = table.added_column("blocked_by", UUIDOID).zip(table.added_column("replay_at", INT8OID));
     found.unwrap_or_else(|| pgrx::error!("table queen.cursor has lost its column blocked_by or replay_at"))
 }
 
 fn from_row(table: &Table, row: &Row<'_>) -> Cursor {
     let columns = row.has_value_from(table.columns_by_position()).then(|| block_columns(table));
-    let blocked_by = columns.and_then(|(column, _)| row.opt_uuid(column));
-    let lease = row.opt_uuid(5).map(|id| Lease { id, batch_end: row.int8(6), expires_at: row.int8(7) });
+    let blocked_by = columns.and_then(|(column, _)| row.get(column));
+    let lease =
+        row.get(LEASE_ID).map(|id| Lease { id, batch_end: row.get(BATCH_END), expires_at: row.get(EXPIRES_AT) });
     Cursor {
-        gid: row.int8(0),
-        pid: row.int8(1),
-        seq: row.int8(2),
-        committed: row.int8(3),
-        retries: row.int4(4),
+        gid: row.get(GID),
+        pid: row.get(PID),
+        seq: row.get(SEQ),
+        committed: row.get(COMMITTED),
+        retries: row.get(RETRIES),
         lease,
-        deliveries: row.opt_bytes(8).map(DeliveryCounts::from_bytes).unwrap_or_default(),
-        failing_since: row.opt_int8(9),
-        not_before: row.opt_int8(10),
-        hint_at: row.opt_int8(11),
+        deliveries: row.get(DELIVERIES).map(DeliveryCounts::from_bytes).unwrap_or_default(),
+        failing_since: row.get(FAILING_SINCE),
+        not_before: row.get(NOT_BEFORE),
+        hint_at: row.get(HINT_AT),
         blocked_by,
-        replay_at: columns.and_then(|(_, column)| row.opt_int8(column)),
+        replay_at: columns.and_then(|(_, column)| row.get(column)),
         was_blocked: blocked_by.is_some(),
         tid: Some(row.tid),
         origin: row.origin,
-        indexed_lease: row.opt_uuid(12),
+        indexed_lease: row.get(INDEXED_LEASE_ID),
     }
 }
 
@@ -451,6 +467,7 @@ fn with_block<'r, 'v>(table: &Table, cursor: &Cursor, row: &'r [Value<'v>]) -> C
         return row.into();
     }
     let (blocked_by, replay_at) = block_columns(table);
+    let (blocked_by, replay_at) = (blocked_by.position(), replay_at.position());
     let mut row = row.to_vec();
     row.resize(blocked_by.max(replay_at) + 1, Value::Null);
     row[blocked_by] = Value::opt_uuid(cursor.blocked_by);
@@ -461,7 +478,7 @@ fn with_block<'r, 'v>(table: &Table, cursor: &Cursor, row: &'r [Value<'v>]) -> C
 /// Returns the group id and partition id of each cursor in which `lease` might be stored, in the order in which to lock
 /// them. The caller must lock each returned cursor and check that the cursor's row still contains this lease id.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
-    let mut found = pairs(tables, 1, Value::Uuid(lease), |row| row.opt_uuid(5) == Some(lease));
+    let mut found = pairs(tables, 1, Value::Uuid(lease), |row| row.get(LEASE_ID) == Some(lease));
     found.push(cursor_of_lease(lease));
     found.sort_unstable_by_key(|&(gid, pid)| (pid, gid));
     found.dedup();
@@ -483,7 +500,7 @@ pub fn of_group_after(tables: &Tables, gid: i64, after: i64) -> Vec<i64> {
     let mut found = Vec::new();
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &keys, visibility);
-        found.extend(std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))));
+        found.extend(std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))));
     }
     found
 }
@@ -493,7 +510,7 @@ pub fn few_of_group(tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>>
     let table = tables.cursor().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow);
     let mut found = Vec::new();
-    while let Some(pid) = scan.forward().map(|row| row.int8(1)) {
+    while let Some(pid) = scan.forward().map(|row| row.get(PID)) {
         if found.last() != Some(&pid) {
             found.push(pid);
         }
@@ -512,7 +529,7 @@ fn pairs(tables: &Tables, index: usize, key: Value<'_>, is_wanted: impl Fn(&Row<
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(index, &[eq(1, key)], visibility);
         while let Some(row) = scan.forward() {
-            found.extend(is_wanted(&row).then(|| (row.int8(0), row.int8(1))));
+            found.extend(is_wanted(&row).then(|| (row.get(GID), row.get(PID))));
         }
     }
     found

@@ -5,11 +5,23 @@
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use queen_core::id::lease_id;
 use std::collections::HashSet;
+
+const GID: Column<i64> = Column::at(0);
+const PID: Column<i64> = Column::at(1);
+pub(in crate::tables) const DUE_AT: Column<i64> = Column::at(2);
+const FIRST_OFFSET: Column<i64> = Column::at(3);
+const LAST_OFFSET: Column<i64> = Column::at(4);
+const LEASE_ID: Column<Option<u128>> = Column::at(5);
+const ATTEMPTS: Column<i32> = Column::at(6);
+const FAILURES: Column<i32> = Column::at(7);
+const DEFERRALS: Column<i32> = Column::at(8);
+const FAILING_SINCE: Column<Option<i64>> = Column::at(9);
 
 /// The index on group, partition, `lease_id IS NULL` and `due_at`.
 pub(in crate::tables) const BY_PARTITION: usize = 0;
@@ -100,18 +112,18 @@ pub(in crate::tables) fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
 }
 
 fn from_row(row: &Row<'_>) -> Delivery {
-    let failures = row.int4(7);
-    let failing_since = row.opt_int8(9);
+    let failures = row.get(FAILURES);
+    let failing_since = row.get(FAILING_SINCE);
     Delivery {
-        gid: row.int8(0),
-        pid: row.int8(1),
-        due_at: row.int8(2),
-        first: row.int8(3),
-        last: row.int8(4),
-        lease: row.opt_uuid(5),
-        attempts: row.int4(6),
+        gid: row.get(GID),
+        pid: row.get(PID),
+        due_at: row.get(DUE_AT),
+        first: row.get(FIRST_OFFSET),
+        last: row.get(LAST_OFFSET),
+        lease: row.get(LEASE_ID),
+        attempts: row.get(ATTEMPTS),
         failures,
-        deferrals: row.int4(8),
+        deferrals: row.get(DEFERRALS),
         failing_since: failing_since.filter(|_| failures > 0),
         is_split: failing_since.is_some() && failures == 0,
         is_own: false,
@@ -396,7 +408,7 @@ pub fn partitions(tables: &Tables, gid: i64) -> Vec<i64> {
     let table = tables.delivery().borrow();
     let next = |&after: &i64| {
         let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Int8(after))];
-        table.scan(BY_PARTITION, &keys, Visibility::LatestSnapshot).forward().map(|row| row.int8(1))
+        table.scan(BY_PARTITION, &keys, Visibility::LatestSnapshot).forward().map(|row| row.get(PID))
     };
     std::iter::successors(next(&i64::MIN), next).collect()
 }

@@ -7,11 +7,17 @@ use crate::pg::commit::advisory_lock::{Resource, lock};
 use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Scan, Visibility, cmp, eq, within};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::shared::group_changes;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::delivery::parallel::{Received, Writer};
 use std::ops::RangeInclusive;
+
+const PID: Column<i64> = Column::at(1);
+const SEQ: Column<i64> = Column::at(2);
+const UPTO: Column<i64> = Column::at(3);
+const TAKEN: Column<Option<&[u8]>> = Column::at(4);
 
 thread_local! {
     static LAST_ROW: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
@@ -37,8 +43,8 @@ impl Newest {
 }
 
 fn from_row(row: &Row<'_>) -> (Received, Tid, Origin) {
-    let taken = row.opt_bytes(4).map(Received::taken_from_bytes).unwrap_or_default();
-    (Received { row: row.int8(2), upto: row.int8(3), taken }, row.tid, row.origin)
+    let taken = row.get(TAKEN).map(Received::taken_from_bytes).unwrap_or_default();
+    (Received { row: row.get(SEQ), upto: row.get(UPTO), taken }, row.tid, row.origin)
 }
 
 fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibility) -> Scan<'_> {
@@ -114,7 +120,7 @@ pub fn listed(tables: &Tables, gid: i64, pid: i64, newest: &Newest) -> impl Fn(i
             cmp(3, Compare::LessOrEqual, Value::Int8(near[near.len() - 1])),
         ];
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-        while let Some((row, tid)) = scan.forward().map(|row| (row.int8(2), row.tid)) {
+        while let Some((row, tid)) = scan.forward().map(|row| (row.get(SEQ), row.tid)) {
             found.push((row, Listed { writer: scan.writer(), other: scan.open_writer(), tid }));
         }
     }
@@ -289,7 +295,7 @@ pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     // replacing, and `LatestSnapshot` misses uncommitted rows.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], visibility);
-        found.extend(std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))));
+        found.extend(std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))));
     }
     found.sort_unstable();
     found.dedup();
@@ -302,7 +308,7 @@ pub fn each_of_group(tables: &Tables, gid: i64) -> impl Iterator<Item = i64> {
     std::iter::from_fn(move || {
         let table = tables.parallel_cursor().borrow();
         let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Int8(after))];
-        let first = |visibility| table.scan(0, &keys, visibility).forward().map(|row| row.int8(1));
+        let first = |visibility| table.scan(0, &keys, visibility).forward().map(|row| row.get(PID));
         after = [Visibility::IncludingUncommitted, Visibility::LatestSnapshot].into_iter().filter_map(first).min()?;
         Some(after)
     })

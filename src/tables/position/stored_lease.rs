@@ -3,12 +3,9 @@
 use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{InProgress, Key, Visibility, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-
-/// In both tables.
-const LEASE_ID: usize = 5;
-const CURSOR_EXPIRES_AT: usize = 7;
-const DELIVERY_DUE_AT: usize = 2;
+use crate::tables::position::{cursor, delivery};
 
 pub struct StoredLease {
     pub id: u128,
@@ -18,17 +15,18 @@ pub struct StoredLease {
 }
 
 pub fn of_cursor(tables: &Tables, gid: i64, pid: i64) -> Vec<StoredLease> {
-    find(&tables.cursor().borrow(), &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], CURSOR_EXPIRES_AT)
+    find(&tables.cursor().borrow(), &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], cursor::EXPIRES_AT)
 }
 
 pub fn of_deliveries(tables: &Tables, gid: i64) -> Vec<StoredLease> {
-    find(&tables.delivery().borrow(), &[eq(1, Value::Int8(gid))], DELIVERY_DUE_AT)
+    find(&tables.delivery().borrow(), &[eq(1, Value::Int8(gid))], delivery::DUE_AT)
 }
 
-fn find(table: &Table, keys: &[Key<'_>], end_column: usize) -> Vec<StoredLease> {
+fn find(table: &Table, keys: &[Key<'_>], end: Column<i64>) -> Vec<StoredLease> {
     let mut scan = table.scan(0, keys, Visibility::IncludingUncommitted);
     let mut found = Vec::new();
-    while let Some(lease) = scan.forward().map(|row| row.opt_uuid(LEASE_ID).zip(row.opt_int8(end_column))) {
+    // Both tables have the lease in the same column.
+    while let Some(lease) = scan.forward().map(|row| row.get(cursor::LEASE_ID).map(|id| (id, row.get(end)))) {
         if let Some((id, ends_at)) = lease {
             found.push(StoredLease { id, ends_at, writer: scan.in_progress().map(InProgress::top_transaction) });
         }

@@ -5,7 +5,10 @@ use crate::pg::calls::spi;
 use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
+
+const AT_OFFSET: Column<i64> = Column::at(1);
 
 const DROPPED: Value<'_> = Value::Bool(false);
 const WANTED: Value<'_> = Value::Bool(true);
@@ -28,7 +31,7 @@ pub fn first_unseen(tables: &Tables, pid: i64, first: i64, last: i64, caller: St
         eq(3, DROPPED),
     ];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    let mut rows = std::iter::from_fn(|| scan.forward().map(|row| (row.int8(1), row.origin)));
+    let mut rows = std::iter::from_fn(|| scan.forward().map(|row| (row.get(AT_OFFSET), row.origin)));
     rows.find(|&(_, origin)| !caller.sees(origin)).map(|(offset, _)| offset)
 }
 

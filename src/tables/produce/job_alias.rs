@@ -3,8 +3,17 @@
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
+
+const MESSAGE_ID: Column<u128> = Column::at(0);
+const LEADS_TO: Column<u128> = Column::at(1);
+const TENANT: Column<u128> = Column::at(2);
+const CHECK_AT: Column<i64> = Column::at(3);
+const SERIES: Column<i64> = Column::at(4);
+const REPLACEMENT: Column<i64> = Column::at(5);
+const QUEUE: Column<&str> = Column::at(6);
 
 const BY_ID: usize = 0;
 const BY_SERIES: usize = 1;
@@ -38,9 +47,15 @@ impl Alias {
     }
 
     fn read(row: &Row<'_>) -> Self {
-        let ([message_id, leads_to, tenant], [check_at, series, replacement]) =
-            ([0, 1, 2].map(|n| row.uuid(n)), [3, 4, 5].map(|n| row.int8(n)));
-        Self { message_id, leads_to, tenant, check_at, series, replacement, queue: row.text(6).to_owned() }
+        Self {
+            message_id: row.get(MESSAGE_ID),
+            leads_to: row.get(LEADS_TO),
+            tenant: row.get(TENANT),
+            check_at: row.get(CHECK_AT),
+            series: row.get(SERIES),
+            replacement: row.get(REPLACEMENT),
+            queue: row.get(QUEUE).to_owned(),
+        }
     }
 
     pub fn insert(&self, tables: &Tables) {

@@ -6,6 +6,7 @@
 use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::pg::rows::index_scan::{Key, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::flows::flow_wait;
 use crate::tables::produce::job_alias::Alias;
@@ -14,6 +15,9 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
 use queen_core::options::Interface;
 use queen_core::segment::transaction_hash;
+
+const PAYLOAD: Column<&str> = Column::at(8);
+const IS_ENCRYPTED: Column<bool> = Column::at(9);
 
 /// A scheduled message. Times are microseconds since 2000-01-01 UTC.
 pub struct Timer {
@@ -134,7 +138,10 @@ pub fn exists_now(tables: &Tables, tenant: u128, queue: &str, key: &str) -> bool
 
 /// Like [`exists_now`], and returns the payload and whether it is encrypted.
 pub fn payload_now(tables: &Tables, tenant: u128, queue: &str, key: &str) -> Option<(String, bool)> {
-    tables.timer().borrow().find(0, &primary_key(tenant, queue, key), |row| (row.text(8).to_owned(), row.bool(9)))
+    tables
+        .timer()
+        .borrow()
+        .find(0, &primary_key(tenant, queue, key), |row| (row.get(PAYLOAD).to_owned(), row.get(IS_ENCRYPTED)))
 }
 
 thread_local! {

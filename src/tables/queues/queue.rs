@@ -10,6 +10,7 @@ use crate::pg::rows::invalidation::{list_changed, queue_generation, queues_chang
 use crate::pg::rows::table::Tables;
 use crate::pg::rows::table_layout::next_value;
 use crate::pg::rows::unique_row::KeyColumn;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::common::new_name;
@@ -20,6 +21,12 @@ use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::RefCell;
 use std::rc::Rc;
+
+const QID: Column<i64> = Column::at(0);
+const TENANT: Column<u128> = Column::at(1);
+const NAME: Column<&str> = Column::at(2);
+const CREATED_AT: Column<i64> = Column::at(3);
+const OPTIONS: Column<&str> = Column::at(4);
 
 #[derive(Clone)]
 pub struct Queue {
@@ -69,14 +76,14 @@ fn parse(text: &str) -> Result<Parsed> {
 }
 
 fn from_row(row: &Row<'_>) -> Result<Queue> {
-    let (options, setup) = parse(row.text(4))?;
-    Ok(Queue { qid: row.int8(0), tenant: row.uuid(1), name: row.text(2).to_owned(), options, setup })
+    let (options, setup) = parse(row.get(OPTIONS))?;
+    Ok(Queue { qid: row.get(QID), tenant: row.get(TENANT), name: row.get(NAME).to_owned(), options, setup })
 }
 
 /// Returns the queue with this name, or `None` if it does not exist.
 pub fn find(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> {
     let table = tables.queue().borrow();
-    table.find_unique(0, &[KeyColumn::Uuid(1, tenant), KeyColumn::Text(2, name)], from_row).transpose()
+    table.find_unique(0, &[KeyColumn::uuid(TENANT, tenant), KeyColumn::Text(NAME, name)], from_row).transpose()
 }
 
 /// Returns the queue with this name, from a cache if possible. May return `None` for a queue that another session has
@@ -104,32 +111,32 @@ pub fn find_recent(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Q
 
 pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
     let table = tables.queue().borrow();
-    table.find_unique(1, &[KeyColumn::Int8(0, qid)], from_row).transpose()
+    table.find_unique(1, &[KeyColumn::int8(QID, qid)], from_row).transpose()
 }
 
 /// Returns whether another transaction is changing the queue, or has changed its options since `queue` was read.
 pub fn may_be_outdated(tables: &Tables, queue: &Queue) -> bool {
     let table = tables.queue().borrow();
     let mut scan = table.scan(1, &[eq(1, Value::Int8(queue.qid))], Visibility::IncludingUncommitted);
-    let options = scan.forward().and_then(|row| Some(parse(row.text(4)).ok()?.0));
+    let options = scan.forward().and_then(|row| Some(parse(row.get(OPTIONS)).ok()?.0));
     options.as_ref() != Some(&queue.options) || scan.in_progress().is_some()
 }
 
 /// Returns the lowest queue id that is equal to or greater than `qid`, among the queues of all tenants.
 pub fn next_qid(tables: &Tables, qid: i64) -> Option<i64> {
     let table = tables.queue().borrow();
-    table.find(1, &[cmp(1, Compare::GreaterOrEqual, Value::Int8(qid))], |row| row.int8(0))
+    table.find(1, &[cmp(1, Compare::GreaterOrEqual, Value::Int8(qid))], |row| row.get(QID))
 }
 
 /// Returns the highest id among the committed queues of all tenants, or 0 if there is no queue.
 pub fn newest(tables: &Tables) -> i64 {
     let table = tables.queue().borrow();
-    table.scan(1, &[], Visibility::CommittedNow).backward().map_or(0, |row| row.int8(0))
+    table.scan(1, &[], Visibility::CommittedNow).backward().map_or(0, |row| row.get(QID))
 }
 
 pub fn name_of(tables: &Tables, qid: i64) -> Option<(u128, String)> {
     let table = tables.queue().borrow();
-    table.find(1, &[eq(1, Value::Int8(qid))], |row| (row.uuid(1), row.text(2).to_owned()))
+    table.find(1, &[eq(1, Value::Int8(qid))], |row| (row.get(TENANT), row.get(NAME).to_owned()))
 }
 
 fn name_lock(tenant: u128, name: &str) -> Resource {
@@ -267,7 +274,7 @@ pub fn count_duplicates(tables: &Tables, tenant: u128, name: &str, pushes: i64) 
 pub fn names(tables: &Tables, tenant: u128, limit: usize) -> Vec<String> {
     let table = tables.queue().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::CommittedNow);
-    std::iter::from_fn(|| scan.forward().map(|row| row.text(2).to_owned())).take(limit).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| row.get(NAME).to_owned())).take(limit).collect()
 }
 
 /// Returns all queues of a tenant, ordered by name.
@@ -286,12 +293,12 @@ pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<i64> {
     let table = tables.queue().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::IncludingUncommitted);
     let mut written = Vec::new();
-    while let Some(qid) = scan.forward().map(|row| row.int8(0)) {
+    while let Some(qid) = scan.forward().map(|row| row.get(QID)) {
         written.extend(scan.open_writer().map(|_| qid));
     }
     written.into_iter().filter(|&qid| name_of(tables, qid).is_none()).min()
 }
 
 pub fn created_at(tables: &Tables, qid: i64) -> Option<i64> {
-    tables.queue().borrow().find(1, &[eq(1, Value::Int8(qid))], |row| row.int8(3))
+    tables.queue().borrow().find(1, &[eq(1, Value::Int8(qid))], |row| row.get(CREATED_AT))
 }

@@ -4,15 +4,22 @@ use crate::pg::calls::roles::Role;
 use crate::pg::calls::spi::{self, uuid};
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use queen_core::rights::{Grant, Right};
+
+const ROLE: Column<i32> = Column::at(1);
+const PRIVILEGE: Column<&str> = Column::at(2);
+const QUEUE: Column<&str> = Column::at(3);
+const CONSUMER_GROUP: Column<&str> = Column::at(4);
+const SERVICE_ROLE: Column<i32> = Column::at(0);
 
 /// Returns `queen_service`, and the role that had this name at the installation. A rename must not lift its limits.
 pub fn service_roles() -> Vec<Role> {
     let tables = Tables::default();
     let table = tables.service_role().borrow();
     let mut scan = table.scan(0, &[], Visibility::CommittedNow);
-    let stored = std::iter::from_fn(|| scan.forward().map(|row| Role(row.int4(0) as u32)));
+    let stored = std::iter::from_fn(|| scan.forward().map(|row| Role(row.get(SERVICE_ROLE) as u32)));
     stored.chain(Role::named("queen_service")).collect()
 }
 
@@ -28,9 +35,9 @@ pub fn of_tenant(tenant: u128) -> Vec<(Role, Grant)> {
     let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
     let mut grants = Vec::new();
     while let Some(row) = scan.forward() {
-        if let Ok(right) = Right::parse(row.text(2)) {
-            let grant = Grant { right, queue: row.text(3).to_owned(), group: row.text(4).to_owned() };
-            grants.push((Role(row.int4(1) as u32), grant));
+        if let Ok(right) = Right::parse(row.get(PRIVILEGE)) {
+            let grant = Grant { right, queue: row.get(QUEUE).to_owned(), group: row.get(CONSUMER_GROUP).to_owned() };
+            grants.push((Role(row.get(ROLE) as u32), grant));
         }
     }
     grants
@@ -49,7 +56,7 @@ fn exists(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> b
             table.scan(0, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))], Visibility::IncludingUncommitted);
         loop {
             let Some(row) = scan.forward() else { return false };
-            if (row.int4(1) as u32, row.text(2), row.text(4)) == (role.0, right.as_str(), group) {
+            if (row.get(ROLE) as u32, row.get(PRIVILEGE), row.get(CONSUMER_GROUP)) == (role.0, right.as_str(), group) {
                 break;
             }
         }

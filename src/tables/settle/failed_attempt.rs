@@ -3,9 +3,15 @@
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::position::delivery::Delivery;
+
+const FAILED_AT: Column<i64> = Column::at(3);
+const JOB: Column<Option<&str>> = Column::at(5);
+const ERROR: Column<Option<&str>> = Column::at(6);
+const TRACEBACK: Column<Option<&str>> = Column::at(7);
 
 pub struct FailedAttempt {
     pub gid: i64,
@@ -31,8 +37,8 @@ pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, failures: i64,
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let next = || {
         let row = scan.forward()?;
-        let [job, error, traceback] = [5, 6, 7].map(|column| row.opt_text(column).map(str::to_owned));
-        Some(FailedAttempt { gid, pid, offset, failed_at: row.int8(3), failures, job, error, traceback })
+        let [job, error, traceback] = [JOB, ERROR, TRACEBACK].map(|column| row.get(column).map(str::to_owned));
+        Some(FailedAttempt { gid, pid, offset, failed_at: row.get(FAILED_AT), failures, job, error, traceback })
     };
     std::iter::from_fn(next).filter(|attempt| attempt.failed_at >= since).max_by_key(|attempt| attempt.failed_at)
 }

@@ -2,8 +2,13 @@
 
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use std::collections::BTreeMap;
+
+const TENANT: Column<u128> = Column::at(0);
+const AT: Column<i64> = Column::at(1);
+const CONSUMER_GROUP: Column<&str> = Column::at(2);
 
 /// Stands for the group of marks that any group may have made.
 pub const ANY_GROUP: &str = "";
@@ -11,7 +16,7 @@ pub const ANY_GROUP: &str = "";
 pub fn find(tables: &Tables, tenant: u128, group: &str) -> Option<i64> {
     let table = tables.mark_horizon().borrow();
     let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(group))];
-    table.scan(0, &keys, Visibility::LatestSnapshot).backward().map(|row| row.int8(1))
+    table.scan(0, &keys, Visibility::LatestSnapshot).backward().map(|row| row.get(AT))
 }
 
 /// The horizons of a batch of deleted marks.
@@ -33,8 +38,8 @@ impl Horizons {
         let table = tables.mark_horizon().borrow();
         let mut scan = table.scan(0, &[], Visibility::CommittedNow);
         while let Some(row) = scan.forward() {
-            let key = (row.uuid(0), row.text(2).to_owned());
-            if !is_needed(&key) || self.0.get(&key).is_some_and(|&at| at > row.int8(1)) {
+            let key = (row.get(TENANT), row.get(CONSUMER_GROUP).to_owned());
+            if !is_needed(&key) || self.0.get(&key).is_some_and(|&at| at > row.get(AT)) {
                 table.delete_unless_locked(row.tid);
             } else {
                 self.0.remove(&key);

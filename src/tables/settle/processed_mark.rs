@@ -4,12 +4,22 @@
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::index_scan::{Compare, InProgress, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row};
 use pgrx::pg_sys::TEXTARRAYOID;
 use std::cell::Ref;
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+const TENANT: Column<u128> = Column::at(0);
+const CONSUMER: Column<&str> = Column::at(1);
+const MESSAGE_ID: Column<u128> = Column::at(2);
+const AT: Column<i64> = Column::at(3);
+const IN_GROUP_MESSAGE_ID: Column<u128> = Column::at(1);
+const IN_GROUP_AT: Column<i64> = Column::at(2);
+const IN_GROUP_CONSUMER: Column<&str> = Column::at(3);
+const IN_GROUP_CONSUMER_GROUP: Column<&str> = Column::at(4);
 
 /// Says that a consumer has processed a message.
 #[derive(Clone, Copy)]
@@ -40,7 +50,7 @@ pub fn rivals(tables: &Tables, mark: Mark<'_>) -> Vec<Rival> {
 
 /// The releases 0.2.0 to 0.4.0 have listed groups in the rows of `processed_message`.
 fn covers_group(table: &Table, row: &Row<'_>, group: &str) -> bool {
-    let listed = table.position_of("consumer_groups", TEXTARRAYOID).and_then(|column| row.opt_texts(column));
+    let listed = table.added_column::<Vec<String>>("consumer_groups", TEXTARRAYOID).and_then(|column| row.get(column));
     listed.is_none_or(|groups| groups.iter().any(|name| name == group))
 }
 
@@ -95,22 +105,22 @@ impl MarkTable {
 
     fn consumer<'a>(self, row: &Row<'a>) -> &'a str {
         match self {
-            Self::ForAllGroups => row.text(1),
-            Self::ForOneGroup => row.text(3),
+            Self::ForAllGroups => row.get(CONSUMER),
+            Self::ForOneGroup => row.get(IN_GROUP_CONSUMER),
         }
     }
 
     fn owner_and_time<'a>(self, row: &Row<'a>) -> (&'a str, i64) {
         match self {
-            Self::ForAllGroups => (self.consumer(row), row.int8(3)),
-            Self::ForOneGroup => (row.text(4), row.int8(2)),
+            Self::ForAllGroups => (self.consumer(row), row.get(AT)),
+            Self::ForOneGroup => (row.get(IN_GROUP_CONSUMER_GROUP), row.get(IN_GROUP_AT)),
         }
     }
 
     fn message_id(self, row: &Row<'_>) -> u128 {
         match self {
-            Self::ForAllGroups => row.uuid(2),
-            Self::ForOneGroup => row.uuid(1),
+            Self::ForAllGroups => row.get(MESSAGE_ID),
+            Self::ForOneGroup => row.get(IN_GROUP_MESSAGE_ID),
         }
     }
 
@@ -143,8 +153,8 @@ impl MarkTable {
             if deleted >= size || (read >= size && at > times.start) {
                 return Batch { deleted, next: Some(at) };
             }
-            if at < limit_of(row.uuid(0), owner) && table.delete_unless_locked(row.tid) {
-                on_deleted(row.uuid(0), owner, at);
+            if at < limit_of(row.get(TENANT), owner) && table.delete_unless_locked(row.tid) {
+                on_deleted(row.get(TENANT), owner, at);
                 deleted += 1;
             }
             read += 1;

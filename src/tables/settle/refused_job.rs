@@ -4,7 +4,11 @@ use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
+
+const FIRST_AT: Column<i64> = Column::at(4);
+const LEASE_ID: Column<u128> = Column::at(5);
 
 pub struct Refusal {
     pub first_at: i64,
@@ -17,7 +21,7 @@ pub fn add(tables: &Tables, (gid, pid): (i64, i64), offset: i64, lease: u128) ->
         (tables.refused_job().borrow(), clock::now(), [gid, pid, offset].map(Value::Int8));
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, offset)], Visibility::CommittedNow);
     let refusal = scan.backward().map_or(Refusal { first_at: now, is_repeated: false }, |last| {
-        let refusal = Refusal { first_at: last.int8(4).min(now), is_repeated: last.uuid(5) == lease };
+        let refusal = Refusal { first_at: last.get(FIRST_AT).min(now), is_repeated: last.get(LEASE_ID) == lease };
         table.delete_unless_locked(last.tid);
         refusal
     });

@@ -4,8 +4,11 @@
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::position::delivery::Delivery;
+
+const REASON: Column<Option<&str>> = Column::at(4);
 
 /// Returns why the delivery's message at `offset` waits.
 pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<String> {
@@ -13,7 +16,7 @@ pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<
     let [gid, pid, offset] = [delivery.gid, delivery.pid, offset].map(Value::Int8);
     let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, Value::Time(delivery.due_at))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    scan.forward()?.opt_text(4).map(str::to_owned)
+    scan.forward()?.get(REASON).map(str::to_owned)
 }
 
 /// Stores a reason in place of the one before it. Never waits.

@@ -3,11 +3,16 @@
 
 use crate::pg::rows::index_scan::{Compare, LatestSnapshot, Scan, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::storage::queue_summary;
 use crate::tables::storage::segment::Size;
 use std::collections::BTreeSet;
+
+const PID: Column<i64> = Column::at(1);
+const DELETED_SEGMENTS: Column<i64> = Column::at(2);
+const DELETED_BYTES: Column<i64> = Column::at(3);
 
 pub fn insert(tables: &Tables, qid: i64, pid: i64, deleted: Size) {
     tables.changed_partition().borrow().insert(&[qid, pid, deleted.segments, deleted.bytes].map(Value::Int8));
@@ -21,7 +26,7 @@ pub fn note_deletion(tables: &Tables, qid: i64, pid: i64, deleted: Size) {
 }
 
 fn pids(mut scan: Scan<'_>) -> BTreeSet<i64> {
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).collect()
 }
 
 pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: i64) -> BTreeSet<i64> {
@@ -46,12 +51,12 @@ pub fn next(tables: &Tables, qid: i64, after: i64) -> Option<Changes> {
     let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Int8(after))];
     let (mut scan, mut found) = (table.scan(0, &keys, Visibility::CommittedNow), None);
     while let Some(row) = scan.forward() {
-        let pid = row.int8(1);
+        let pid = row.get(PID);
         let changes = found.get_or_insert_with(|| Changes { qid, pid, deleted: Size::default(), rows: Vec::new() });
         if changes.pid != pid {
             break;
         }
-        changes.deleted += Size { segments: row.int8(2), bytes: row.int8(3) };
+        changes.deleted += Size { segments: row.get(DELETED_SEGMENTS), bytes: row.get(DELETED_BYTES) };
         changes.rows.push(row.tid);
     }
     found

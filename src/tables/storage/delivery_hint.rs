@@ -7,11 +7,16 @@ use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::hint_times;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
+
+const GID: Column<i64> = Column::at(0);
+const DUE_AT: Column<i64> = Column::at(1);
+const PID: Column<i64> = Column::at(2);
 
 /// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
 const SLOW_SCAN: i64 = 500;
@@ -64,7 +69,7 @@ pub struct Hint {
 }
 
 fn from_row(row: Row<'_>) -> Hint {
-    Hint { tid: row.tid, due_at: row.int8(1), pid: row.int8(2) }
+    Hint { tid: row.tid, due_at: row.get(DUE_AT), pid: row.get(PID) }
 }
 
 impl Hint {
@@ -117,7 +122,7 @@ pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     let table = tables.ready().borrow();
     if let Some(hint) = RECENT.with_borrow(|recent| recent[slot_of(pid)])
         && (hint.due_at, hint.pid) == (due_at, pid)
-        && table.has_untouched_row(hint.tid, |row| [row.int8(0), row.int8(1), row.int8(2)] == [gid, due_at, pid])
+        && table.has_untouched_row(hint.tid, |row| (row.get(GID), row.get(DUE_AT), row.get(PID)) == (gid, due_at, pid))
     {
         return Some(hint);
     }
@@ -278,7 +283,7 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     }
     let table = tables.ready().borrow();
     let key = cmp(1, Compare::GreaterOrEqual, Value::Int8(gid));
-    let found = table.scan(0, &[key], Visibility::IncludingUncommitted).forward().map_or(i64::MAX, |row| row.int8(0));
+    let found = table.scan(0, &[key], Visibility::IncludingUncommitted).forward().map_or(i64::MAX, |row| row.get(GID));
     let took = clock::steady() - begun;
     let is_slow = took > SLOW_SCAN.max(candidates as i64 * LOOKUP_TIME);
     let pause = if is_slow && was_slow { took * 20 } else { 0 };
@@ -321,7 +326,7 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
         cmp(2, Compare::Greater, Value::Time(after)),
         cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
     ];
-    table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
+    table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(DUE_AT))
 }
 
 /// Returns the earliest time at which the consumer group may find messages, or `None` if none of its delivery hints is
@@ -340,7 +345,7 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
             cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
         ];
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-        while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
+        while let Some(due_at) = scan.forward().map(|row| row.get(DUE_AT)) {
             hint_scan.saw(due_at);
             // Ignore rows that another transaction has not committed yet, because that transaction wakes the waiting
             // consumers when it commits.
@@ -448,7 +453,7 @@ pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: i64, pid: i64) {
 pub fn blocked_partitions(tables: &Tables, gid: i64) -> Vec<i64> {
     let table = tables.ready().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).collect()
 }
 
 /// Like [`partitions`], without reading the hints at [`BLOCKED`].

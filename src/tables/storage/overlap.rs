@@ -8,6 +8,7 @@ use crate::error::Result;
 use crate::pg::rows::index_scan::{InProgress, Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
+use crate::tables::storage::segment::DATA;
 use crate::tables::storage::segment::{self, Head, Stored, Tail};
 use queen_core::segment::Segment;
 
@@ -152,7 +153,7 @@ pub fn open_with_id(tables: &Tables, pid: i64, from: i64, id: u128) -> Option<In
     let has_id = |parsed: Segment<'_>| (0..parsed.len()).any(|i| parsed.id(i) == Some(id));
     while scan.forward().is_some() {
         if let Some(other) = scan.open_writer()
-            && scan.current()?.inline_bytes(4).and_then(|data| Segment::parse(data).ok()).is_none_or(has_id)
+            && scan.current()?.inline_bytes(DATA).and_then(|data| Segment::parse(data).ok()).is_none_or(has_id)
         {
             return Some(other);
         }

@@ -10,6 +10,7 @@ use crate::pg::rows::reserve;
 use crate::pg::rows::table::Tables;
 use crate::pg::rows::table_layout::next_value;
 use crate::pg::rows::unique_row::KeyColumn;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::hash::hashtext;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
@@ -18,6 +19,12 @@ use crate::tables::queues::queue;
 use queen_core::id::{PartitionTag, partition_id};
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
+
+const PID: Column<i64> = Column::at(0);
+const QID: Column<i64> = Column::at(1);
+const NAME: Column<&str> = Column::at(2);
+const PARTITION_ID: Column<u128> = Column::at(3);
+const CREATED_AT: Column<i64> = Column::at(4);
 
 #[derive(Clone)]
 pub struct Partition {
@@ -31,11 +38,11 @@ pub struct Partition {
 
 fn from_row(row: &Row<'_>) -> Partition {
     Partition {
-        pid: row.int8(0),
-        qid: row.int8(1),
-        name: row.text(2).to_owned(),
-        id: row.uuid(3),
-        created_at: row.int8(4),
+        pid: row.get(PID),
+        qid: row.get(QID),
+        name: row.get(NAME).to_owned(),
+        id: row.get(PARTITION_ID),
+        created_at: row.get(CREATED_AT),
         tid: row.tid,
     }
 }
@@ -62,7 +69,7 @@ pub fn with_tag(tables: &Tables, qid: i64, tag: PartitionTag) -> Vec<Partition> 
 
 pub fn by_pid(tables: &Tables, pid: i64) -> Option<Partition> {
     let table = tables.partition().borrow();
-    table.find_unique(1, &[KeyColumn::Int8(0, pid)], from_row)
+    table.find_unique(1, &[KeyColumn::int8(PID, pid)], from_row)
 }
 
 /// Like [`by_pid`], with a chosen visibility.
@@ -79,7 +86,7 @@ pub fn has_at_least(tables: &Tables, qid: i64, partitions: usize) -> bool {
 
 pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
     let table = tables.partition().borrow();
-    table.find_unique(2, &[KeyColumn::Uuid(3, id)], from_row)
+    table.find_unique(2, &[KeyColumn::uuid(PARTITION_ID, id)], from_row)
 }
 
 /// Returns at most `limit` of the queue's partitions whose `pid` exceeds the argument `after`, in order of creation.
@@ -95,7 +102,7 @@ pub fn among(tables: &Tables, qid: i64, pids: &[i64], visibility: Visibility) ->
     let mut scan = table.scan(3, &[eq(1, Value::Int8(qid)), from, upto], visibility);
     let mut found = Vec::with_capacity(pids.len());
     while let Some(row) = scan.forward() {
-        found.extend(pids.binary_search(&row.int8(0)).is_ok().then(|| from_row(&row)));
+        found.extend(pids.binary_search(&row.get(PID)).is_ok().then(|| from_row(&row)));
     }
     found
 }
@@ -151,7 +158,7 @@ pub fn with_prefix(tables: &Tables, qid: i64, prefix: &str, limit: usize) -> Vec
     let table = tables.partition().borrow();
     let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(prefix))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    let next = || scan.forward().filter(|row| row.text(2).starts_with(prefix)).map(|row| row.int8(0));
+    let next = || scan.forward().filter(|row| row.get(NAME).starts_with(prefix)).map(|row| row.get(PID));
     std::iter::from_fn(next).take(limit).chain(exact).collect()
 }
 
@@ -184,7 +191,7 @@ pub fn is_known(tables: &Tables, pid: i64) -> bool {
 pub fn known_pid(tables: &Tables, qid: i64, name: &str) -> Option<i64> {
     let table = tables.partition().borrow();
     let keys = [eq(1, Value::Int8(qid)), eq(2, Value::Text(name))];
-    table.scan(0, &keys, Visibility::IncludingUncommitted).forward().map(|row| row.int8(0))
+    table.scan(0, &keys, Visibility::IncludingUncommitted).forward().map(|row| row.get(PID))
 }
 
 /// Prevents other transactions from creating partitions of this queue until this transaction ends. Waits until all

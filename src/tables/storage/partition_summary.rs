@@ -4,10 +4,20 @@
 use crate::pg::process::xact;
 use crate::pg::rows::index_scan::{Compare, Key, LatestSnapshot, Visibility, cmp, eq, within};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::common::group_rows::Place;
 use std::ops::{AddAssign, RangeInclusive, SubAssign};
+
+const PID: Column<i64> = Column::at(1);
+const OLDEST_AT: Column<i64> = Column::at(2);
+const NEWEST_AT: Column<i64> = Column::at(3);
+const MESSAGES: Column<i64> = Column::at(4);
+const APPENDED: Column<i64> = Column::at(5);
+const SEGMENTS: Column<i64> = Column::at(6);
+const BYTES: Column<i64> = Column::at(7);
+const SPAN_BITS: Column<i64> = Column::at(9);
 
 const BY_PID: usize = 0;
 const BY_NEXT_XID: usize = 3;
@@ -62,8 +72,8 @@ pub struct Summary {
 }
 
 fn from_row(row: &Row<'_>) -> Summary {
-    let totals = Totals::of_partition(row.int8(4), row.int8(5), row.int8(6), row.int8(7));
-    Summary { pid: row.int8(1), oldest_at: row.int8(2), newest_at: row.int8(3), totals }
+    let totals = Totals::of_partition(row.get(MESSAGES), row.get(APPENDED), row.get(SEGMENTS), row.get(BYTES));
+    Summary { pid: row.get(PID), oldest_at: row.get(OLDEST_AT), newest_at: row.get(NEWEST_AT), totals }
 }
 
 pub fn find(tables: &Tables, qid: i64, pid: i64) -> Option<(Summary, Tid)> {
@@ -126,7 +136,7 @@ pub fn written_after(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, xid: 
     let table = tables.partition_summary().borrow();
     let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Int8(xact::with_epoch(xid)))];
     let mut scan = table.scan_in(BY_NEXT_XID, &keys, snapshot);
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).take(limit).collect()
+    std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).take(limit).collect()
 }
 
 /// Returns the partitions whose first segment precedes a time and a pid, and whose last one does not. Such a partition
@@ -136,7 +146,7 @@ pub fn spanning(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, bound @ (t
     let queue = eq(1, Value::Int8(qid));
     let next_bits = |&bits: &i64| {
         let keys = [queue, cmp(2, Compare::Greater, Value::Int8(bits))];
-        table.scan_in(BY_SPAN, &keys, snapshot).forward().map(|row| row.int8(9))
+        table.scan_in(BY_SPAN, &keys, snapshot).forward().map(|row| row.get(SPAN_BITS))
     };
     let mut pids = Vec::new();
     for bits in std::iter::successors(next_bits(&0), next_bits) {
@@ -197,5 +207,5 @@ pub fn page(
 
 /// Returns the place of the next summary, oldest first. For the holder of housekeeping's lock, who needs no snapshot.
 pub fn next_by_oldest(tables: &Tables, qid: i64, after: Place) -> Option<Place> {
-    after.next_in(&tables.partition_summary().borrow(), Order::OldestFirst as usize, qid, [2, 1])
+    after.next_in(&tables.partition_summary().borrow(), Order::OldestFirst as usize, qid, (OLDEST_AT, PID))
 }

@@ -3,11 +3,22 @@
 use crate::pg::rows::index_scan::{Compare, LatestSnapshot, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::shared::group_changes;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::storage::partition_summary::Totals;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+
+const QID: Column<i64> = Column::at(0);
+const UPTO_PID: Column<i64> = Column::at(1);
+const HORIZON: Column<i64> = Column::at(2);
+const PARTITIONS: Column<i64> = Column::at(3);
+const PARTITIONS_WITH_MESSAGES: Column<i64> = Column::at(4);
+const MESSAGES: Column<i64> = Column::at(5);
+const APPENDED: Column<i64> = Column::at(6);
+const SEGMENTS: Column<i64> = Column::at(7);
+const BYTES: Column<i64> = Column::at(8);
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueSummary {
@@ -20,14 +31,14 @@ pub struct QueueSummary {
 
 fn from_row(row: &Row<'_>) -> QueueSummary {
     let totals = Totals {
-        partitions: row.int8(3),
-        partitions_with_messages: row.int8(4),
-        messages: row.int8(5),
-        appended: row.int8(6),
-        segments: row.int8(7),
-        bytes: row.int8(8),
+        partitions: row.get(PARTITIONS),
+        partitions_with_messages: row.get(PARTITIONS_WITH_MESSAGES),
+        messages: row.get(MESSAGES),
+        appended: row.get(APPENDED),
+        segments: row.get(SEGMENTS),
+        bytes: row.get(BYTES),
     };
-    QueueSummary { upto_pid: row.int8(1), horizon: row.int8(2), totals }
+    QueueSummary { upto_pid: row.get(UPTO_PID), horizon: row.get(HORIZON), totals }
 }
 
 pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: i64) -> Option<QueueSummary> {
@@ -100,7 +111,7 @@ pub fn queues_with_rows(tables: &Tables) -> BTreeSet<i64> {
     for table in tables_of_summaries(tables).map(RefCell::borrow) {
         let next = |&after: &i64| {
             let mut scan = table.scan(0, &[cmp(1, Compare::Greater, Value::Int8(after))], Visibility::CommittedNow);
-            scan.forward().map(|row| row.int8(0))
+            scan.forward().map(|row| row.get(QID))
         };
         qids.extend(std::iter::successors(next(&0), next));
     }

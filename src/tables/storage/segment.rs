@@ -5,11 +5,19 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::process::report;
 use crate::pg::rows::index_scan::{Compare, Scan, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment, TARGET_BLOCK_BYTES};
 use std::cell::Ref;
+
+const PID: Column<i64> = Column::at(0);
+const BASE: Column<i64> = Column::at(1);
+const FRAMES: Column<i32> = Column::at(2);
+const CREATED_AT: Column<i64> = Column::at(3);
+pub(in crate::tables) const DATA: Column<&[u8]> = Column::at(4);
+const TRIMMED_UPTO: Column<i64> = Column::at(1);
 
 pub struct Stored {
     pub pid: i64,
@@ -86,13 +94,12 @@ impl Tail {
 /// The open table.
 pub(in crate::tables) struct Segments<'t> {
     table: Ref<'t, Table>,
-    /// The position of that column.
-    open_from: Option<usize>,
+    open_from: Option<Column<Option<i64>>>,
 }
 
 pub(in crate::tables) fn open(tables: &Tables) -> Segments<'_> {
     let table = tables.segment().borrow();
-    Segments { open_from: table.position_of("open_from", pgrx::pg_sys::INT8OID), table }
+    Segments { open_from: table.added_column("open_from", pgrx::pg_sys::INT8OID), table }
 }
 
 impl Segments<'_> {
@@ -107,18 +114,24 @@ impl Segments<'_> {
     }
 
     pub fn head(&self, row: &Row<'_>) -> Head {
-        let (base, open_from) = (row.int8(1), self.open_from.and_then(|column| row.opt_int8(column)));
-        Head { base, end: base + i64::from(row.int4(2)) - 1, created_at: row.int8(3), open_from, origin: row.origin }
+        let (base, open_from) = (row.get(BASE), self.open_from.and_then(|column| row.get(column)));
+        Head {
+            base,
+            end: base + i64::from(row.get(FRAMES)) - 1,
+            created_at: row.get(CREATED_AT),
+            open_from,
+            origin: row.origin,
+        }
     }
 }
 
 fn stored(row: &Row<'_>) -> Stored {
     Stored {
-        pid: row.int8(0),
-        base: row.int8(1),
-        frames: i64::from(row.int4(2)),
-        created_at: row.int8(3),
-        data: row.copy_bytes(4),
+        pid: row.get(PID),
+        base: row.get(BASE),
+        frames: i64::from(row.get(FRAMES)),
+        created_at: row.get(CREATED_AT),
+        data: row.copy_bytes(DATA),
         origin: row.origin,
     }
 }
@@ -160,7 +173,7 @@ pub fn has_seen_after(pid: i64, offset: i64) -> bool {
 pub fn trimmed(tables: &Tables, pid: i64) -> i64 {
     let table = tables.trimmed().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
-    scan.backward().map_or(-1, |row| row.int8(1))
+    scan.backward().map_or(-1, |row| row.get(TRIMMED_UPTO))
 }
 
 /// Deletes a dropped partition's rows from the table `trimmed`, which stores the highest offset deleted by retention.
@@ -198,7 +211,7 @@ pub fn insert(tables: &Tables, pid: i64, new: &NewSegment<'_>) {
     // Without the column, readers could never pass a hole before this segment.
     let column = column.unwrap_or_else(|| pgrx::error!("table queen.segment has lost its column open_from"));
     let mut row = row.to_vec();
-    row.resize(column, Value::Null);
+    row.resize(column.position(), Value::Null);
     row.push(Value::Int8(open_from));
     table.insert(&row);
 }
@@ -411,7 +424,7 @@ pub fn size(tables: &Tables, pid: i64, from: i64, upto: i64) -> Size {
 fn size_of_rows(mut scan: Scan<'_>, mut visit: impl FnMut(Tid)) -> Size {
     let mut size = Size::default();
     while let Some(row) = scan.forward() {
-        size += Size { segments: 1, bytes: row.length(4) };
+        size += Size { segments: 1, bytes: row.length(DATA) };
         visit(row.tid);
     }
     size

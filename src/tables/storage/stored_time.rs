@@ -5,8 +5,12 @@ use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::storage::overlap;
+
+const UPTO: Column<i64> = Column::at(1);
+const AT: Column<i64> = Column::at(2);
 
 pub fn is_ahead(created_at: i64, now: i64) -> bool {
     created_at >= now + clock::MIN_STEP
@@ -21,14 +25,14 @@ pub fn of(tables: &Tables, pid: i64, offset: i64, created_at: i64, now: i64) -> 
     let keys = [eq(1, Value::Int8(pid)), cmp(2, Compare::GreaterOrEqual, Value::Int8(offset))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     // The clock may have been set back again.
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).find(|&at| !is_ahead(at, now)).unwrap_or(created_at)
+    std::iter::from_fn(|| scan.forward().map(|row| row.get(AT))).find(|&at| !is_ahead(at, now)).unwrap_or(created_at)
 }
 
 /// Returns the last offset that is dated ahead, but was stored by this time.
 pub fn last_by(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
     let table = tables.stored_time().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
-    let mut rows = std::iter::from_fn(|| scan.backward().map(|row| (row.int8(1), row.int8(2))));
+    let mut rows = std::iter::from_fn(|| scan.backward().map(|row| (row.get(UPTO), row.get(AT))));
     rows.find(|&(_, at)| at <= time).map(|(upto, _)| upto)
 }
 

@@ -4,9 +4,13 @@
 use crate::pg::calls::spi;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use std::collections::BTreeSet;
+
+const PID: Column<i64> = Column::at(0);
+const AT_OFFSET: Column<i64> = Column::at(2);
 
 /// The range of pids that one step of [`partitions_with`] covers.
 const PIDS_PER_STEP: i64 = 1024;
@@ -35,7 +39,7 @@ fn stored_offsets(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
     let mut found = Vec::new();
     while let Some(row) = scan.forward() {
-        found.push(row.int8(2));
+        found.push(row.get(AT_OFFSET));
     }
     found
 }
@@ -47,12 +51,12 @@ pub fn partitions_with(tables: &Tables, hashes: &[u64]) -> impl Iterator<Item = 
     std::iter::from_fn(move || {
         let table = tables.transaction_id().borrow();
         let upper = cmp(1, Compare::LessOrEqual, Value::Int8(upto));
-        upto = table.scan(0, &[upper], Visibility::CommittedNow).backward()?.int8(0) - PIDS_PER_STEP;
+        upto = table.scan(0, &[upper], Visibility::CommittedNow).backward()?.get(PID) - PIDS_PER_STEP;
         let lower = cmp(1, Compare::Greater, Value::Int8(upto));
         let mut pids = BTreeSet::new();
         for &hash in hashes {
             let mut scan = table.scan(0, &[lower, upper, eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
-            pids.extend(std::iter::from_fn(|| scan.forward().map(|row| row.int8(0))));
+            pids.extend(std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))));
         }
         Some(pids)
     })
@@ -71,7 +75,7 @@ pub fn insert(tables: &Tables, pid: i64, hash: u64, offset: i64) {
 /// Deletes the row of a message, and the marks of earlier ones.
 pub fn delete(tables: &Tables, pid: i64, hash: u64, offset: i64) {
     let keys = [eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))];
-    delete_where(tables, &keys, |row| row.int8(2) == offset || (0..offset).contains(&!row.int8(2)));
+    delete_where(tables, &keys, |row| row.get(AT_OFFSET) == offset || (0..offset).contains(&!row.get(AT_OFFSET)));
 }
 
 pub fn delete_of_partition(tables: &Tables, pid: i64) {

@@ -4,6 +4,7 @@ use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::workers::worker_claim::KEPT_FOR;
@@ -12,6 +13,17 @@ use queen_core::events::roster::{Entry, POP_RENEWAL, Start};
 use queen_core::jobs::claims::Claim;
 use std::collections::HashMap;
 use std::rc::Rc;
+
+const VERSION: Column<i64> = Column::at(1);
+const SINCE: Column<i64> = Column::at(2);
+const SEEN_AT: Column<i64> = Column::at(3);
+const HEARD_SINCE: Column<i64> = Column::at(4);
+const DECLARED_AT: Column<Option<i64>> = Column::at(5);
+const DECLARED_BY: Column<i32> = Column::at(6);
+const IS_STOPPED: Column<bool> = Column::at(7);
+const WORKER: Column<&str> = Column::at(8);
+const APPLICATION: Column<&str> = Column::at(9);
+const TERMS: Column<&str> = Column::at(10);
 
 /// The index on group, worker, application and `seen_at`.
 const BY_OWNER: usize = 0;
@@ -24,16 +36,21 @@ fn rows(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<(Tid, Entry)> {
     let mut parsed = HashMap::new();
     let mut found = Vec::new();
     while let Some(row) = scan.forward() {
-        let claim = Claim { version: row.int8(1), since: row.int8(2), seen_at: row.int8(3), is_stopped: row.bool(7) };
-        let terms = parsed.entry(claim.version).or_insert_with(|| Terms::from_stored(row.text(10)).map(Rc::new));
+        let claim = Claim {
+            version: row.get(VERSION),
+            since: row.get(SINCE),
+            seen_at: row.get(SEEN_AT),
+            is_stopped: row.get(IS_STOPPED),
+        };
+        let terms = parsed.entry(claim.version).or_insert_with(|| Terms::from_stored(row.get(TERMS)).map(Rc::new));
         let Some(terms) = terms.clone() else { continue };
         let entry = Entry {
-            worker: row.text(8).to_owned(),
-            application: row.text(9).to_owned(),
+            worker: row.get(WORKER).to_owned(),
+            application: row.get(APPLICATION).to_owned(),
             terms,
             claim,
-            start: row.opt_int8(5).map(|at| Start { at, session: row.int4(6) }),
-            heard_since: row.int8(4),
+            start: row.get(DECLARED_AT).map(|at| Start { at, session: row.get(DECLARED_BY) }),
+            heard_since: row.get(HEARD_SINCE),
         };
         found.push((row.tid, entry));
     }
@@ -59,8 +76,8 @@ pub fn is_claimed(tables: &Tables, gid: i64, application: &str, version: i64) ->
     let table = tables.subscriber_claim().borrow();
     let mut scan = table.scan(BY_OWNER, &keys, Visibility::CommittedNow);
     while let Some(row) = scan.backward() {
-        if row.int8(1) == version {
-            return Some(!row.bool(7));
+        if row.get(VERSION) == version {
+            return Some(!row.get(IS_STOPPED));
         }
     }
     None

@@ -4,6 +4,7 @@ use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
+use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use pgrx::pg_sys::{TEXTOID, TIMESTAMPTZOID};
@@ -13,6 +14,17 @@ use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
+
+const STARTED_AT: Column<i64> = Column::at(1);
+const SEEN_AT: Column<i64> = Column::at(2);
+const NAME: Column<&str> = Column::at(3);
+const CONSUMER_GROUP: Column<&str> = Column::at(4);
+const IS_STOPPED: Column<bool> = Column::at(5);
+const CONCURRENCY: Column<i32> = Column::at(7);
+const LIBRARY: Column<Option<&str>> = Column::at(8);
+const QUEUES: Column<&str> = Column::at(9);
+const STUCK: Column<i32> = Column::at(11);
+const JOB_TYPES: Column<&[u8]> = Column::at(12);
 
 /// Time for which a report is kept, in microseconds. The view `workers` has the same limit.
 const KEPT_FOR: i64 = 3_600_000_000;
@@ -29,7 +41,13 @@ struct Stored {
 
 impl Stored {
     fn of(row: &Row<'_>) -> Self {
-        Self { tid: row.tid, started_at: row.int8(1), seen_at: row.int8(2), is_stopped: row.bool(5), stuck_since: None }
+        Self {
+            tid: row.tid,
+            started_at: row.get(STARTED_AT),
+            seen_at: row.get(SEEN_AT),
+            is_stopped: row.get(IS_STOPPED),
+            stuck_since: None,
+        }
     }
 
     fn is_alive(&self, now: i64) -> bool {
@@ -41,9 +59,12 @@ impl Stored {
 pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &[&str], details: &Details) {
     let (table, now) = (tables.worker_report().borrow(), clock::now());
     let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
-    let since_column = table.position_of("stuck_since", TIMESTAMPTZOID);
-    let reason_column = table.position_of("stall_reason", TEXTOID).filter(|column| since_column == Some(column + 1));
-    let read = |row: Row<'_>| Stored { stuck_since: since_column.and_then(|n| row.opt_int8(n)), ..Stored::of(&row) };
+    let since_column = table.added_column::<i64>("stuck_since", TIMESTAMPTZOID);
+    let reason_column = table
+        .position_of("stall_reason", TEXTOID)
+        .filter(|column| since_column.map(Column::position) == Some(column + 1));
+    let read =
+        |row: Row<'_>| Stored { stuck_since: since_column.and_then(|column| row.get(column)), ..Stored::of(&row) };
     let newest_first = |keys| {
         let mut scan = table.scan(0, keys, Visibility::CommittedNow);
         let mut rows: Vec<Stored> = std::iter::from_fn(|| scan.forward().map(read)).collect();
@@ -115,7 +136,7 @@ pub fn queues_if_alive(tables: &Tables, tenant: u128, name: &str, group: &str) -
     let table = tables.worker_report().borrow();
     let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
-    let rows = std::iter::from_fn(|| scan.forward().map(|row| (Stored::of(&row), row.text(9).to_owned())));
+    let rows = std::iter::from_fn(|| scan.forward().map(|row| (Stored::of(&row), row.get(QUEUES).to_owned())));
     let last = rows.max_by_key(|(row, _)| row.seen_at).filter(|(row, _)| row.is_alive(clock::now()));
     last.map(|(_, queues)| queues.lines().map(str::to_owned).collect()).unwrap_or_default()
 }
@@ -126,17 +147,17 @@ pub fn able(tables: &Tables, tenant: u128, heard_since: i64) -> Vec<Able> {
     let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
     let mut newest = HashMap::<_, (i64, Option<Able>)>::new();
     while let Some(row) = scan.forward() {
-        let (worker, stored) = ((row.text(3).to_owned(), row.text(4).to_owned()), Stored::of(&row));
+        let (worker, stored) = ((row.get(NAME).to_owned(), row.get(CONSUMER_GROUP).to_owned()), Stored::of(&row));
         if now - stored.seen_at.max(heard_since) < SILENCE
             && newest.get(&worker).is_none_or(|other| other.0 < stored.seen_at)
         {
             // Without `concurrency`, the column reads as 0.
-            let is_stuck = row.int4(7) > 0 && row.int4(11) >= row.int4(7);
+            let is_stuck = row.get(CONCURRENCY) > 0 && row.get(STUCK) >= row.get(CONCURRENCY);
             let able = (!stored.is_stopped && !is_stuck).then(|| Able {
                 name: worker.0.clone(),
                 group: worker.1.clone(),
-                queues: row.text(9).to_owned(),
-                job_types: JobTypes(row.bytes(12).to_vec()),
+                queues: row.get(QUEUES).to_owned(),
+                job_types: JobTypes(row.get(JOB_TYPES).to_vec()),
             });
             newest.insert(worker, (stored.seen_at, able));
         }
@@ -162,8 +183,8 @@ pub fn read_by_libraries(tables: &Tables, tenant: u128) -> HashMap<String, HashS
     // The workers of a service all report the same.
     let mut services = HashSet::new();
     while let Some(row) = scan.forward() {
-        if row.opt_text(8).is_some_and(is_library) {
-            services.insert((row.text(4).to_owned(), row.text(9).to_owned()));
+        if row.get(LIBRARY).is_some_and(is_library) {
+            services.insert((row.get(CONSUMER_GROUP).to_owned(), row.get(QUEUES).to_owned()));
         }
     }
     let mut groups = HashMap::<_, HashSet<_>>::new();
