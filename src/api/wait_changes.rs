@@ -12,6 +12,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
+use queen_core::types::QueueNo;
 
 /// Maximum number of changed queues that one call of `queen.wait_changes` returns.
 const MAX_QUEUES: usize = 1000;
@@ -71,7 +72,7 @@ fn respond(call: &Call, position: &LogOffset, queues: Option<&str>) -> Datum {
 /// Returns the tenants and names of the queues with these ids, as elements of a JSON array. Returns `None` instead of
 /// the names if one of the queues was dropped, because clients that wait for a dropped queue must pop again to recreate
 /// the queue.
-fn queues_as_json(qids: &[i64]) -> Option<String> {
+fn queues_as_json(qids: &[QueueNo]) -> Option<String> {
     let tables = Tables::default();
     let mut elements = Vec::with_capacity(qids.len());
     for &qid in qids {

@@ -51,7 +51,7 @@ pub fn notice(seen: Option<i64>) {
 
 fn adapt_to(tables: &Tables, step: i64, now: i64) {
     report::log!("queen: the clock has made a step of {:+.1} seconds", step as f64 / 1e6);
-    for qid in std::iter::successors(queue::next_qid(tables, 0), |qid| queue::next_qid(tables, qid + 1)) {
+    for qid in queue::all_qids(tables) {
         // After a step forward, every group would seem idle.
         activity::forget_queue(tables, qid);
         if step < 0

@@ -39,6 +39,7 @@ pub mod seen_transactions;
 pub mod segment;
 pub mod similar_names;
 pub mod tail_position;
+pub mod types;
 pub mod version;
 
 pub use error::{Error, ErrorKind};

@@ -13,6 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
+use queen_core::types::QueueNo;
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
@@ -50,7 +51,7 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
             }
         }
         if left > 0 {
-            (at, left) = (HintCheck { qid: qid + 1, gid: 0, pid: 0 }, left - 1);
+            (at, left) = (HintCheck { qid: qid.next(), gid: 0, pid: 0 }, left - 1);
         }
     }
     if at != before || lost > 0 {
@@ -99,7 +100,7 @@ impl<'a> Backlogs<'a> {
 
 /// Returns the number of hints that it has written. It takes no lock that a pop could wait for. Instead, a hint counts
 /// as lost only if the same message was due before and after a search that found none.
-fn heal_group(tables: &Tables, qid: i64, group: &Subscription, mut pids: Vec<i64>, caller: Option<u128>) -> i64 {
+fn heal_group(tables: &Tables, qid: QueueNo, group: &Subscription, mut pids: Vec<i64>, caller: Option<u128>) -> i64 {
     let Some((tenant, queue)) = queue::name_of(tables, qid) else { return 0 };
     let keep_unhinted = |pids: &mut _| delivery_hint::keep_unhinted(tables, group.gid, clock::now() + GRACE, pids);
     keep_unhinted(&mut pids);

@@ -15,6 +15,7 @@ use crate::tables::groups::first_poll::QueueFilter;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
+use queen_core::types::QueueNo;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -43,7 +44,7 @@ struct Cache {
     /// [`list_generation`] has changed, the cached queues are outdated.
     generation: u64,
     /// The id of the queue that was the newest in the database when this cache was filled.
-    newest_qid: i64,
+    newest_qid: QueueNo,
     entries: HashMap<Key, Rc<Members>>,
 }
 
@@ -65,7 +66,7 @@ fn cached(tables: &Tables, key: &Key) -> Option<Rc<Members>> {
 }
 
 /// Stores a cache entry, unless the cache was invalidated while the entry's queues were being read.
-fn store(generation: u64, newest_qid: i64, key: Key, members: &Rc<Members>) {
+fn store(generation: u64, newest_qid: QueueNo, key: Key, members: &Rc<Members>) {
     if list_generation() != generation {
         return;
     }

@@ -16,6 +16,7 @@ use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
+use queen_core::types::QueueNo;
 use std::iter::zip;
 
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
@@ -39,7 +40,7 @@ pub struct Wait {
 #[derive(Clone)]
 pub struct WatchedQueue {
     pub name: String,
-    pub qid: i64,
+    pub qid: QueueNo,
     /// When the group may find a message, or `None` if not within the next [`MAX_SLEEP_MS`].
     at: Option<i64>,
     /// Whether that time had come when the check began. The time to look again can pass during a slow check.
@@ -69,7 +70,7 @@ impl Wait {
     pub fn until_popped<T>(
         &self,
         commits: &Commits,
-        known_qid: Option<i64>,
+        known_qid: Option<QueueNo>,
         mut pop: impl FnMut(&Tables) -> Result<Popped<T>>,
     ) -> Result<Option<T>> {
         let pause = |ms: i64| Waiter::new(&[], &self.group).sleep(ms);
@@ -105,7 +106,7 @@ impl Wait {
 
     /// Returns the queues in which the group may find a message, or none if the time is up. `registered` has the ids of the queues
     /// whose changes wake this backend. Those of an earlier wait save a check, and may be outdated.
-    pub fn until_ready(&self, commits: &Commits, registered: &mut Vec<i64>) -> Result<Vec<WatchedQueue>> {
+    pub fn until_ready(&self, commits: &Commits, registered: &mut Vec<QueueNo>) -> Result<Vec<WatchedQueue>> {
         let (mut next_timer, is_served) = (i64::MAX, worker_times::serves_this_database());
         let mut waiter = self.waiter(registered);
         let mut woken_by_commit = false;
@@ -172,7 +173,7 @@ impl Wait {
             quiet = groups
                 .filter(|groups| groups.len() == self.queues.len() && !transaction::has_timeout())
                 .map(|groups| Quiet { groups, generation });
-            let qids: Vec<i64> = existing.iter().map(|queue| queue.qid).collect();
+            let qids: Vec<QueueNo> = existing.iter().map(|queue| queue.qid).collect();
             if qids != *registered {
                 drop(waiter);
                 waiter = self.waiter(&qids);
@@ -196,7 +197,7 @@ impl Wait {
         }
     }
 
-    fn waiter(&self, qids: &[i64]) -> Waiter {
+    fn waiter(&self, qids: &[QueueNo]) -> Waiter {
         let waiter = Waiter::new(qids, &left_events::waiter_name(qids, &self.group));
         if self.client_pops {
             waiter.allow_collecting();
@@ -206,7 +207,7 @@ impl Wait {
 
     /// Commits, and lets messages accumulate, which only one consumer of a group does at a time. Takes three quarters
     /// of `gather_ms`, because the oldest message has usually been waiting already.
-    pub fn gather(&self, commits: &Commits, qid: i64) {
+    pub fn gather(&self, commits: &Commits, qid: QueueNo) {
         commits.commit();
         let has_backlog = waiters::sleep_while_another_gathers(qid, &self.group, self.end);
         if !has_backlog {

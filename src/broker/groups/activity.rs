@@ -9,6 +9,7 @@ use crate::tables::common::newest_row::NewestRowCache;
 use crate::tables::groups::group_activity;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
+use queen_core::types::QueueNo;
 
 thread_local! {
     /// The activity of each group that [`note_all`] has last seen.
@@ -62,7 +63,7 @@ pub fn note_by_name(tables: &Tables, queue: &Queue, name: &str) {
 }
 
 /// Deletes what is known about the groups of a queue, so that their idle time starts anew.
-pub fn forget_queue(tables: &Tables, qid: i64) {
+pub fn forget_queue(tables: &Tables, qid: QueueNo) {
     for group in subscription::of_queue(tables, qid) {
         group_activity::remove(tables, group.gid, 0);
     }

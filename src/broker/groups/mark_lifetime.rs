@@ -10,6 +10,7 @@ use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::defaults::Rule;
+use queen_core::types::QueueNo;
 use std::collections::{BTreeSet, HashMap};
 
 const SECONDS_PER_DAY: u32 = 86_400;
@@ -65,8 +66,8 @@ struct OfTenant {
 impl Lifetimes {
     pub fn of_database(tables: &Tables) -> Self {
         let mut lifetimes = Self::default();
-        let (first, follows) = (queue::next_qid(tables, 0), follows_retention());
-        for qid in std::iter::successors(first, |qid| queue::next_qid(tables, qid + 1)) {
+        let follows = follows_retention();
+        for qid in queue::all_qids(tables) {
             let (tenant, retention) = match queue::by_qid(tables, qid) {
                 Ok(Some(queue)) => (Some(queue.tenant), Lifetime::of_messages(&queue)),
                 // Retention deletes nothing of a queue whose options it cannot read.
@@ -86,7 +87,7 @@ impl Lifetimes {
         lifetimes
     }
 
-    fn add(&mut self, tables: &Tables, tenant: u128, qid: i64, retention: Lifetime) {
+    fn add(&mut self, tables: &Tables, tenant: u128, qid: QueueNo, retention: Lifetime) {
         interrupts::check();
         let lifetime = retention.max(Lifetime::shortest());
         let known = self.0.entry(tenant).or_insert_with(|| OfTenant { longest: lifetime, groups: HashMap::new() });

@@ -81,7 +81,7 @@ pub fn begin_poll(tables: &Tables, tenant: u128, group: &str, filter: &QueueFilt
     let is_known = || first_poll::of_group(tables, tenant, group).iter().any(|poll| poll.filter == *filter);
     (transaction::may_write() && !is_known()).then(|| {
         let newest = queue::newest(tables);
-        let newest_qid = queue::first_uncommitted(tables, tenant).map_or(newest, |first| newest.min(first - 1));
+        let newest_qid = queue::first_uncommitted(tables, tenant).map_or(newest, |first| newest.min(first.previous()));
         Poll { filter: filter.clone(), at, newest_qid }
     })
 }

@@ -14,6 +14,7 @@ use crate::tables::groups::subscription::Subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Pass, Shortcut, Stage};
 use crate::tables::storage::delivery_hint::BLOCKED;
 use crate::tables::storage::{changed_partition, partition, partition_summary};
+use queen_core::types::QueueNo;
 
 /// Number of kept partitions of each kind that a pass visits despite a shortcut.
 const ALWAYS_TRIED: i64 = 100;
@@ -32,7 +33,7 @@ pub enum Candidate<'a> {
 
 pub struct Candidates<'a> {
     pub tables: &'a Tables,
-    pub qid: i64,
+    pub qid: QueueNo,
     pub groups: &'a [Subscription],
     /// The partitions behind this one have no summary.
     pub summarized_upto: i64,

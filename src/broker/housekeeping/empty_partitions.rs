@@ -13,6 +13,7 @@ use crate::pg::values::row::IfLocked;
 use crate::tables::dead_letters::{dead_letter_state, replay_item, substitute};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{removed_messages, segment};
+use queen_core::types::QueueNo;
 use std::cell::OnceCell;
 use std::collections::HashSet;
 
@@ -63,7 +64,7 @@ impl Removals {
     }
 
     /// Adds the counts of the removed partitions to their queue.
-    pub fn finish(self, tables: &Tables, qid: i64) {
+    pub fn finish(self, tables: &Tables, qid: QueueNo) {
         if self.messages > 0 {
             removed_messages::add(tables, qid, self.messages);
         }

@@ -35,6 +35,7 @@ use crate::tables::queues::{queue, queue_grant};
 use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
+use queen_core::types::QueueNo;
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -119,8 +120,8 @@ pub fn step_of(length: Duration) -> Duration {
         || (apply_retention(&mut progress, until) && summaries::step(&mut progress, until)))
         && (!tidies || tidy_until(&mut progress, scope, until));
     if has_passed_all {
-        progress.turn_to(0);
-        progress.summarized = (0, 0);
+        progress.turn_to(QueueNo::NONE);
+        progress.summarized = (QueueNo::NONE, 0);
         progress.held = std::mem::take(&mut progress.held_so_far);
     }
     if has_passed_all && scope == Scope::All {
@@ -190,7 +191,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
 }
 
 /// Replaces the stored counts of held messages for the visited queues. Only a round counts empty partitions.
-fn held_after(tables: &Tables, before: &[Held], visited: &HashSet<i64>, found: &[Held]) -> Vec<Held> {
+fn held_after(tables: &Tables, before: &[Held], visited: &HashSet<QueueNo>, found: &[Held]) -> Vec<Held> {
     let mut held = before.to_vec();
     held.iter_mut().filter(|one| visited.contains(&one.qid)).for_each(|one| one.messages = 0);
     held.retain(|one| one.messages + one.empty_partitions > 0 && queue::name_of(tables, one.qid).is_some());
@@ -247,7 +248,7 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
             let earlier = progress.held.iter().filter(|held| held.qid == qid);
             earlier.for_each(|held| held.carry_over(&mut progress.held_so_far));
         }
-        progress.turn_to(qid + 1);
+        progress.turn_to(qid.next());
     }
     true
 }
@@ -279,7 +280,7 @@ fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
 }
 
 /// Drops a queue's idle groups, and deletes its expired messages. Returns `false` if it has to stop at the time `until`.
-fn apply_retention_to(qid: i64, bookmarks: &mut Bookmarks, until: i64, removed: &mut Removed) -> Result<bool> {
+fn apply_retention_to(qid: QueueNo, bookmarks: &mut Bookmarks, until: i64, removed: &mut Removed) -> Result<bool> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(true) };
     idle::drop_idle(&tables, &queue, &mut bookmarks.groups, Some(until))?;
@@ -298,7 +299,7 @@ fn apply_retention_to(qid: i64, bookmarks: &mut Bookmarks, until: i64, removed: 
     Ok(expiry::apply(&tables, &queue, bookmarks, Some(until), empty_partition, removed))
 }
 
-fn warn_of_failure(qid: i64, message: &str) {
+fn warn_of_failure(qid: QueueNo, message: &str) {
     let name = queue::name_of(&Tables::default(), qid).map(|(_, name)| name).unwrap_or_default();
     report::warning!("retention has deleted no messages of queue {name:?} in this round: {message}");
 }

@@ -18,6 +18,7 @@ use crate::tables::storage::partition_summary::{self, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::segment::{self, Size};
 use crate::tables::storage::{overlap, stored_time};
+use queen_core::types::QueueNo;
 
 /// A round summarizes a partition this many microseconds after its last append.
 const QUIET_TIME: i64 = 15_000_000;
@@ -31,7 +32,7 @@ const PAGE: usize = 64;
 #[derive(Clone, Copy)]
 enum Caller {
     /// A step of a round, which commits soon after this [steady](clock::steady) time.
-    Round { until: i64 },
+    Round { until: Timestamp },
     /// `queen.maintain()`, whose transaction may stay open.
     Maintain,
 }
@@ -59,7 +60,7 @@ pub fn step(progress: &mut Progress, until: i64) -> bool {
             // Like deleting, this follows the traffic, and a pause would only let the work grow.
             progress.deleting += clock::steady() - began;
         }
-        progress.summarized = stopped_at.map_or((qid + 1, 0), |pid| (qid, pid));
+        progress.summarized = stopped_at.map_or((qid.next(), 0), |pid| (qid, pid));
         if caller.must_stop() {
             return false;
         }
@@ -67,7 +68,7 @@ pub fn step(progress: &mut Progress, until: i64) -> bool {
 }
 
 /// Summarizes these queues without waiting for quiet, and deletes the rows of dropped ones.
-pub fn write_all(tables: &Tables, qids: impl Iterator<Item = i64>) {
+pub fn write_all(tables: &Tables, qids: impl Iterator<Item = QueueNo>) {
     let with_rows = queue_summary::queues_with_rows(tables);
     let dropped = with_rows.iter().copied().filter(|&qid| queue::name_of(tables, qid).is_none());
     for qid in qids.filter(|qid| with_rows.contains(qid) || has_many_partitions(tables, *qid)).chain(dropped) {
@@ -75,13 +76,13 @@ pub fn write_all(tables: &Tables, qids: impl Iterator<Item = i64>) {
     }
 }
 
-fn has_many_partitions(tables: &Tables, qid: i64) -> bool {
+fn has_many_partitions(tables: &Tables, qid: QueueNo) -> bool {
     partition::has_at_least(tables, qid, settings::summary_min_partitions())
 }
 
 /// Returns the partition behind which the next step must go on, or `None` if the queue is finished. A failure only
 /// leaves partitions active.
-fn visit(qid: i64, after: i64, caller: Caller) -> Option<i64> {
+fn visit(qid: QueueNo, after: i64, caller: Caller) -> Option<i64> {
     // Queries with an old snapshot would see these rows, but not all that they describe.
     if transaction::old_snapshot() || !reserve::has_room_to_spare() {
         return None;
@@ -92,7 +93,7 @@ fn visit(qid: i64, after: i64, caller: Caller) -> Option<i64> {
     })
 }
 
-fn summarize_queue(tables: &Tables, qid: i64, after: i64, caller: Caller) -> Result<Option<i64>> {
+fn summarize_queue(tables: &Tables, qid: QueueNo, after: i64, caller: Caller) -> Result<Option<i64>> {
     let (queue, now) = (queue::by_qid(tables, qid)?, clock::now());
     let stored = queue_summary::find(tables, qid);
     let usable = stored.map(|(sum, _)| sum).filter(|sum| queue.is_some() && sum.horizon <= now + MAX_HORIZON_LEAD);
@@ -124,7 +125,7 @@ fn summarize_queue(tables: &Tables, qid: i64, after: i64, caller: Caller) -> Res
 /// The work of one transaction in one queue.
 struct Pass<'a> {
     tables: &'a Tables,
-    qid: i64,
+    qid: QueueNo,
     caller: Caller,
     quiet_since: i64,
     sum: QueueSummary,

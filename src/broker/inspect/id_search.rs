@@ -9,6 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::transaction_id;
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::transaction_hash;
+use queen_core::types::QueueNo;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -17,7 +18,7 @@ const PARTITIONS_PER_INDEX_PAGE: i64 = 2;
 
 pub struct IdSearch<'a> {
     pub tables: &'a Tables,
-    pub qids: BTreeSet<i64>,
+    pub qids: BTreeSet<QueueNo>,
     /// A message matches if it has one of these.
     pub ids: &'a [&'a str],
     pub max_rows: usize,
@@ -81,7 +82,7 @@ impl IdSearch<'_> {
     }
 
     /// Begins with the newest partitions, because after a restore all are active, and the time may not suffice.
-    fn search_active(&self, qid: i64, survey: &Survey<'_>, matches: &mut Matches) -> Result<()> {
+    fn search_active(&self, qid: QueueNo, survey: &Survey<'_>, matches: &mut Matches) -> Result<()> {
         let mut searched_from = i64::MAX;
         while let Some(partition) =
             partition::before(self.tables, qid, searched_from).filter(|partition| survey.is_active(partition.pid))

@@ -6,6 +6,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::partition;
 use crate::tables::storage::partition_summary::Summary;
+use queen_core::types::QueueNo;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 
@@ -18,7 +19,7 @@ const FEW_NAMES: usize = 1000;
 
 /// Returns a survey that leaves out only partitions in which none of `groups` has work: each registered one has settled
 /// all their messages, and the others do not read them.
-pub fn survey_work<'t>(tables: &'t Tables, qid: i64, groups: &[Subscription]) -> Survey<'t> {
+pub fn survey_work<'t>(tables: &'t Tables, qid: QueueNo, groups: &[Subscription]) -> Survey<'t> {
     // A new group or an earlier start commits with its hints. So this comes before the snapshot, which must have those.
     let has_hints = |group: &Subscription| {
         subscription::by_gid(tables, group.gid).is_some_and(|row| row.registered && row.start_at <= group.start_at)
@@ -48,7 +49,7 @@ pub fn with_oldest_in(survey: &Survey<'_>, times: RangeInclusive<i64>) -> impl I
 pub struct Candidates<'a> {
     pub tables: &'a Tables,
     pub survey: &'a Survey<'a>,
-    pub qid: i64,
+    pub qid: QueueNo,
     pub prefix: &'a str,
     pub max: usize,
 }

@@ -28,7 +28,7 @@ pub fn overdue_transactions(tables: &Tables, group: &Subscription) -> BTreeSet<u
 
 /// Returns when the oldest live lease of any tenant began. A handler that has been idle since before that has lost its own.
 pub fn oldest_live_start(tables: &Tables) -> Option<i64> {
-    let qids = std::iter::successors(queue::next_qid(tables, 0), |qid| queue::next_qid(tables, qid + 1));
+    let qids = queue::all_qids(tables);
     let all = qids.flat_map(|qid| subscription::of_queue(tables, qid)).flat_map(|group| leases(tables, &group));
     all.filter(|lease| lease.ends_at >= clock::now())
         .filter_map(|lease| id::unix_micros(lease.id))

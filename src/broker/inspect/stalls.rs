@@ -109,10 +109,9 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<
 /// Notes how far the groups are that may be stalled, and which messages keep coming back.
 pub fn record_paces() {
     group_pace::remove_old();
-    let (tables, mut from) = (Tables::default(), 0);
+    let tables = Tables::default();
     let mut streaks = retry_streak::take_all();
-    while let Some(qid) = queue::next_qid(&tables, from) {
-        from = qid + 1;
+    for qid in queue::all_qids(&tables) {
         let Ok(Some(queue)) = queue::by_qid(&tables, qid) else { continue };
         for group in subscription::of_queue(&tables, qid) {
             let (watch, pids) =

@@ -9,6 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use queen_core::seen_transactions::SeenTransactions;
 use queen_core::tail_position::TailPosition;
+use queen_core::types::QueueNo;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
@@ -71,7 +72,7 @@ struct Look<'a> {
 }
 
 impl Look<'_> {
-    fn read_queue(&mut self, qid: i64) {
+    fn read_queue(&mut self, qid: QueueNo) {
         // The survey is younger than `seen`, so it knows of every append that had ended by then.
         let mut survey = Survey::of(self.tables, qid);
         // A partition can be written and become idle between two calls. Its times cannot tell that, because a commit can

@@ -19,6 +19,7 @@ use crate::tables::storage::partition;
 use crate::tables::storage::segment;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
+use queen_core::types::QueueNo;
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
 const IN_USE_RECHECK: i64 = 50_000;
@@ -175,7 +176,7 @@ pub fn forbid_first_pops(tables: &Tables, queue: &Queue) -> bool {
 }
 
 /// Takes the lock of [`forbid_first_pops`].
-pub fn exclude_first_pops(qid: i64) {
+pub fn exclude_first_pops(qid: QueueNo) {
     lock(Resource::ParallelOption(qid), IfLocked::Wait);
 }
 

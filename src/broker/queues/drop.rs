@@ -21,8 +21,10 @@ use crate::tables::groups::{first_wait, subscription};
 use crate::tables::outcomes::{group_offsets, kept_outcome, schedule_run};
 use crate::tables::produce::{cron, timer};
 use crate::tables::queues::queue::{self, Queue};
+use crate::tables::storage::{erased_messages, removed_messages};
 use crate::tables::storage::{partition, queue_summary};
 use queen_core::options::Interface;
+use queen_core::types::QueueNo;
 
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
 /// timer is scheduled for it. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE transaction, whose
@@ -96,7 +98,13 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
             "DELETE FROM queen.segment s USING queen.partition p WHERE p.qid = $1 AND s.pid = p.pid",
             "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
-            "DELETE FROM queen.trimmed WHERE pid IN (-$1, (1::bigint << 63) + $1)",
+        ],
+    );
+    let counts = [removed_messages::key(queue.qid), erased_messages::key(queue.qid)].map(spi::int8);
+    spi::execute("dropping a queue", "DELETE FROM queen.trimmed WHERE pid IN ($1, $2)", &counts);
+    delete(
+        queue.qid,
+        &[
             "DELETE FROM queen.substitute WHERE qid = $1",
             "DELETE FROM queen.subscription WHERE qid = $1",
             "DELETE FROM queen.dropped_duplicate WHERE qid = $1",
@@ -123,9 +131,9 @@ fn drop_locked(tables: &Tables, queue: &Queue) -> Result<()> {
     Ok(())
 }
 
-fn delete(qid: i64, statements: &[&str]) {
+fn delete(qid: QueueNo, statements: &[&str]) {
     queues_changed();
     for statement in statements {
-        spi::execute_in_memory("dropping a queue", statement, &[qid.into()]);
+        spi::execute_in_memory("dropping a queue", statement, &[spi::int8(qid)]);
     }
 }

@@ -2,6 +2,7 @@
 //! acknowledgment usually finds its lease's partitions in the session's memory, without searching the tables.
 
 use crate::tables::position::delivery::Delivery;
+use queen_core::types::QueueNo;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
@@ -16,7 +17,7 @@ pub enum LeasedFrom {
     },
     /// The pop has stored this one row of `delivery`, which may have changed since.
     OneDelivery {
-        qid: i64,
+        qid: QueueNo,
         delivery: Delivery,
     },
     OnlyParallel,

@@ -23,6 +23,7 @@ use crate::tables::queues::queue;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
 use queen_core::options::QueueOptions;
+use queen_core::types::QueueNo;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -287,7 +288,7 @@ pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Resu
 
 /// Completes a lease whose only row this session has stored, without searching an index. Changes nothing and returns
 /// `false` if that takes more than deleting the row.
-pub(super) fn try_complete(tables: &Tables, tenant: u128, qid: i64, stored: &Delivery) -> Result<bool> {
+pub(super) fn try_complete(tables: &Tables, tenant: u128, qid: QueueNo, stored: &Delivery) -> Result<bool> {
     let queue = queue::by_qid(tables, qid)?.filter(|queue| {
         queue.tenant == tenant
             && !has_limit(&queue.options)

@@ -35,6 +35,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, DueHint, Hint, PARKED};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::{segment, stored_time};
+use queen_core::types::QueueNo;
 use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
@@ -417,6 +418,6 @@ pub fn remove_of_group(gid: i64) {
     delivery_hint::delete_of_group(gid);
 }
 
-pub fn remove_of_queue(qid: i64) {
+pub fn remove_of_queue(qid: QueueNo) {
     delivery_hint::delete_of_queue(qid);
 }

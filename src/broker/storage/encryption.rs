@@ -8,6 +8,7 @@ use crate::tables::queues::queue;
 use queen_core::options::QueueOptions;
 use queen_core::payload::check_json;
 use queen_core::secrets::envelope::{KeyRing, is_envelope};
+use queen_core::types::QueueNo;
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -85,7 +86,7 @@ fn state_of_keys(ring: &KeyRing) -> u64 {
 }
 
 /// Lets [`queues_that_wait_for_a_key`] name a queue, until the keys change or nothing has needed that key for some minutes.
-pub fn note_missing_key(qid: i64) {
+pub fn note_missing_key(qid: QueueNo) {
     if let Ok(ring) = settings::key_ring() {
         missing_keys::note(qid, state_of_keys(&ring));
     }

@@ -10,6 +10,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::partition_summary::{self, Order, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::{changed_partition, delivery_hint};
+use queen_core::types::QueueNo;
 use std::collections::BTreeSet;
 
 /// Many callers want only the first few summaries, so pages begin small.
@@ -26,7 +27,7 @@ fn neighbours(pids: &[i64]) -> impl Iterator<Item = &[i64]> {
 /// All summaries come from one snapshot, so each partition counts once, whatever housekeeping does meanwhile.
 pub struct Survey<'t> {
     tables: &'t Tables,
-    qid: i64,
+    qid: QueueNo,
     snapshot: LatestSnapshot,
     summary: QueueSummary,
     /// All later partitions are active.
@@ -39,7 +40,7 @@ pub struct Survey<'t> {
 }
 
 impl<'t> Survey<'t> {
-    pub fn of(tables: &'t Tables, qid: i64) -> Self {
+    pub fn of(tables: &'t Tables, qid: QueueNo) -> Self {
         let snapshot = LatestSnapshot::take();
         let summary = queue_summary::in_snapshot(tables, &snapshot, qid).unwrap_or_default();
         let idle_upto = summary.upto_pid;
@@ -58,7 +59,7 @@ impl<'t> Survey<'t> {
     }
 
     /// Uncommitted partitions are active too, and so are those whose open append has already read the queue's groups.
-    pub fn with_uncommitted(tables: &'t Tables, qid: i64) -> Self {
+    pub fn with_uncommitted(tables: &'t Tables, qid: QueueNo) -> Self {
         // In the other order, an append could commit and be summarized between the two reads.
         let open = changed_partition::with_uncommitted(tables, qid);
         let mut survey = Survey { visibility: Visibility::IncludingUncommitted, ..Survey::of(tables, qid) };

@@ -6,7 +6,7 @@
 #![allow(unsafe_code)]
 
 use crate::error::{Error, ErrorKind, Result, error};
-use crate::pg::values::datum::{Value, bytes_of, uuid_of};
+use crate::pg::values::datum::{Bigint, Value, bytes_of, uuid_of};
 use crate::pg::values::jsonb;
 use pgrx::pg_sys::{self, Datum, NullableDatum, Oid};
 
@@ -161,10 +161,10 @@ impl ArgumentType<'_> for i32 {
     }
 }
 
-impl ArgumentType<'_> for i64 {
+impl<T: Bigint> ArgumentType<'_> for T {
     const SQL_NAME: &'static str = "bigint";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
-        Ok(datum.value() as i64)
+        Ok(T::from_bigint(datum.value() as i64))
     }
 }
 

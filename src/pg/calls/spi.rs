@@ -3,6 +3,7 @@
 #![allow(unsafe_code)]
 
 use crate::pg::process::memory_context::TemporaryContext;
+use crate::pg::values::datum::Bigint;
 use pgrx::datum::{DatumWithOid, IntoDatum, TimestampWithTimeZone, Uuid};
 use pgrx::pg_sys::{self, PgOid};
 use pgrx::spi::{OwnedPreparedStatement, SpiClient, SpiHeapTupleData, SpiHeapTupleDataEntry, SpiTupleTable};
@@ -62,6 +63,10 @@ impl Drop for AsOwner {
             }
         }
     }
+}
+
+pub fn int8(number: impl Bigint) -> DatumWithOid<'static> {
+    number.to_bigint().into()
 }
 
 pub fn uuid(id: u128) -> Uuid {
@@ -215,6 +220,11 @@ impl Prepared {
         };
         as_owner(run).unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
     }
+}
+
+/// Reads a `bigint` from a result column, or returns `None` if the column is NULL.
+pub fn read_int8<T: Bigint>(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<T>> {
+    Ok(value.value()?.map(T::from_bigint))
 }
 
 /// Reads a `uuid` from a result column, or returns `None` if the column is NULL.

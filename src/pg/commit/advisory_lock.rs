@@ -6,6 +6,7 @@ use crate::pg::process::database;
 use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::IfLocked;
 use pgrx::pg_sys;
+use queen_core::types::QueueNo;
 
 /// The value of the field `locktag_field4` in all advisory locks of this extension. PostgreSQL's functions such as
 /// `pg_advisory_lock` set `locktag_field4` to 1 or 2, so their locks never conflict with those of this extension.
@@ -18,10 +19,10 @@ pub enum Resource {
     Queue(u64),
     /// Keeps a queue from being dropped while one of its partitions is created: the creating transaction takes this
     /// lock in shared mode, and the dropping transaction in exclusive mode.
-    Partitions(i64),
+    Partitions(QueueNo),
     /// The right to assign an id to a new partition of the given queue, held only until the partition's row is
     /// inserted.
-    PartitionKey(i64),
+    PartitionKey(QueueNo),
     /// The right to create a cursor: the position of a consumer group (first field) in a partition (second field).
     Cursor(i64, i64),
     /// Protects the cursor of a consumer group (first field) in a partition (second field) that is consumed in
@@ -35,7 +36,7 @@ pub enum Resource {
     MoveParallelCursor(i64),
     /// The queue's option `parallel`: shared by a group's first parallel pop from a partition until it has written its
     /// cursor, and exclusive to reduce the option.
-    ParallelOption(i64),
+    ParallelOption(QueueNo),
     /// Shared while a parallel cursor of this group is replaced by an ordered one, and exclusive to drop the group.
     BackToOrder(i64),
     /// Makes the pops of a consumer group with a concurrency or rate limit take turns: each pop holds this lock only
@@ -43,11 +44,11 @@ pub enum Resource {
     Concurrency(i64),
     /// Keeps a queue from being dropped while one of its consumer groups is added or changed: the changing transaction
     /// takes this lock in shared mode, and the dropping transaction in exclusive mode.
-    Groups(i64),
+    Groups(QueueNo),
     /// The right to create, change or drop one consumer group, identified by its queue's id and the hash of its name.
-    Group(i64, u64),
+    Group(QueueNo, u64),
     /// Stands for the cursors of such a group in all idle partitions.
-    IdleCursors(i64, u64),
+    IdleCursors(QueueNo, u64),
     /// Keeps a consumer group from being dropped as idle: transactions that use it take this lock in shared mode.
     GroupInUse(i64),
     /// Shared by the commits that file dead letters of this group, and exclusive to decide whether it must be paused.
@@ -93,9 +94,9 @@ fn key(what: &Resource) -> u64 {
     let of_tenant = |tenant: u128, kind: u64| mix(4, ((tenant >> 64) as u64 ^ tenant as u64) << 8 | kind);
     match *what {
         Resource::Queue(hash) => mix(0, hash),
-        Resource::Partitions(qid) => mix(1, qid as u64),
+        Resource::Partitions(qid) => mix(1, qid.raw() as u64),
         Resource::Cursor(gid, pid) => mix(2, (gid as u64).rotate_left(36) ^ pid as u64),
-        Resource::Groups(qid) => mix(3, qid as u64),
+        Resource::Groups(qid) => mix(3, qid.raw() as u64),
         Resource::Housekeeping => mix(4, 0),
         Resource::Tally => mix(4, 1),
         Resource::Timers => mix(4, 2),
@@ -108,13 +109,13 @@ fn key(what: &Resource) -> u64 {
         Resource::Appending(pid) => mix(11, pid as u64),
         Resource::Sharing(pid) => mix(13, pid as u64),
         Resource::ProcessedMark(hash) => mix(14, hash),
-        Resource::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
-        Resource::IdleCursors(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ !name),
+        Resource::Group(qid, name) => mix(5, (qid.raw() as u64).rotate_left(36) ^ name),
+        Resource::IdleCursors(qid, name) => mix(5, (qid.raw() as u64).rotate_left(36) ^ !name),
         Resource::GroupInUse(gid) => mix(15, gid as u64),
         Resource::Count(gid) => mix(6, gid as u64),
-        Resource::PartitionKey(qid) => mix(7, qid as u64),
+        Resource::PartitionKey(qid) => mix(7, qid.raw() as u64),
         Resource::ParallelCursor(gid, pid) => mix(8, (gid as u64).rotate_left(36) ^ pid as u64),
-        Resource::ParallelOption(qid) => mix(12, qid as u64),
+        Resource::ParallelOption(qid) => mix(12, qid.raw() as u64),
         Resource::Concurrency(gid) => mix(10, gid as u64),
         Resource::MoveParallelCursor(gid) => mix(9, gid as u64),
     }

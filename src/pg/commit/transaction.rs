@@ -16,6 +16,7 @@ pub use crate::pg::process::xact::{nest_level, old_snapshot};
 use crate::pg::process::{clock, error, interrupts, report, unbound};
 use crate::pg::shared::{bell, change_log, rollback_times, waiters, worker_times};
 use pgrx::pg_sys;
+use queen_core::types::QueueNo;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::c_void;
@@ -65,7 +66,7 @@ struct State {
     /// Whether a trigger on a table of queen has been fired or deferred since [`fire_deferred_triggers`].
     has_triggers: bool,
     /// The id of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
-    wake: Vec<(i64, usize)>,
+    wake: Vec<(QueueNo, usize)>,
     /// Time at which this transaction wants a background worker to run, in microseconds since 2000-01-01 UTC.
     worker_due_at: Option<i64>,
     /// Whether this module must flush the commit record after PostgreSQL has released the locks.
@@ -254,13 +255,13 @@ pub fn fire_deferred_triggers() {
 }
 
 /// Wakes all waiting consumers of queue `qid` after the transaction has committed.
-pub fn wake_consumers(qid: i64) {
+pub fn wake_consumers(qid: QueueNo) {
     wake_some_consumers(qid, usize::MAX);
 }
 
 /// After the commit, wakes at most `count` waiting consumers in each group of the queue `qid`. `count` is the number of
 /// messages that this transaction makes available.
-pub fn wake_some_consumers(qid: i64, count: usize) {
+pub fn wake_some_consumers(qid: QueueNo, count: usize) {
     with(|s| match s.wake.iter_mut().rev().find(|(known, _)| *known == qid) {
         Some((_, sum)) => *sum = sum.saturating_add(count),
         None => s.wake.push((qid, count)),

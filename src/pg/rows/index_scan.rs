@@ -6,7 +6,7 @@ use crate::pg::commit::transaction;
 use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::scan_state::ScanState;
 use crate::pg::rows::table::Table;
-use crate::pg::values::datum::Value;
+use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Origin, Row};
 use pgrx::pg_sys::{self, Datum};
 use queen_core::delivery::parallel::Writer;
@@ -50,21 +50,20 @@ pub enum Compare {
 }
 
 /// Creates the condition that `column` (counted from 1) equals `value`, or is NULL if `value` is.
-pub fn eq(column: i16, value: Value<'_>) -> Key<'_> {
-    Key { column, compare: Compare::Equal, value }
+#[inline]
+pub fn eq<'a>(column: i16, value: impl Into<Value<'a>>) -> Key<'a> {
+    cmp(column, Compare::Equal, value)
 }
 
 /// Creates a condition that compares `column` (counted from 1) with `value`.
-pub fn cmp(column: i16, compare: Compare, value: Value<'_>) -> Key<'_> {
-    Key { column, compare, value }
+#[inline]
+pub fn cmp<'a>(column: i16, compare: Compare, value: impl Into<Value<'a>>) -> Key<'a> {
+    Key { column, compare, value: value.into() }
 }
 
 /// Creates the conditions that the `bigint` in `column` (counted from 1) lies in `range`.
-pub fn within(column: i16, range: &RangeInclusive<i64>) -> [Key<'static>; 2] {
-    [
-        cmp(column, Compare::GreaterOrEqual, Value::Int8(*range.start())),
-        cmp(column, Compare::LessOrEqual, Value::Int8(*range.end())),
-    ]
+pub fn within(column: i16, range: &RangeInclusive<impl Bigint>) -> [Key<'static>; 2] {
+    [cmp(column, Compare::GreaterOrEqual, *range.start()), cmp(column, Compare::LessOrEqual, *range.end())]
 }
 
 fn procedure(key: &Key<'_>) -> u32 {

@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use crate::pg::process::unbound;
+use crate::pg::values::datum::Bigint;
 use pgrx::pg_sys::{self, Datum, Oid};
 use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8, OIDOID as OID};
 use pgrx::pg_sys::{REGROLEOID as ROLE, TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
@@ -234,8 +235,8 @@ fn oid_of(name: &CStr) -> Oid {
 }
 
 /// Returns the next value of one of the extension's sequences, without checking the current user's privileges.
-pub fn next_value(sequence: &CStr) -> i64 {
+pub fn next_value<T: Bigint>(sequence: &CStr) -> T {
     let oid = oid_of(sequence);
     // SAFETY: the oid belongs to a sequence.
-    unsafe { unbound::nextval_internal(oid, false) }
+    T::from_bigint(unsafe { unbound::nextval_internal(oid, false) })
 }

@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use crate::pg::process::database;
+use crate::pg::values::datum::Bigint;
 use pgrx::pg_sys;
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering::Relaxed};
@@ -38,9 +39,9 @@ impl<T: Default + Sync> Shared<T> {
     }
 }
 
-/// Returns a hash of an id and the current database.
-pub fn hash(id: i64) -> u64 {
-    (id as u64 ^ (u64::from(database::current().to_u32()) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+/// Returns a hash of a number and the current database.
+pub fn hash(number: impl Bigint) -> u64 {
+    (number.to_bigint() as u64 ^ (u64::from(database::current().to_u32()) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// What the start of the server needs of a [`Shared`].

@@ -21,6 +21,7 @@
 use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
 use crate::pg::process::{database, interrupts};
 use crate::pg::shared::area::Shared;
+use queen_core::types::QueueNo;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
@@ -86,12 +87,12 @@ fn words(number: u64, database: u32, qid: u64) -> (u64, u64) {
 
 /// Adds the queues that a transaction has changed to the change log, and wakes the sessions that wait for changes. A
 /// transaction's changes must be logged only after its commit, when other sessions can see them.
-pub(in crate::pg) fn record(queues: impl ExactSizeIterator<Item = i64>) {
+pub(in crate::pg) fn record(queues: impl ExactSizeIterator<Item = QueueNo>) {
     let Some(s) = LOG.get(0).filter(|s| queues.len() > 0 && s.has_readers.load(SeqCst)) else { return };
     let (database, n) = (database::current().to_u32(), queues.len() as u64);
     let first = s.next.fetch_add(n, SeqCst);
     for (number, qid) in (first..).zip(queues) {
-        let qid = u64::try_from(qid).ok().filter(|q| q >> QID_BITS == 0).unwrap_or(ANY_QUEUE);
+        let qid = u64::try_from(qid.raw()).ok().filter(|q| q >> QID_BITS == 0).unwrap_or(ANY_QUEUE);
         let (one, two) = words(number, database, qid);
         let entry = &s.entries[(number % ENTRIES) as usize];
         entry.0.store(one, SeqCst);
@@ -119,7 +120,7 @@ fn wake(s: &Log, wanted: impl Fn(u32) -> bool) {
 }
 
 pub enum Changes {
-    Queues(Vec<i64>),
+    Queues(Vec<QueueNo>),
     /// Any queue may have changed, because the reader could not read all entries of the change log.
     AnyQueue,
 }
@@ -160,7 +161,7 @@ impl LogOffset {
     /// Returns at most `limit` queues that have changed after this position in the change log, and moves the position
     /// forward.
     pub fn read(&mut self, limit: usize) -> Changes {
-        let mut queues: Vec<i64> = Vec::new();
+        let mut queues: Vec<QueueNo> = Vec::new();
         let (Some(s), Some((_, number))) = (LOG.get(0), &mut self.0) else { return Changes::Queues(queues) };
         let (database, mut known) = (database::current().to_u32(), std::collections::HashSet::new());
         let mut wait_ms = UNWRITTEN_ENTRY_TIMEOUT_MS;
@@ -194,7 +195,7 @@ impl LogOffset {
                         break;
                     }
                     known.insert(qid);
-                    queues.push(qid as i64);
+                    queues.push(QueueNo::new(qid as i64));
                 }
             }
             *number += 1;

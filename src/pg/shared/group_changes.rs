@@ -3,6 +3,7 @@
 //! needless reads.
 
 use crate::pg::shared::area::{self, Shared};
+use queen_core::types::QueueNo;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
 
 #[derive(Default)]
@@ -15,14 +16,14 @@ pub(in crate::pg) struct Moves {
 pub(in crate::pg) static GROUPS: Shared<AtomicU64> = Shared::new(c"queen changes of groups", || 1024);
 pub(in crate::pg) static MOVES: Shared<Moves> = Shared::new(c"queen moves of groups", || 4096);
 
-pub fn note_group(qid: i64) {
+pub fn note_group(qid: QueueNo) {
     if let Some(count) = GROUPS.by_hash(area::hash(qid)) {
         count.fetch_add(1, SeqCst);
     }
 }
 
 /// Returns a number that changes with the groups of a queue, or `None` without shared memory.
-pub fn of_queue(qid: i64) -> Option<u64> {
+pub fn of_queue(qid: QueueNo) -> Option<u64> {
     Some(GROUPS.by_hash(area::hash(qid))?.load(SeqCst))
 }
 

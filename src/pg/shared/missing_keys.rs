@@ -2,6 +2,7 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
+use queen_core::types::QueueNo;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 /// Microseconds. Workers and timers try again much sooner.
@@ -19,19 +20,19 @@ pub(in crate::pg) struct Refusal {
 pub(in crate::pg) static REFUSALS: Shared<Refusal> = Shared::new(c"queen missing keys", || 256);
 
 /// Of the queues that share a slot, the last keeps it.
-pub fn note(qid: i64, keys: u64) {
+pub fn note(qid: QueueNo, keys: u64) {
     let Some(refusal) = REFUSALS.by_hash(area::hash(qid)) else { return };
     refusal.database.store(database::current().to_u32(), Relaxed);
-    refusal.qid.store(qid, Relaxed);
+    refusal.qid.store(qid.raw(), Relaxed);
     refusal.keys.store(keys, Relaxed);
     refusal.at.store(clock::steady(), Relaxed);
 }
 
 /// Returns the queues of this database for which these keys have lately not been enough.
-pub fn recent(keys: u64) -> impl Iterator<Item = i64> {
+pub fn recent(keys: u64) -> impl Iterator<Item = QueueNo> {
     let (database, since) = (database::current().to_u32(), clock::steady() - SHOWN_FOR);
     let applies = move |one: &&Refusal| {
         one.database.load(Relaxed) == database && one.keys.load(Relaxed) == keys && one.at.load(Relaxed) > since
     };
-    REFUSALS.all().iter().filter(applies).map(|one| one.qid.load(Relaxed))
+    REFUSALS.all().iter().filter(applies).map(|one| QueueNo::new(one.qid.load(Relaxed)))
 }

@@ -9,6 +9,7 @@ use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
 use crate::pg::process::{database, interrupts};
 use crate::pg::shared::area::{self, Shared};
 use pgrx::pg_sys;
+use queen_core::types::QueueNo;
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -93,15 +94,15 @@ fn note_wake_up(consumers: u64, messages: usize) -> u64 {
     if is_stream && messages == 1 { WOKEN | COLLECTS } else { WOKEN }
 }
 
-fn hash_slot(qid: i64) -> usize {
+fn hash_slot(qid: QueueNo) -> usize {
     let database = database::current().to_u32();
-    let mixed = (qid as u64 ^ (u64::from(database) << 40)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mixed = (qid.raw() as u64 ^ (u64::from(database) << 40)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed >> 54) as usize % HASH_SLOTS
 }
 
 /// Wakes waiting consumers. `queues` contains the id of each queue, and how many consumers to wake at most per group.
 /// Call `wake` only after other sessions can see the changes of the transaction.
-pub fn wake(queues: &[(i64, usize)]) {
+pub fn wake(queues: &[(QueueNo, usize)]) {
     let Some(s) = COUNTS.get(0) else { return };
     for &(qid, limit) in queues {
         let slot = hash_slot(qid);
@@ -173,7 +174,7 @@ pub struct Waiter {
 impl Waiter {
     /// Creates a `Waiter` with which a consumer of `group` waits for the queues with the ids `qids`. If `qids` is
     /// empty, no commit wakes the caller before its timeout.
-    pub fn new(qids: &[i64], group: &str) -> Waiter {
+    pub fn new(qids: &[QueueNo], group: &str) -> Waiter {
         let consumers = hash_of_consumers(qids, group);
         let queues = qids.iter().map(|&qid| (hash_slot(qid), 0)).collect();
         let mut waiter = Waiter { queues, consumers, is_registered: false, has_collected: false };
@@ -358,12 +359,12 @@ impl Drop for Waiter {
 /// Sleeps for `ms` milliseconds, but not past the time `end`, so that the caller's next pop gets a larger batch. While
 /// the caller waits for its batch to grow, new messages wake no other consumer of its group. The caller must pop after
 /// the sleep, and call [`wake_consumer`] if messages remain.
-pub fn gather(qid: i64, group: &str, ms: i64, end: i64) {
+pub fn gather(qid: QueueNo, group: &str, ms: i64, end: i64) {
     Waiter::new(&[qid], group).gather(ms.min((end - crate::pg::process::clock::steady()) / 1000));
 }
 
 /// Returns whether another consumer of the group is delaying its pop to get a larger batch ([`gather`]).
-pub fn another_gathers(qid: i64, group: &str) -> bool {
+pub fn another_gathers(qid: QueueNo, group: &str) -> bool {
     let gathering = hash_of_consumers(&[qid], group) | GATHERS;
     ENTRIES.all().iter().any(|entry| entry.consumers.load(SeqCst) == gathering)
 }
@@ -372,7 +373,7 @@ pub fn another_gathers(qid: i64, group: &str) -> bool {
 /// `end`. If two consumers of a group waited for messages to accumulate at the same time, each would get only half of
 /// them. Stops sleeping and returns `true` if another consumer wakes the caller because messages may be left in the
 /// queue.
-pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
+pub fn sleep_while_another_gathers(qid: QueueNo, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while crate::pg::process::clock::steady() < end && another_gathers(qid, group) {
         waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min((end - crate::pg::process::clock::steady() + 999) / 1000));
@@ -385,7 +386,7 @@ pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
 }
 
 /// Wakes one consumer of the group that waits for the queue.
-pub fn wake_consumer(qid: i64, group: &str) {
+pub fn wake_consumer(qid: QueueNo, group: &str) {
     wake_another(hash_of_consumers(&[qid], group), 0);
 }
 
@@ -408,7 +409,7 @@ fn unregister() {
 }
 
 /// Returns a nonzero hash of a group and of queues in any order, without [`FLAGS`].
-fn hash_of_consumers(qids: &[i64], group: &str) -> u64 {
+fn hash_of_consumers(qids: &[QueueNo], group: &str) -> u64 {
     let hashes = qids.iter().map(|&qid| xxh3_64_with_seed(group.as_bytes(), area::hash(qid)));
     hashes.fold(0, u64::wrapping_add) & !FLAGS | 1
 }

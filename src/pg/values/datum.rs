@@ -4,6 +4,7 @@
 use crate::pg::values::jsonb;
 use crate::pg::values::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
+use queen_core::types::Number;
 
 /// A value of a table column, of an index condition, or of a SQL function's result.
 #[derive(Clone, Copy, Debug)]
@@ -57,9 +58,9 @@ impl Value<'_> {
         items.to_vec().into_datum().map_or(Value::Null, Value::Raw)
     }
 
-    pub fn int8s(items: &[i64]) -> Value<'static> {
+    pub fn int8s(items: &[impl Bigint]) -> Value<'static> {
         use pgrx::IntoDatum;
-        items.to_vec().into_datum().map_or(Value::Null, Value::Raw)
+        items.iter().map(|item| item.to_bigint()).collect::<Vec<_>>().into_datum().map_or(Value::Null, Value::Raw)
     }
 
     pub fn uuids(items: &[u128]) -> Value<'static> {
@@ -95,6 +96,29 @@ impl Bigint for i64 {
     #[inline]
     fn to_bigint(self) -> i64 {
         self
+    }
+}
+
+impl<Of: Copy> Bigint for Number<Of> {
+    fn from_bigint(number: i64) -> Self {
+        Self::new(number)
+    }
+    fn to_bigint(self) -> i64 {
+        self.raw()
+    }
+}
+
+impl<T: Bigint> From<T> for Value<'_> {
+    #[inline]
+    fn from(number: T) -> Self {
+        Value::Int8(number.to_bigint())
+    }
+}
+
+impl<T: Into<Self>> From<Option<T>> for Value<'_> {
+    #[inline]
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Value::Null, T::into)
     }
 }
 

@@ -5,7 +5,7 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
-use crate::pg::values::datum::Value;
+use crate::pg::values::datum::{Bigint, Value};
 use serde::{Deserialize, Serialize};
 use std::cell::Ref;
 
@@ -46,14 +46,14 @@ impl Place {
         self,
         table: &Table,
         index: usize,
-        owner: i64,
+        owner: impl Bigint,
         (time, pid): (Column<i64>, Column<i64>),
     ) -> Option<Place> {
         let first = |keys: &[Key<'_>]| {
             let mut scan = table.scan(index, keys, Visibility::CommittedNow);
             scan.forward().map(|row| Place { time: row.get(time), pid: row.get(pid) })
         };
-        let owner = eq(1, Value::Int8(owner));
+        let owner = eq(1, owner);
         first(&[owner, eq(2, Value::Time(self.time)), cmp(3, Compare::Greater, Value::Int8(self.pid))])
             .or_else(|| first(&[owner, cmp(2, Compare::Greater, Value::Time(self.time))]))
     }

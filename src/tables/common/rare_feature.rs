@@ -2,6 +2,7 @@
 
 use crate::pg::process::clock;
 use crate::pg::rows::invalidation::{queue_generation, queues_changed, queues_changed_at_once};
+use crate::pg::values::datum::Bigint;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ pub struct Users(RefCell<BTreeMap<i64, (u64, i64, bool)>>);
 
 impl Users {
     /// `look` must include uncommitted rows.
-    pub fn may_include(&self, key: i64, look: impl FnOnce() -> bool) -> bool {
-        let (generation, now) = (queue_generation(), clock::steady());
+    pub fn may_include(&self, key: impl Bigint, look: impl FnOnce() -> bool) -> bool {
+        let (key, generation, now) = (key.to_bigint(), queue_generation(), clock::steady());
         if let Some(&(read_in, read_at, is_user)) = self.0.borrow().get(&key)
             && read_in == generation
             && now - read_at < MAX_AGE

@@ -13,9 +13,9 @@ pub const MAX_REMEMBERED: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scanned {
-    Hints { gid: i64 },
-    HintsOfPartition { gid: i64, pid: i64 },
-    Deliveries { gid: i64, pid: i64 },
+    Hints { gid: GroupNo },
+    HintsOfPartition { gid: GroupNo, pid: PartitionNo },
+    Deliveries { gid: GroupNo, pid: PartitionNo },
 }
 
 thread_local! {

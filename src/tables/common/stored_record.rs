@@ -1,7 +1,7 @@
 //! Declares the columns of a wide table once. Its struct, its select list, and the conversions from and to a row follow.
 
-use crate::pg::calls::spi::{self, read_id, read_time};
-use crate::pg::values::datum::Value;
+use crate::pg::calls::spi::{self, read_id, read_int8, read_time};
+use crate::pg::values::datum::{Bigint, Value};
 use pgrx::pg_sys::{self, Oid};
 use pgrx::spi::SpiHeapTupleDataEntry;
 
@@ -12,7 +12,7 @@ pub struct Column<'a> {
     pub value: Value<'a>,
 }
 
-/// The SQL type of a column, and the field that holds it.
+/// A Rust type that holds the values of one SQL type.
 pub trait ColumnType {
     type Field;
     const OID: Oid;
@@ -21,42 +21,43 @@ pub trait ColumnType {
 }
 
 macro_rules! column_types {
-    ($($name:ident: $field:ty, $oid:ident, |$entry:ident| $read:expr, |$held:ident| $value:expr;)*) => {$(
-        pub struct $name;
-
-        impl ColumnType for $name {
-            type Field = $field;
+    ($($([$($generics:tt)*])? for $type:ty $(as $field:ty)?: $oid:ident, |$entry:ident| $read:expr, |$held:ident| $value:expr;)*) => {$(
+        impl $(<$($generics)*>)? ColumnType for $type {
+            type Field = column_types!(@ $($field,)? Self);
             const OID: Oid = pg_sys::$oid;
-            fn read($entry: &SpiHeapTupleDataEntry<'_>) -> spi::Result<$field> {
+            fn read($entry: &SpiHeapTupleDataEntry<'_>) -> spi::Result<Self::Field> {
                 $read
             }
-            fn value($held: &$field) -> Value<'_> {
+            fn value($held: &Self::Field) -> Value<'_> {
                 $value
             }
         }
     )*};
+    (@ $field:ty $(, $_:ty)?) => { $field };
 }
 
+pub struct Time;
+
 column_types! {
-    Bool: bool, BOOLOID, |entry| Ok(entry.value()?.unwrap_or_default()), |flag| Value::Bool(*flag);
-    Int4: i32, INT4OID, |entry| Ok(entry.value()?.unwrap_or_default()), |number| Value::Int4(*number);
-    Int8: i64, INT8OID, |entry| Ok(entry.value()?.unwrap_or_default()), |number| Value::Int8(*number);
-    Time: i64, TIMESTAMPTZOID, |entry| Ok(read_time(entry)?.unwrap_or_default()), |micros| Value::Time(*micros);
-    Id: u128, UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| Value::Uuid(*id);
-    Text: String, TEXTOID, |entry| Ok(entry.value()?.unwrap_or_default()), |text| Value::Text(text);
-    Bytes: Vec<u8>, BYTEAOID, |entry| Ok(entry.value()?.unwrap_or_default()), |bytes| Value::Bytes(bytes);
-    OptionalId: Option<u128>, UUIDOID, |entry| read_id(entry), |id| Value::opt_uuid(*id);
-    OptionalText: Option<String>, TEXTOID, |entry| entry.value(), |text| Value::opt_text(text.as_deref());
-    OptionalBytes: Option<Vec<u8>>, BYTEAOID, |entry| entry.value(), |bytes| bytes.as_deref().map_or(Value::Null, Value::Bytes);
+    for bool: BOOLOID, |entry| Ok(entry.value()?.unwrap_or_default()), |flag| Value::Bool(*flag);
+    for i32: INT4OID, |entry| Ok(entry.value()?.unwrap_or_default()), |number| Value::Int4(*number);
+    [T: Bigint + Default] for T: INT8OID, |entry| Ok(read_int8(entry)?.unwrap_or_default()), |number| (*number).into();
+    for Time as i64: TIMESTAMPTZOID, |entry| Ok(read_time(entry)?.unwrap_or_default()), |time| Value::Time(*time);
+    for u128: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| Value::Uuid(*id);
+    for Option<u128>: UUIDOID, |entry| read_id(entry), |id| Value::opt_uuid(*id);
+    for String: TEXTOID, |entry| Ok(entry.value()?.unwrap_or_default()), |text| Value::Text(text);
+    for Option<String>: TEXTOID, |entry| entry.value(), |text| Value::opt_text(text.as_deref());
+    for Vec<u8>: BYTEAOID, |entry| Ok(entry.value()?.unwrap_or_default()), |bytes| Value::Bytes(bytes);
+    for Option<Vec<u8>>: BYTEAOID, |entry| entry.value(), |bytes| bytes.as_deref().map_or(Value::Null, Value::Bytes);
 }
 
 /// Declares a struct from entries of the form `field: ColumnType = "column",`.
 macro_rules! stored_record {
-    ($(#[$doc:meta])* $record:ident; $($(#[$field_doc:meta])* $field:ident: $type:ident = $column:literal,)*) => {
+    ($(#[$doc:meta])* $record:ident; $($(#[$field_doc:meta])* $field:ident: $type:ty = $column:literal,)*) => {
         $(#[$doc])*
         pub struct $record {
             $($(#[$field_doc])* pub $field:
-                <$crate::tables::common::stored_record::$type as $crate::tables::common::stored_record::ColumnType>::Field,)*
+                <$type as $crate::tables::common::stored_record::ColumnType>::Field,)*
         }
 
         impl $record {
@@ -65,18 +66,18 @@ macro_rules! stored_record {
 
             /// Reads a result row that begins with [`Self::SELECT_LIST`].
             fn from_row(row: &pgrx::spi::SpiHeapTupleData<'_>) -> $crate::pg::calls::spi::Result<Self> {
-                use $crate::tables::common::stored_record::{self as types, ColumnType};
+                use $crate::tables::common::stored_record::ColumnType;
                 let mut position = 0;
                 let mut next = || {
                     position += 1;
                     position
                 };
-                Ok(Self { $($field: types::$type::read(&row[next()])?,)* })
+                Ok(Self { $($field: <$type as ColumnType>::read(&row[next()])?,)* })
             }
 
             fn columns(&self) -> Vec<$crate::tables::common::stored_record::Column<'_>> {
-                use $crate::tables::common::stored_record::{self as types, Column, ColumnType};
-                vec![$(Column { name: $column, type_oid: types::$type::OID, value: types::$type::value(&self.$field) }),*]
+                use $crate::tables::common::stored_record::{Column, ColumnType};
+                vec![$(Column { name: $column, type_oid: <$type as ColumnType>::OID, value: <$type as ColumnType>::value(&self.$field) }),*]
             }
         }
     };

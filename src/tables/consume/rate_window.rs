@@ -13,6 +13,7 @@ use crate::pg::values::row::{Row, Tid};
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use queen_core::rate_limit::{CountedPop, Limited, RateLimit};
+use queen_core::types::QueueNo;
 
 const GID: Column<i64> = Column::at(0);
 const TOTAL: Column<i64> = Column::at(1);
@@ -115,7 +116,7 @@ pub fn remove(tables: &Tables, gid: i64) {
 }
 
 /// Deletes the rows of the queue's groups.
-pub fn remove_of_queue(tables: &Tables, qid: i64) {
+pub fn remove_of_queue(tables: &Tables, qid: QueueNo) {
     subscription::of_queue(tables, qid).iter().for_each(|group| remove(tables, group.gid));
 }
 

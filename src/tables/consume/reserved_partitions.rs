@@ -7,6 +7,7 @@ use crate::pg::rows::invalidation::queue_generation;
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::partition;
 use queen_core::priority::{LOW_PARTITION, URGENT_PARTITION};
+use queen_core::types::QueueNo;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -21,11 +22,11 @@ pub struct Reserved {
 
 thread_local! {
     /// By `qid`, with the [`queue_generation`] from before the lookup.
-    static CACHE: RefCell<BTreeMap<i64, (u64, Option<Reserved>)>> = const { RefCell::new(BTreeMap::new()) };
+    static CACHE: RefCell<BTreeMap<QueueNo, (u64, Option<Reserved>)>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Returns `None` if the queue has neither.
-pub fn of_queue(tables: &Tables, qid: i64) -> Option<Reserved> {
+pub fn of_queue(tables: &Tables, qid: QueueNo) -> Option<Reserved> {
     let generation = queue_generation();
     if let Some((read_in, reserved)) = CACHE.with_borrow(|cache| cache.get(&qid).copied())
         && read_in == generation

@@ -427,7 +427,7 @@ pub(in crate::tables) fn delete(
     let read_open = |row: &pgrx::spi::SpiHeapTupleData<'_>| {
         let address = Address {
             id: spi::read_id(&row[2])?.unwrap_or_default(),
-            qid: row[3].value()?.unwrap_or_default(),
+            qid: spi::read_int8(&row[3])?.unwrap_or_default(),
             partition_id: spi::read_id(&row[4])?.unwrap_or_default(),
             group: row[5].value()?.unwrap_or_default(),
             offset: row[6].value()?.unwrap_or_default(),

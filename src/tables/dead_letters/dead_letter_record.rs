@@ -4,16 +4,17 @@ use crate::pg::calls::spi;
 use crate::pg::rows::table::Table;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use crate::tables::common::stored_record::stored_record;
+use crate::tables::common::stored_record::{Time, stored_record};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
+use queen_core::types::QueueNo;
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(in crate::tables) const ID: Column<u128> = Column::at(0);
 pub(in crate::tables) const TENANT: Column<u128> = Column::at(1);
-pub(in crate::tables) const QID: Column<i64> = Column::at(2);
+pub(in crate::tables) const QID: Column<QueueNo> = Column::at(2);
 pub(in crate::tables) const QUEUE: Column<&str> = Column::at(3);
 pub(in crate::tables) const PARTITION: Column<&str> = Column::at(4);
 pub(in crate::tables) const PARTITION_ID: Column<u128> = Column::at(5);
@@ -27,43 +28,43 @@ pub(in crate::tables) const STATUS: Column<&[u8]> = Column::at(29);
 stored_record! {
     /// A row of `dead_letter_record`, in the order of the table. It leaves out the two columns that [`insert`] computes.
     Record;
-    id: Id = "id",
-    tenant: Id = "tenant",
-    qid: Int8 = "qid",
-    queue: Text = "queue",
-    partition: Text = "partition",
-    partition_id: Id = "partition_id",
-    group: Text = "consumer_group",
-    offset: Int8 = "at_offset",
-    message_id: Id = "message_id",
-    transaction_id: Text = "transaction_id",
-    payload: Bytes = "payload",
-    headers: OptionalBytes = "headers",
-    trace_id: OptionalId = "trace_id",
-    producer: OptionalText = "producer",
-    error: OptionalText = "error",
-    reason: Text = "reason",
-    retry_count: Int4 = "retry_count",
+    id: u128 = "id",
+    tenant: u128 = "tenant",
+    qid: QueueNo = "qid",
+    queue: String = "queue",
+    partition: String = "partition",
+    partition_id: u128 = "partition_id",
+    group: String = "consumer_group",
+    offset: i64 = "at_offset",
+    message_id: u128 = "message_id",
+    transaction_id: String = "transaction_id",
+    payload: Vec<u8> = "payload",
+    headers: Option<Vec<u8>> = "headers",
+    trace_id: Option<u128> = "trace_id",
+    producer: Option<String> = "producer",
+    error: Option<String> = "error",
+    reason: String = "reason",
+    retry_count: i32 = "retry_count",
     enqueued_at: Time = "enqueued_at",
     first_failed_at: Time = "first_failed_at",
     failed_at: Time = "failed_at",
-    is_encrypted: Bool = "is_encrypted",
-    class: Text = "failure_class",
-    code: Text = "error_code",
-    fingerprint: Text = "fingerprint",
+    is_encrypted: bool = "is_encrypted",
+    class: String = "failure_class",
+    code: String = "error_code",
+    fingerprint: String = "fingerprint",
     /// SHA-256 or HMAC of the payload, or `None` if the payload could not be decrypted. The hash of an unencrypted,
     /// unredacted payload is not stored, but computed when the dead letter is read.
-    payload_hash: OptionalText = "payload_hash",
+    payload_hash: Option<String> = "payload_hash",
     /// The number of times that the failed message was delivered to the consumer group.
-    attempts: Int4 = "attempts",
+    attempts: i32 = "attempts",
     /// The queue's options for retries, as a JSON object.
-    retry_policy: Text = "retry_policy",
-    traceparent: OptionalText = "traceparent",
-    redaction: Text = "redaction",
-    status: Text = "status",
-    hops: Int4 = "hops",
-    job: OptionalText = "job",
-    traceback: OptionalText = "traceback",
+    retry_policy: String = "retry_policy",
+    traceparent: Option<String> = "traceparent",
+    redaction: String = "redaction",
+    status: String = "status",
+    hops: i32 = "hops",
+    job: Option<String> = "job",
+    traceback: Option<String> = "traceback",
 }
 
 /// The value of the column `redaction` for a dead letter that stores its payload and headers unchanged.

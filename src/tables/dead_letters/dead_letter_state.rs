@@ -10,6 +10,7 @@ use crate::tables::dead_letters::dead_letter_record::{
 };
 use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
+use queen_core::types::QueueNo;
 
 const BY_MESSAGE: usize = 0;
 const BY_ID: usize = 1;
@@ -17,7 +18,7 @@ const BY_ID: usize = 1;
 /// A dead letter, with its group and the position of its message.
 pub struct Address {
     pub id: u128,
-    pub qid: i64,
+    pub qid: QueueNo,
     pub partition_id: u128,
     pub group: String,
     pub offset: i64,

@@ -9,6 +9,7 @@ use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::substitute::Substitutes;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::storage::segment;
+use queen_core::types::QueueNo;
 use std::ops::RangeInclusive;
 
 const PID: Column<i64> = Column::at(1);
@@ -16,14 +17,9 @@ const AT_OFFSET: Column<i64> = Column::at(2);
 const CONSUMER_GROUP: Column<&str> = Column::at(3);
 
 /// Takes queue, partition, offset and group of messages that this transaction has appended.
-pub fn insert(tables: &Tables, replays: &[(i64, i64, i64, &str)]) {
+pub fn insert(tables: &Tables, replays: &[(QueueNo, i64, i64, &str)]) {
     for &(qid, pid, offset, group) in replays {
-        tables.group_replay().borrow().insert(&[
-            Value::Int8(qid),
-            Value::Int8(pid),
-            Value::Int8(offset),
-            Value::Text(group),
-        ]);
+        tables.group_replay().borrow().insert(&[qid.into(), Value::Int8(pid), Value::Int8(offset), Value::Text(group)]);
         // An announcement clears the caches of all sessions. It is needless if an earlier row has outlasted the insert.
         if partitions_between(tables, qid, &(0..=i64::MAX), 2).len() < 2 {
             rare_feature::announce();
@@ -32,17 +28,17 @@ pub fn insert(tables: &Tables, replays: &[(i64, i64, i64, &str)]) {
 }
 
 /// Returns the partition of each of the first `limit` marks in these partitions.
-pub fn partitions_between(tables: &Tables, qid: i64, pids: &RangeInclusive<i64>, limit: usize) -> Vec<i64> {
+pub fn partitions_between(tables: &Tables, qid: QueueNo, pids: &RangeInclusive<i64>, limit: usize) -> Vec<i64> {
     let table = tables.group_replay().borrow();
     let [from, upto] = within(2, pids);
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(qid)), from, upto], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, qid), from, upto], Visibility::CommittedNow);
     std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).take(limit).collect()
 }
 
 /// Returns partition and offset of the replays for a group's name.
 pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
     let table = tables.group_replay().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(group.qid))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, group.qid)], Visibility::CommittedNow);
     std::iter::from_fn(|| {
         scan.forward().map(|row| (row.get(CONSUMER_GROUP) == group.name).then(|| (row.get(PID), row.get(AT_OFFSET))))
     })
@@ -51,9 +47,9 @@ pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
 }
 
 /// Counts the stored replays of a queue that are for other groups than this.
-pub fn count_for_others(tables: &Tables, qid: i64, group: &str) -> i64 {
+pub fn count_for_others(tables: &Tables, qid: QueueNo, group: &str) -> i64 {
     let table = tables.group_replay().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, qid)], Visibility::CommittedNow);
     let mut count = 0;
     while let Some(row) = scan.forward() {
         count +=
@@ -63,13 +59,13 @@ pub fn count_for_others(tables: &Tables, qid: i64, group: &str) -> i64 {
 }
 
 /// This rarely reads a row.
-pub fn may_be_in(tables: &Tables, qid: i64) -> bool {
+pub fn may_be_in(tables: &Tables, qid: QueueNo) -> bool {
     thread_local! {
         static USERS: Users = Users::default();
     }
     let look = || {
         let table = tables.group_replay().borrow();
-        table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::IncludingUncommitted).forward().is_some()
+        table.scan(0, &[eq(1, qid)], Visibility::IncludingUncommitted).forward().is_some()
     };
     USERS.with(|users| users.may_include(qid, look))
 }
@@ -107,7 +103,7 @@ impl Foreign<'_> {
         }
         let table = self.tables.group_replay().borrow();
         let keys = [
-            eq(1, Value::Int8(self.group.qid)),
+            eq(1, self.group.qid),
             eq(2, Value::Int8(self.pid)),
             cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start())),
             cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),

@@ -10,6 +10,7 @@ use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::dead_letter_state;
 use crate::tables::groups::subscription::Subscription;
+use queen_core::types::QueueNo;
 use std::ops::RangeInclusive;
 
 const PID: Column<i64> = Column::at(1);
@@ -88,8 +89,8 @@ fn from_row(row: &Row<'_>) -> Substitute {
     }
 }
 
-fn group_keys(qid: i64, group: &str) -> [Key<'_>; 2] {
-    [eq(1, Value::Int8(qid)), eq(2, Value::Text(group))]
+fn group_keys(qid: QueueNo, group: &str) -> [Key<'_>; 2] {
+    [eq(1, qid), eq(2, Value::Text(group))]
 }
 
 fn has_any(tables: &Tables, group: &Subscription, visibility: Visibility) -> bool {
@@ -97,7 +98,7 @@ fn has_any(tables: &Tables, group: &Subscription, visibility: Visibility) -> boo
 }
 
 /// Returns the rows under a group's name, each with its partition. The group need not exist.
-pub fn of_group(tables: &Tables, qid: i64, group: &str) -> Vec<(i64, Substitute)> {
+pub fn of_group(tables: &Tables, qid: QueueNo, group: &str) -> Vec<(i64, Substitute)> {
     let table = tables.substitute().borrow();
     let mut scan = table.scan(BY_PLACE, &group_keys(qid, group), Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| (row.get(PID), from_row(&row)))).collect()
@@ -207,7 +208,7 @@ impl<'a> Substitutes<'a> {
 
     pub fn insert(self, substitute: Substitute) {
         self.tables.substitute().borrow().insert(&[
-            Value::Int8(self.group.qid),
+            self.group.qid.into(),
             Value::Int8(self.pid),
             Value::Int8(substitute.place),
             Value::opt_int8(substitute.replay_at),
@@ -244,7 +245,7 @@ impl<'a> Substitutes<'a> {
 /// Deletes the rows whose original and replay are both gone, now that retention deletes these offsets. An untaken row stays
 /// until the next time, because a pop could not take it while this transaction may still roll back. A reservation stays
 /// while its dead letter is open.
-pub fn remove_expired(tables: &Tables, qid: i64, pid: i64, deleted: RangeInclusive<i64>) {
+pub fn remove_expired(tables: &Tables, qid: QueueNo, pid: i64, deleted: RangeInclusive<i64>) {
     let (first, last) = deleted.into_inner();
     remove_if(tables, (qid, pid), last, |one| {
         let is_gone = one.replay_at.unwrap_or(one.place) <= if one.is_taken { last } else { first - 1 };
@@ -252,15 +253,15 @@ pub fn remove_expired(tables: &Tables, qid: i64, pid: i64, deleted: RangeInclusi
     });
 }
 
-pub fn remove_of_partition(tables: &Tables, qid: i64, pid: i64) {
+pub fn remove_of_partition(tables: &Tables, qid: QueueNo, pid: i64) {
     remove_if(tables, (qid, pid), i64::MAX, |_| true);
 }
 
 /// Visits the places up to `last_place` under each name, also those of dropped groups.
-fn remove_if(tables: &Tables, (qid, pid): (i64, i64), last_place: i64, is_unused: impl Fn(&Substitute) -> bool) {
+fn remove_if(tables: &Tables, (qid, pid): (QueueNo, i64), last_place: i64, is_unused: impl Fn(&Substitute) -> bool) {
     let table = tables.substitute().borrow();
     let name_after = |name: &str| {
-        let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(name))];
+        let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Text(name))];
         table.scan(BY_PLACE, &keys, Visibility::CommittedNow).forward().map(|row| row.get(CONSUMER_GROUP).to_owned())
     };
     for name in std::iter::successors(name_after(""), |name| name_after(name)) {

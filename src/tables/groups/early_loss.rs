@@ -3,6 +3,7 @@
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
 use crate::tables::queues::queue::Queue;
+use queen_core::types::QueueNo;
 
 const TASK: &str = "counting deleted messages";
 
@@ -11,14 +12,14 @@ pub fn absent_groups(queue: &Queue) -> Vec<String> {
     let statement = "SELECT consumer_group FROM queen.first_poll WHERE tenant = $1 AND dropped_qid = 0 \
         UNION SELECT consumer_group FROM queen.first_wait WHERE tenant = $1 AND queue = $2 \
         EXCEPT SELECT name FROM queen.subscription WHERE qid = $3";
-    let values = [spi::uuid(queue.tenant).into(), queue.name.as_str().into(), queue.qid.into()];
+    let values = [spi::uuid(queue.tenant).into(), queue.name.as_str().into(), spi::int8(queue.qid)];
     spi::query(TASK, statement, &values, |row| Ok(row[1].value()?.unwrap_or_default()))
 }
 
-pub fn add(qid: i64, group: &str, messages: i64) {
+pub fn add(qid: QueueNo, group: &str, messages: i64) {
     let statement = "INSERT INTO queen.early_loss AS e VALUES ($1, $2, $3) \
         ON CONFLICT (qid, consumer_group) DO UPDATE SET messages = e.messages + $3";
-    spi::execute(TASK, statement, &[qid.into(), group.into(), messages.into()]);
+    spi::execute(TASK, statement, &[spi::int8(qid), group.into(), messages.into()]);
 }
 
 /// Gives the counts to the groups that exist by now, and deletes those of dropped groups and queues.

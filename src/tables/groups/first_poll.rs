@@ -9,11 +9,12 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::queues::queue::Queue;
 use queen_core::rights;
+use queen_core::types::QueueNo;
 
 const NAMESPACE: Column<Option<&str>> = Column::at(3);
 const TASK: Column<Option<&str>> = Column::at(4);
 const AT: Column<i64> = Column::at(5);
-const NEWEST_QID: Column<i64> = Column::at(6);
+const NEWEST_QID: Column<QueueNo> = Column::at(6);
 
 /// The values that the options of a queue must have. `None` stands for any.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -37,21 +38,21 @@ pub struct Poll {
     pub filter: QueueFilter,
     pub at: i64,
     /// Queues with a higher id did not exist yet.
-    pub newest_qid: i64,
+    pub newest_qid: QueueNo,
 }
 
 fn names_column(table: &Table) -> Option<Column<Option<&'static str>>> {
     table.added_column("queue_names", pgrx::pg_sys::TEXTOID)
 }
 
-fn keys(tenant: u128, group: &str, dropped_qid: i64) -> [Key<'_>; 3] {
-    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(group)), eq(3, Value::Int8(dropped_qid))]
+fn keys(tenant: u128, group: &str, dropped_qid: QueueNo) -> [Key<'_>; 3] {
+    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(group)), eq(3, dropped_qid)]
 }
 
 /// Consumers that begin at the same time may each insert a row for one filter.
 pub fn of_group(tables: &Tables, tenant: u128, group: &str) -> Vec<Poll> {
     let table = tables.first_poll().borrow();
-    let mut scan = table.scan(0, &keys(tenant, group, 0), Visibility::CommittedNow);
+    let mut scan = table.scan(0, &keys(tenant, group, QueueNo::NONE), Visibility::CommittedNow);
     let next = || {
         let row = scan.forward()?;
         let [namespace, task] = [NAMESPACE, TASK].map(|column| row.get(column).map(str::to_owned));
@@ -62,13 +63,13 @@ pub fn of_group(tables: &Tables, tenant: u128, group: &str) -> Vec<Poll> {
 }
 
 pub fn insert(tables: &Tables, tenant: u128, group: &str, poll: &Poll) {
-    insert_row(tables, keys(tenant, group, 0), poll);
+    insert_row(tables, keys(tenant, group, QueueNo::NONE), poll);
 }
 
 fn insert_row(tables: &Tables, keys: [Key<'_>; 3], Poll { filter, at, newest_qid }: &Poll) {
     let [tenant, group, dropped] = keys.map(|key| key.value);
     let [namespace, task] = [&filter.namespace, &filter.task].map(|text| Value::opt_text(text.as_deref()));
-    let mut row = vec![tenant, group, dropped, namespace, task, Value::Time(*at), Value::Int8(*newest_qid)];
+    let mut row = vec![tenant, group, dropped, namespace, task, Value::Time(*at), (*newest_qid).into()];
     let table = tables.first_poll().borrow();
     if let Some((names, column)) = filter.names.as_deref().zip(names_column(&table)) {
         row.resize(column.position(), Value::Null);
@@ -77,20 +78,20 @@ fn insert_row(tables: &Tables, keys: [Key<'_>; 3], Poll { filter, at, newest_qid
     table.insert(&row);
 }
 
-pub fn note_drop(tables: &Tables, tenant: u128, group: &str, qid: i64) {
+pub fn note_drop(tables: &Tables, tenant: u128, group: &str, qid: QueueNo) {
     if !was_dropped(tables, tenant, group, qid) {
         let filter = QueueFilter { namespace: None, task: None, names: None };
-        insert_row(tables, keys(tenant, group, qid), &Poll { filter, at: clock::now(), newest_qid: 0 });
+        insert_row(tables, keys(tenant, group, qid), &Poll { filter, at: clock::now(), newest_qid: QueueNo::NONE });
     }
 }
 
-pub fn was_dropped(tables: &Tables, tenant: u128, group: &str, qid: i64) -> bool {
+pub fn was_dropped(tables: &Tables, tenant: u128, group: &str, qid: QueueNo) -> bool {
     tables.first_poll().borrow().scan(0, &keys(tenant, group, qid), Visibility::CommittedNow).forward().is_some()
 }
 
 pub fn remove(tables: &Tables, tenant: u128, group: &str) {
     let table = tables.first_poll().borrow();
-    let mut scan = table.scan(0, &keys(tenant, group, 0)[..2], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &keys(tenant, group, QueueNo::NONE)[..2], Visibility::CommittedNow);
     let rows: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
     rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
 }

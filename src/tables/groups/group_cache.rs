@@ -7,6 +7,7 @@ use crate::pg::shared::group_changes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::queue_summary;
 use foldhash::HashMap;
+use queen_core::types::QueueNo;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -29,11 +30,11 @@ pub struct Groups {
 }
 
 thread_local! {
-    static CACHE: RefCell<HashMap<i64, Rc<Groups>>> = RefCell::default();
+    static CACHE: RefCell<HashMap<QueueNo, Rc<Groups>>> = RefCell::default();
 }
 
 /// Returns [`subscription::for_hints`], after the caller has written its segments.
-pub fn for_hints(tables: &Tables, qid: i64) -> Rc<Groups> {
+pub fn for_hints(tables: &Tables, qid: QueueNo) -> Rc<Groups> {
     let (version, now) = ((queue_generation(), group_changes::of_queue(qid)), clock::steady());
     let known = CACHE.with_borrow(|cache| cache.get(&qid).cloned());
     if let Some(groups) = known.filter(|groups| groups.version == version && now - groups.read_at < MAX_AGE) {
@@ -56,7 +57,7 @@ pub fn for_hints(tables: &Tables, qid: i64) -> Rc<Groups> {
 }
 
 /// Returns [`subscription::of_queue`], which differs from [`for_hints`] only while a group is being changed.
-pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
+pub fn of_queue(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
     let cached = group_changes::of_queue(qid).map(|_| for_hints(tables, qid)).filter(|groups| groups.is_lasting);
     cached.map_or_else(|| subscription::of_queue(tables, qid), |groups| groups.all.clone())
 }

@@ -20,10 +20,11 @@ use crate::tables::queues::queue::Queue;
 use foldhash::HashMap;
 use queen_core::options::{GroupOptions, QueueOptions};
 use queen_core::segment::transaction_hash;
+use queen_core::types::QueueNo;
 use std::rc::Rc;
 
 const GID: Column<i64> = Column::at(0);
-const QID: Column<i64> = Column::at(1);
+const QID: Column<QueueNo> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const REGISTERED: Column<bool> = Column::at(3);
 const MODE: Column<&str> = Column::at(4);
@@ -70,7 +71,7 @@ pub const BEGINNING: i64 = i64::MIN;
 #[derive(Clone, Debug)]
 pub struct Subscription {
     pub gid: i64,
-    pub qid: i64,
+    pub qid: QueueNo,
     pub name: String,
     /// Whether the group is **registered**, which means that it can pop without naming a partition. Only groups that
     /// can pop without naming a partition get delivery hints, which tell pops where to find messages.
@@ -145,7 +146,7 @@ fn from_row(table: &Table, row: &Row<'_>) -> Subscription {
     }
 }
 
-pub fn find(tables: &Tables, qid: i64, name: &str) -> Option<Subscription> {
+pub fn find(tables: &Tables, qid: QueueNo, name: &str) -> Option<Subscription> {
     let table = tables.subscription().borrow();
     table.find_unique(0, &[KeyColumn::int8(QID, qid), KeyColumn::Text(NAME, name)], |row| from_row(&table, row))
 }
@@ -182,13 +183,13 @@ fn may_have_row(tables: &Tables, gid: i64, fits: impl Fn(&Table, &Row<'_>) -> bo
 }
 
 /// Returns all consumer groups of a queue, including uncommitted groups.
-pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
+pub fn of_queue(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
     scan_all(tables, qid, i64::min)
 }
 
 /// Like [`of_queue`], for a report that has a row for each name. Of a group that an open transaction has dropped and created
 /// again, returns the committed one.
-pub fn one_per_name(tables: &Tables, qid: i64) -> Vec<Subscription> {
+pub fn one_per_name(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
     let mut groups = of_queue(tables, qid);
     let mut chosen: HashMap<String, i64> = HashMap::default();
     for group in &groups {
@@ -205,13 +206,13 @@ pub fn one_per_name(tables: &Tables, qid: i64) -> Vec<Subscription> {
 /// messages yet.
 ///
 /// A group whose start is being changed has the later one, with which it has more likely caught up and needs a hint.
-pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
+pub fn for_hints(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
     scan_all(tables, qid, i64::max)
 }
 
 /// Returns the groups of a queue, or `None` if another transaction is changing one of them.
-pub fn unless_changing(tables: &Tables, qid: i64) -> Option<Vec<Subscription>> {
-    let (table, keys) = (tables.subscription().borrow(), [eq(1, Value::Int8(qid))]);
+pub fn unless_changing(tables: &Tables, qid: QueueNo) -> Option<Vec<Subscription>> {
+    let (table, keys) = (tables.subscription().borrow(), [eq(1, qid)]);
     let (mut scan, mut found) = (table.scan(0, &keys, Visibility::IncludingUncommitted), Vec::new());
     while let Some(group) = scan.forward().map(|row| from_row(&table, &row)) {
         found.push(scan.in_progress().is_none().then_some(group)?);
@@ -223,13 +224,13 @@ pub fn unless_changing(tables: &Tables, qid: i64) -> Option<Vec<Subscription>> {
     committed.eq(found.iter().map(|group| group.gid)).then_some(found)
 }
 
-fn scan_all(tables: &Tables, qid: i64, choose_start: fn(i64, i64) -> i64) -> Vec<Subscription> {
+fn scan_all(tables: &Tables, qid: QueueNo, choose_start: fn(i64, i64) -> i64) -> Vec<Subscription> {
     let table = tables.subscription().borrow();
     let mut found: Vec<Subscription> = Vec::new();
     let mut places: HashMap<i64, usize> = HashMap::default();
     // The first scan misses both versions of a row if their writer ends between them.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
-        let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], visibility);
+        let mut scan = table.scan(0, &[eq(1, qid)], visibility);
         while let Some(row) = scan.forward() {
             let subscription = from_row(&table, &row);
             match places.get(&subscription.gid) {
@@ -254,10 +255,9 @@ fn scan_all(tables: &Tables, qid: i64, choose_start: fn(i64, i64) -> i64) -> Vec
 }
 
 /// Returns whether another transaction is creating this group or replacing its row, for example in [`register`].
-pub fn is_being_added(tables: &Tables, qid: i64, name: &str) -> bool {
+pub fn is_being_added(tables: &Tables, qid: QueueNo, name: &str) -> bool {
     let table = tables.subscription().borrow();
-    let mut scan =
-        table.scan(0, &[eq(1, Value::Int8(qid)), eq(2, Value::Text(name))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(0, &[eq(1, qid), eq(2, Value::Text(name))], Visibility::IncludingUncommitted);
     while scan.forward().is_some() {
         if matches!(scan.in_progress(), Some(InProgress::Insert(_))) {
             return true;
@@ -267,28 +267,28 @@ pub fn is_being_added(tables: &Tables, qid: i64, name: &str) -> bool {
 }
 
 /// Prevents other transactions from creating, changing or dropping this group until this transaction ends.
-pub fn lock_group(qid: i64, name: &str) {
+pub fn lock_group(qid: QueueNo, name: &str) {
     acquire_group(qid, name, IfLocked::Wait);
 }
 
 /// Takes the same lock as [`lock_group`], but does not wait. Returns `false` if another transaction has locked the
 /// group or is dropping the queue.
-pub fn try_lock_group(qid: i64, name: &str) -> bool {
+pub fn try_lock_group(qid: QueueNo, name: &str) -> bool {
     acquire_group(qid, name, IfLocked::Skip)
 }
 
 /// Keeps other seeks, drops and changes of the start out of the group's idle partitions, whose cursors a seek does not
 /// lock. It comes after [`lock_group`].
-pub fn lock_idle_cursors(qid: i64, name: &str) {
+pub fn lock_idle_cursors(qid: QueueNo, name: &str) {
     lock(Resource::IdleCursors(qid, transaction_hash(name)), IfLocked::Wait);
 }
 
-fn acquire_group(qid: i64, name: &str, if_locked: IfLocked) -> bool {
+fn acquire_group(qid: QueueNo, name: &str, if_locked: IfLocked) -> bool {
     share(Resource::Groups(qid), if_locked) && lock(Resource::Group(qid, transaction_hash(name)), if_locked)
 }
 
 /// Prevents other transactions from creating, changing or dropping any group of this queue until this transaction ends.
-pub fn lock_all_groups(qid: i64) {
+pub fn lock_all_groups(qid: QueueNo) {
     lock(Resource::Groups(qid), IfLocked::Wait);
 }
 
@@ -301,9 +301,9 @@ pub struct NewSubscription {
 }
 
 /// Creates a group. The caller has locked the group's name ([`lock_group`]), and checked that the name is unused.
-pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
+pub fn create(tables: &Tables, qid: QueueNo, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
-    let gid = next_value(c"subscription_gid_seq");
+    let gid: i64 = next_value(c"subscription_gid_seq");
     let start_at = match start {
         Start::All => BEGINNING,
         Start::At(time) | Start::NewSince(time) => time,
@@ -482,7 +482,7 @@ fn update(tables: &Tables, tid: Tid, s: &Subscription, rest: &OtherColumns) {
 fn values<'a>(s: &'a Subscription, rest: &'a OtherColumns) -> [Value<'a>; 11] {
     [
         Value::Int8(s.gid),
-        Value::Int8(s.qid),
+        s.qid.into(),
         Value::Text(&s.name),
         Value::Bool(s.registered),
         Value::Text(&rest.mode),

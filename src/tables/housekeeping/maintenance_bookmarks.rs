@@ -1,6 +1,7 @@
 //! The column `bookmarks` of `queen.maintenance_progress`: where the searches of housekeeping go on. Losing it only repeats work.
 
 use crate::tables::common::group_rows::{GroupRows, Place};
+use queen_core::types::QueueNo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ pub struct Bookmarks {
     pub groups: GroupCheck,
     pub pass: Pass,
     /// By queue.
-    pub shortcuts: BTreeMap<i64, Shortcut>,
+    pub shortcuts: BTreeMap<QueueNo, Shortcut>,
     pub leftovers: LeftoverSearch,
     /// For each table of marks.
     pub marks: [MarkSearch; 2],

@@ -1,13 +1,14 @@
 //! The single row of `queen.maintenance_progress`: the state of automatic maintenance.
 
-use crate::pg::calls::spi::{self, read_time};
+use crate::pg::calls::spi::{self, read_int8, read_time};
 use crate::tables::housekeeping::maintenance_bookmarks::Bookmarks;
+use queen_core::types::QueueNo;
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
-    pub qid: i64,
+    pub qid: QueueNo,
     /// 0 for a group that is absent from the queue, which has a name instead.
     pub gid: i64,
     pub absent_group: Option<String>,
@@ -59,10 +60,10 @@ impl Held {
 /// Progress of automatic maintenance. Times are in microseconds since 2000-01-01 UTC. Durations are in microseconds.
 pub struct Progress {
     /// Id of the queue with which maintenance continues, or 0 if maintenance starts again with the first queue.
-    pub qid: i64,
+    pub qid: QueueNo,
     pub bookmarks: Bookmarks,
     /// The queue and partition with which the summaries go on, after retention.
-    pub summarized: (i64, i64),
+    pub summarized: (QueueNo, i64),
     pub due_at: i64,
     /// Time that maintenance has spent so far on its current round through all queues.
     pub spent: i64,
@@ -94,7 +95,7 @@ impl Progress {
             let mut bookmarks: Bookmarks = serde_json::from_str(row[15].value()?.unwrap_or("")).unwrap_or_default();
             bookmarks.pass.after.pid = row[2].value()?.unwrap_or_default();
             Ok(Progress {
-                qid: row[1].value()?.unwrap_or_default(),
+                qid: read_int8(&row[1])?.unwrap_or_default(),
                 bookmarks,
                 due_at: read_time(&row[3])?.unwrap_or_default(),
                 spent: row[4].value()?.unwrap_or_default(),
@@ -106,14 +107,14 @@ impl Progress {
                 tidied_parts: row[10].value()?.unwrap_or_default(),
                 held_so_far: list(11)?,
                 held: list(12)?,
-                summarized: (row[13].value()?.unwrap_or_default(), row[14].value()?.unwrap_or_default()),
+                summarized: (read_int8(&row[13])?.unwrap_or_default(), row[14].value()?.unwrap_or_default()),
             })
         });
         progress.into_iter().next().unwrap_or_else(|| pgrx::error!("queen.maintenance_progress has no row"))
     }
 
     /// Lets the round go on at the start of this queue.
-    pub fn turn_to(&mut self, qid: i64) {
+    pub fn turn_to(&mut self, qid: QueueNo) {
         self.qid = qid;
         self.bookmarks.groups = Default::default();
         self.bookmarks.pass = Default::default();
@@ -124,7 +125,7 @@ impl Progress {
                 ended_at = $6, tidied_at = $7, deleting = $8, has_left_some = $9, tidied_parts = $10, \
                 held_so_far = $11, held = $12, summarized_qid = $13, summarized_pid = $14, bookmarks = $15";
         let args = [
-            self.qid.into(),
+            spi::int8(self.qid),
             self.bookmarks.pass.after.pid.into(),
             spi::time(self.due_at),
             self.spent.into(),
@@ -136,7 +137,7 @@ impl Progress {
             self.tidied_parts.into(),
             serde_json::json!(self.held_so_far).to_string().into(),
             serde_json::json!(self.held).to_string().into(),
-            self.summarized.0.into(),
+            spi::int8(self.summarized.0),
             self.summarized.1.into(),
             serde_json::json!(self.bookmarks).to_string().into(),
         ];
@@ -154,7 +155,7 @@ pub fn write_findings(held: &[Held], bookmarks: &Bookmarks) {
 /// Where the search for lost delivery hints continues: in this queue and group, after this partition.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct HintCheck {
-    pub qid: i64,
+    pub qid: QueueNo,
     pub gid: i64,
     pub pid: i64,
 }
@@ -163,8 +164,11 @@ impl HintCheck {
     pub fn read() -> HintCheck {
         let statement = "SELECT checked_qid, checked_gid, checked_pid FROM queen.maintenance_progress";
         let found = spi::query("reading the progress of maintenance", statement, &[], |row| {
-            let column = |n: usize| row[n].value().map(Option::unwrap_or_default);
-            Ok(HintCheck { qid: column(1)?, gid: column(2)?, pid: column(3)? })
+            Ok(HintCheck {
+                qid: read_int8(&row[1])?.unwrap_or_default(),
+                gid: read_int8(&row[2])?.unwrap_or_default(),
+                pid: read_int8(&row[3])?.unwrap_or_default(),
+            })
         });
         found.into_iter().next().unwrap_or_default()
     }
@@ -173,7 +177,7 @@ impl HintCheck {
     pub fn write(&self, lost: i64) {
         let statement = "UPDATE queen.maintenance_progress \
             SET checked_qid = $1, checked_gid = $2, checked_pid = $3, lost_hints = lost_hints + $4";
-        let args = [self.qid.into(), self.gid.into(), self.pid.into(), lost.into()];
+        let args = [spi::int8(self.qid), self.gid.into(), self.pid.into(), lost.into()];
         spi::execute("writing the progress of maintenance", statement, &args);
     }
 }

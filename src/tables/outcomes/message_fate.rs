@@ -36,7 +36,7 @@ fn number<T: std::str::FromStr>(text: Option<String>) -> Option<T> {
 
 pub enum Event {
     Cancelled(Ending),
-    Replayed { to_queue: String, as_message: u128 },
+    Replayed { to_queue: String, as_message: MessageId },
 }
 
 /// Returns the last cancellation or replay of a message for a group, or for any, from the audit log. A message that was

@@ -19,10 +19,11 @@ use foldhash::HashMap;
 use queen_core::defaults::{Defaults, Rule};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
+use queen_core::types::QueueNo;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-const QID: Column<i64> = Column::at(0);
+const QID: Column<QueueNo> = Column::at(0);
 const TENANT: Column<u128> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const CREATED_AT: Column<i64> = Column::at(3);
@@ -30,7 +31,7 @@ const OPTIONS: Column<&str> = Column::at(4);
 
 #[derive(Clone)]
 pub struct Queue {
-    pub qid: i64,
+    pub qid: QueueNo,
     pub tenant: u128,
     pub name: String,
     pub options: Rc<QueueOptions>,
@@ -109,7 +110,7 @@ pub fn find_recent(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Q
     Ok(queue)
 }
 
-pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
+pub fn by_qid(tables: &Tables, qid: QueueNo) -> Result<Option<Queue>> {
     let table = tables.queue().borrow();
     table.find_unique(1, &[KeyColumn::int8(QID, qid)], from_row).transpose()
 }
@@ -117,26 +118,32 @@ pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
 /// Returns whether another transaction is changing the queue, or has changed its options since `queue` was read.
 pub fn may_be_outdated(tables: &Tables, queue: &Queue) -> bool {
     let table = tables.queue().borrow();
-    let mut scan = table.scan(1, &[eq(1, Value::Int8(queue.qid))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(1, &[eq(1, queue.qid)], Visibility::IncludingUncommitted);
     let options = scan.forward().and_then(|row| Some(parse(row.get(OPTIONS)).ok()?.0));
     options.as_ref() != Some(&queue.options) || scan.in_progress().is_some()
 }
 
 /// Returns the lowest queue id that is equal to or greater than `qid`, among the queues of all tenants.
-pub fn next_qid(tables: &Tables, qid: i64) -> Option<i64> {
+pub fn next_qid(tables: &Tables, qid: QueueNo) -> Option<QueueNo> {
     let table = tables.queue().borrow();
-    table.find(1, &[cmp(1, Compare::GreaterOrEqual, Value::Int8(qid))], |row| row.get(QID))
+    table.find(1, &[cmp(1, Compare::GreaterOrEqual, qid)], |row| row.get(QID))
 }
 
-/// Returns the highest id among the committed queues of all tenants, or 0 if there is no queue.
-pub fn newest(tables: &Tables) -> i64 {
-    let table = tables.queue().borrow();
-    table.scan(1, &[], Visibility::CommittedNow).backward().map_or(0, |row| row.get(QID))
+/// Visits the queues of all tenants in the order of their numbers, with one lookup for each.
+pub fn all_qids(tables: &Tables) -> impl Iterator<Item = QueueNo> {
+    let mut from = QueueNo::NONE;
+    std::iter::from_fn(move || next_qid(tables, from).inspect(|qid| from = qid.next()))
 }
 
-pub fn name_of(tables: &Tables, qid: i64) -> Option<(u128, String)> {
+/// Returns the highest id among the committed queues of all tenants, or `NONE` if there is no queue.
+pub fn newest(tables: &Tables) -> QueueNo {
     let table = tables.queue().borrow();
-    table.find(1, &[eq(1, Value::Int8(qid))], |row| (row.get(TENANT), row.get(NAME).to_owned()))
+    table.scan(1, &[], Visibility::CommittedNow).backward().map_or(QueueNo::NONE, |row| row.get(QID))
+}
+
+pub fn name_of(tables: &Tables, qid: QueueNo) -> Option<(u128, String)> {
+    let table = tables.queue().borrow();
+    table.find(1, &[eq(1, qid)], |row| (row.get(TENANT), row.get(NAME).to_owned()))
 }
 
 fn name_lock(tenant: u128, name: &str) -> Resource {
@@ -228,10 +235,10 @@ pub fn default_options(
 }
 
 /// Prevents other transactions from dropping the queue until this transaction ends, by locking the queue's row.
-pub fn keep(tables: &Tables, qid: i64) {
+pub fn keep(tables: &Tables, qid: QueueNo) {
     let table = tables.queue().borrow();
     // Retry locking the queue's row if another transaction has replaced the row to change the queue's options.
-    while let Some(tid) = table.find(1, &[eq(1, Value::Int8(qid))], |row| row.tid)
+    while let Some(tid) = table.find(1, &[eq(1, qid)], |row| row.tid)
         && table.lock(tid, Strength::Keep, IfLocked::Wait) != Lock::Held
     {}
 }
@@ -241,9 +248,9 @@ pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions, 
     transaction::require_durable();
     list_changed();
     new_name::of_queue(name);
-    let qid = next_value(c"queue_qid_seq");
+    let qid: QueueNo = next_value(c"queue_qid_seq");
     tables.queue().borrow().insert(&[
-        Value::Int8(qid),
+        qid.into(),
         Value::Uuid(tenant),
         Value::Text(name),
         Value::Time(clock::now()),
@@ -252,11 +259,11 @@ pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions, 
     Ok(Queue { qid, tenant, name: name.to_owned(), options: Rc::new(options), setup: Rc::new(setup) })
 }
 
-pub fn set_options(qid: i64, options: &QueueOptions, setup: &Setup) {
+pub fn set_options(qid: QueueNo, options: &QueueOptions, setup: &Setup) {
     queues_changed();
     let text = setup.store_with(options);
     let statement = "UPDATE queen.queue SET options = $2 WHERE qid = $1";
-    let updated = spi::execute("updating queue options", statement, &[qid.into(), text.as_str().into()]);
+    let updated = spi::execute("updating queue options", statement, &[spi::int8(qid), text.as_str().into()]);
     if updated == 0 && transaction::old_snapshot() {
         transaction::fail_to_serialize("the queue was created after this transaction began");
     }
@@ -265,7 +272,7 @@ pub fn set_options(qid: i64, options: &QueueOptions, setup: &Setup) {
 /// Adds to the queue's count of duplicate messages that were detected only at commit, after their pushes had returned.
 pub fn count_duplicates(tables: &Tables, tenant: u128, name: &str, pushes: i64) -> Result<()> {
     if let Some(queue) = find(tables, tenant, name)? {
-        tables.dropped_duplicate().borrow().insert(&[Value::Int8(queue.qid), Value::Int8(pushes)]);
+        tables.dropped_duplicate().borrow().insert(&[queue.qid.into(), Value::Int8(pushes)]);
     }
     Ok(())
 }
@@ -289,7 +296,7 @@ pub fn of_tenant(tables: &Tables, tenant: u128) -> Result<Vec<Queue>> {
 }
 
 /// Returns the lowest id among the queues that other transactions are creating.
-pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<i64> {
+pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<QueueNo> {
     let table = tables.queue().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::IncludingUncommitted);
     let mut written = Vec::new();
@@ -299,6 +306,6 @@ pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<i64> {
     written.into_iter().filter(|&qid| name_of(tables, qid).is_none()).min()
 }
 
-pub fn created_at(tables: &Tables, qid: i64) -> Option<i64> {
-    tables.queue().borrow().find(1, &[eq(1, Value::Int8(qid))], |row| row.get(CREATED_AT))
+pub fn created_at(tables: &Tables, qid: QueueNo) -> Option<i64> {
+    tables.queue().borrow().find(1, &[eq(1, qid)], |row| row.get(CREATED_AT))
 }

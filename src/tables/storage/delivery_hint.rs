@@ -8,9 +8,10 @@ use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Visibilit
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::hint_times;
 use crate::pg::values::column::Column;
-use crate::pg::values::datum::Value;
+use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
+use queen_core::types::QueueNo;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 
@@ -163,17 +164,17 @@ pub fn delete_of_group(gid: i64) {
     delete_where("gid = $1", gid);
 }
 
-pub fn delete_of_queue(qid: i64) {
+pub fn delete_of_queue(qid: QueueNo) {
     delete_where("gid IN (SELECT gid FROM queen.subscription WHERE qid = $1)", qid);
 }
 
 /// Leaves locked hints to housekeeping, because the pop that holds one may be waiting for the caller.
-fn delete_where(condition: &str, key: i64) {
+fn delete_where(condition: &str, key: impl Bigint) {
     let statement = format!(
         "DELETE FROM queen.ready \
           WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.ready WHERE {condition} FOR UPDATE SKIP LOCKED))"
     );
-    spi::execute("deleting delivery hints", &statement, &[key.into()]);
+    spi::execute("deleting delivery hints", &statement, &[spi::int8(key)]);
 }
 
 /// A delivery hint that is due: a row that tells a group where it may find messages now.

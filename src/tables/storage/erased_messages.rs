@@ -3,14 +3,20 @@
 
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::segment;
+use queen_core::types::QueueNo;
 
-pub fn of_queue(tables: &Tables, qid: i64) -> i64 {
-    segment::trimmed(tables, i64::MIN + qid) + 1
+/// Returns the `pid` of the queue's rows in `trimmed`.
+pub fn key(qid: QueueNo) -> i64 {
+    i64::MIN + qid.raw()
+}
+
+pub fn of_queue(tables: &Tables, qid: QueueNo) -> i64 {
+    segment::trimmed(tables, key(qid)) + 1
 }
 
 /// The caller holds the lock of maintenance.
-pub fn add(tables: &Tables, qid: i64, messages: i64) {
+pub fn add(tables: &Tables, qid: QueueNo, messages: i64) {
     if messages > 0 {
-        segment::set_trimmed(tables, i64::MIN + qid, of_queue(tables, qid) + messages - 1);
+        segment::set_trimmed(tables, key(qid), of_queue(tables, qid) + messages - 1);
     }
 }

@@ -19,9 +19,10 @@ use crate::tables::queues::queue;
 use queen_core::id::{PartitionTag, partition_id};
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
+use queen_core::types::QueueNo;
 
 const PID: Column<i64> = Column::at(0);
-const QID: Column<i64> = Column::at(1);
+const QID: Column<QueueNo> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const PARTITION_ID: Column<u128> = Column::at(3);
 const CREATED_AT: Column<i64> = Column::at(4);
@@ -29,7 +30,7 @@ const CREATED_AT: Column<i64> = Column::at(4);
 #[derive(Clone)]
 pub struct Partition {
     pub pid: i64,
-    pub qid: i64,
+    pub qid: QueueNo,
     pub name: String,
     pub id: u128,
     pub created_at: i64,
@@ -47,9 +48,9 @@ fn from_row(row: &Row<'_>) -> Partition {
     }
 }
 
-pub fn find(tables: &Tables, qid: i64, name: &str) -> Option<Partition> {
+pub fn find(tables: &Tables, qid: QueueNo, name: &str) -> Option<Partition> {
     let table = tables.partition().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(qid)), eq(2, Value::Text(name))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, qid), eq(2, Value::Text(name))], Visibility::CommittedNow);
     scan.forward().map(|row| from_row(&row))
 }
 
@@ -59,10 +60,10 @@ pub fn tag(name: &str) -> PartitionTag {
 }
 
 /// Returns the partitions of a queue whose message ids have this tag.
-pub fn with_tag(tables: &Tables, qid: i64, tag: PartitionTag) -> Vec<Partition> {
+pub fn with_tag(tables: &Tables, qid: QueueNo, tag: PartitionTag) -> Vec<Partition> {
     let PartitionTag::Hash(hash) = tag else { return Vec::from_iter(find(tables, qid, DEFAULT_PARTITION)) };
     let table = tables.partition().borrow();
-    let keys = [eq(1, Value::Int8(qid)), eq(2, Value::Int8(i64::from(hash)))];
+    let keys = [eq(1, qid), eq(2, Value::Int8(i64::from(hash)))];
     let mut scan = table.scan(4, &keys, Visibility::CommittedNow);
     std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).collect()
 }
@@ -78,9 +79,9 @@ pub fn by_pid_as(tables: &Tables, pid: i64, visibility: Visibility) -> Option<Pa
     table.scan(1, &[eq(1, Value::Int8(pid))], visibility).forward().map(|row| from_row(&row))
 }
 
-pub fn has_at_least(tables: &Tables, qid: i64, partitions: usize) -> bool {
+pub fn has_at_least(tables: &Tables, qid: QueueNo, partitions: usize) -> bool {
     let table = tables.partition().borrow();
-    let mut scan = table.scan(3, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+    let mut scan = table.scan(3, &[eq(1, qid)], Visibility::CommittedNow);
     (0..partitions).all(|_| scan.forward().is_some())
 }
 
@@ -90,16 +91,16 @@ pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
 }
 
 /// Returns at most `limit` of the queue's partitions whose `pid` exceeds the argument `after`, in order of creation.
-pub fn after(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<Partition> {
+pub fn after(tables: &Tables, qid: QueueNo, after: i64, limit: usize) -> Vec<Partition> {
     page(tables, qid, after, limit, Visibility::CommittedNow).into_iter().map(|(partition, _)| partition).collect()
 }
 
 /// Returns the queue's partitions among `pids`, which are sorted and close to each other.
-pub fn among(tables: &Tables, qid: i64, pids: &[i64], visibility: Visibility) -> Vec<Partition> {
+pub fn among(tables: &Tables, qid: QueueNo, pids: &[i64], visibility: Visibility) -> Vec<Partition> {
     let (Some(&first), Some(&last)) = (pids.first(), pids.last()) else { return Vec::new() };
     let table = tables.partition().borrow();
     let [from, upto] = within(2, &(first..=last));
-    let mut scan = table.scan(3, &[eq(1, Value::Int8(qid)), from, upto], visibility);
+    let mut scan = table.scan(3, &[eq(1, qid), from, upto], visibility);
     let mut found = Vec::with_capacity(pids.len());
     while let Some(row) = scan.forward() {
         found.extend(pids.binary_search(&row.get(PID)).is_ok().then(|| from_row(&row)));
@@ -108,9 +109,9 @@ pub fn among(tables: &Tables, qid: i64, pids: &[i64], visibility: Visibility) ->
 }
 
 /// Returns the queue's last partition that was created before the partition `pid`.
-pub fn before(tables: &Tables, qid: i64, pid: i64) -> Option<Partition> {
+pub fn before(tables: &Tables, qid: QueueNo, pid: i64) -> Option<Partition> {
     let table = tables.partition().borrow();
-    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::LessOrEqual, Value::Int8(pid - 1))];
+    let keys = [eq(1, qid), cmp(2, Compare::LessOrEqual, Value::Int8(pid - 1))];
     table.scan(3, &keys, Visibility::CommittedNow).backward().map(|row| from_row(&row))
 }
 
@@ -118,23 +119,23 @@ pub fn before(tables: &Tables, qid: i64, pid: i64) -> Option<Partition> {
 const PAGE: usize = 256;
 
 /// Returns all partitions of a queue, in order of creation.
-pub fn all(tables: &Tables, qid: i64) -> impl Iterator<Item = Partition> {
+pub fn all(tables: &Tables, qid: QueueNo) -> impl Iterator<Item = Partition> {
     all_after(tables, qid, 0)
 }
 
 /// Returns the queue's partitions that were created after the partition `pid`, in order of creation. The iterator reads
 /// the partitions lazily, in batches.
-pub fn all_after(tables: &Tables, qid: i64, pid: i64) -> impl Iterator<Item = Partition> {
+pub fn all_after(tables: &Tables, qid: QueueNo, pid: i64) -> impl Iterator<Item = Partition> {
     in_pages(tables, qid, pid, Visibility::CommittedNow)
 }
 
 /// Like [`all`], with those that other transactions are creating.
-pub fn all_with_uncommitted(tables: &Tables, qid: i64) -> impl Iterator<Item = Partition> {
+pub fn all_with_uncommitted(tables: &Tables, qid: QueueNo) -> impl Iterator<Item = Partition> {
     in_pages(tables, qid, 0, Visibility::IncludingUncommitted)
 }
 
 /// Like [`all_after`], with a chosen visibility.
-pub fn in_pages(tables: &Tables, qid: i64, after: i64, visibility: Visibility) -> impl Iterator<Item = Partition> {
+pub fn in_pages(tables: &Tables, qid: QueueNo, after: i64, visibility: Visibility) -> impl Iterator<Item = Partition> {
     let mut next = Some(after);
     let pages = std::iter::from_fn(move || {
         let page = page(tables, qid, next?, PAGE, visibility);
@@ -145,18 +146,18 @@ pub fn in_pages(tables: &Tables, qid: i64, after: i64, visibility: Visibility) -
 }
 
 /// Returns at most `limit` partitions of a queue in order of name, starting past the name given in `after`.
-pub fn by_name(tables: &Tables, qid: i64, after: &str, limit: usize) -> Vec<Partition> {
+pub fn by_name(tables: &Tables, qid: QueueNo, after: &str, limit: usize) -> Vec<Partition> {
     let table = tables.partition().borrow();
-    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(after))];
+    let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Text(after))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).take(limit).collect()
 }
 
 /// Returns the keys of a queue's first partitions whose names begin with `prefix`: up to `limit` longer names, and itself.
-pub fn with_prefix(tables: &Tables, qid: i64, prefix: &str, limit: usize) -> Vec<i64> {
+pub fn with_prefix(tables: &Tables, qid: QueueNo, prefix: &str, limit: usize) -> Vec<i64> {
     let exact = find(tables, qid, prefix).map(|partition| partition.pid);
     let table = tables.partition().borrow();
-    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(prefix))];
+    let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Text(prefix))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let next = || scan.forward().filter(|row| row.get(NAME).starts_with(prefix)).map(|row| row.get(PID));
     std::iter::from_fn(next).take(limit).chain(exact).collect()
@@ -164,13 +165,13 @@ pub fn with_prefix(tables: &Tables, qid: i64, prefix: &str, limit: usize) -> Vec
 
 /// Lists a queue's partitions like the function [`after`], but includes those that other transactions are creating.
 /// Each partition is paired with a `bool` that is `true` if another transaction is still creating it.
-pub fn after_with_uncommitted(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<(Partition, bool)> {
+pub fn after_with_uncommitted(tables: &Tables, qid: QueueNo, after: i64, limit: usize) -> Vec<(Partition, bool)> {
     page(tables, qid, after, limit, Visibility::IncludingUncommitted)
 }
 
-fn page(tables: &Tables, qid: i64, after: i64, limit: usize, visibility: Visibility) -> Vec<(Partition, bool)> {
+fn page(tables: &Tables, qid: QueueNo, after: i64, limit: usize, visibility: Visibility) -> Vec<(Partition, bool)> {
     let table = tables.partition().borrow();
-    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Int8(after))];
+    let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Int8(after))];
     let mut scan = table.scan(3, &keys, visibility);
     let mut found = Vec::new();
     while found.len() < limit {
@@ -188,16 +189,16 @@ pub fn is_known(tables: &Tables, pid: i64) -> bool {
 }
 
 /// Returns the `pid` of the partition with this name, even if another transaction is creating or dropping it.
-pub fn known_pid(tables: &Tables, qid: i64, name: &str) -> Option<i64> {
+pub fn known_pid(tables: &Tables, qid: QueueNo, name: &str) -> Option<i64> {
     let table = tables.partition().borrow();
-    let keys = [eq(1, Value::Int8(qid)), eq(2, Value::Text(name))];
+    let keys = [eq(1, qid), eq(2, Value::Text(name))];
     table.scan(0, &keys, Visibility::IncludingUncommitted).forward().map(|row| row.get(PID))
 }
 
 /// Prevents other transactions from creating partitions of this queue until this transaction ends. Waits until all
 /// running transactions that have created partitions of this queue have ended. To drop the queue, the caller must also
 /// lock the queue's row, because some transactions that create partitions lock only that row ([`prevent_drop`]).
-pub fn prevent_creation(qid: i64) {
+pub fn prevent_creation(qid: QueueNo) {
     lock(Resource::Partitions(qid), IfLocked::Wait);
 }
 
@@ -210,7 +211,7 @@ const MAX_ADVISORY_LOCKS: usize = 100;
 ///
 /// A transaction takes advisory locks on the first [`MAX_ADVISORY_LOCKS`] queues that it locks, and row locks on any
 /// further queues. Locking a queue's row costs a write, but needs no space in PostgreSQL's lock table.
-pub fn prevent_drop(tables: &Tables, qid: i64) {
+pub fn prevent_drop(tables: &Tables, qid: QueueNo) {
     if transaction::count_queue_lock() <= MAX_ADVISORY_LOCKS {
         share(Resource::Partitions(qid), IfLocked::Wait);
     } else {
@@ -223,13 +224,12 @@ pub fn prevent_drop(tables: &Tables, qid: i64) {
 ///
 /// Invariant: a queue's partitions are inserted in the order of their ids (`pid`). New partitions always get higher
 /// ids, so a pop that scans committed and uncommitted partitions by id misses none among the ids that it has passed.
-pub fn find_or_create(tables: &Tables, qid: i64, name: &str) -> Partition {
+pub fn find_or_create(tables: &Tables, qid: QueueNo, name: &str) -> Partition {
     loop {
         lock(Resource::PartitionKey(qid), IfLocked::Wait);
         let found = {
             let table = tables.partition().borrow();
-            let mut scan =
-                table.scan(0, &[eq(1, Value::Int8(qid)), eq(2, Value::Text(name))], Visibility::IncludingUncommitted);
+            let mut scan = table.scan(0, &[eq(1, qid), eq(2, Value::Text(name))], Visibility::IncludingUncommitted);
             scan.forward().map(|row| from_row(&row)).map(|partition| (partition, scan.in_progress()))
         };
         let partition = match found {
@@ -245,14 +245,14 @@ pub fn find_or_create(tables: &Tables, qid: i64, name: &str) -> Partition {
     }
 }
 
-fn create(tables: &Tables, qid: i64, name: &str) -> Partition {
+fn create(tables: &Tables, qid: QueueNo, name: &str) -> Partition {
     new_name::of_partition(name);
-    let pid = next_value(c"partition_pid_seq");
+    let pid: i64 = next_value(c"partition_pid_seq");
     let id = partition_id(pid);
     let created_at = clock::now();
     let tid = tables.partition().borrow().insert(&[
         Value::Int8(pid),
-        Value::Int8(qid),
+        qid.into(),
         Value::Text(name),
         Value::Uuid(id),
         Value::Time(created_at),
@@ -290,7 +290,7 @@ pub fn exclude_appends(tables: &Tables, partition: &Partition, if_locked: IfLock
 }
 
 /// Waits for the open appends of all partitions of a queue, in the order in which they take them, and keeps others out.
-pub fn exclude_all_appends(tables: &Tables, qid: i64) {
+pub fn exclude_all_appends(tables: &Tables, qid: QueueNo) {
     let mut page = by_name(tables, qid, "", PAGE);
     while let Some(last) = page.last() {
         page.iter().for_each(|partition| _ = exclude_appends(tables, partition, IfLocked::Wait));

@@ -11,6 +11,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::{self, Partition};
 use foldhash::HashMap;
 use queen_core::options::Interface;
+use queen_core::types::QueueNo;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -20,7 +21,7 @@ const MAX_PARTITIONS: usize = 20_000;
 struct Cache {
     generation: u64,
     queues: HashMap<(u128, String), Rc<Queue>>,
-    partitions: HashMap<(i64, String), Rc<Partition>>,
+    partitions: HashMap<(QueueNo, String), Rc<Partition>>,
 }
 
 thread_local! {
@@ -62,7 +63,7 @@ pub fn queue(tables: &Tables, tenant: u128, name: &str, interface: Interface) ->
 }
 
 /// Returns the partition with this name, or `None` if it does not exist.
-pub fn partition(tables: &Tables, qid: i64, name: &str) -> Option<Rc<Partition>> {
+pub fn partition(tables: &Tables, qid: QueueNo, name: &str) -> Option<Rc<Partition>> {
     let key = (qid, name.to_owned());
     if let Some(partition) = with_current(tables, |cache| cache.partitions.get(&key).cloned()) {
         return Some(partition);

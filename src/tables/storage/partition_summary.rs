@@ -8,6 +8,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::common::group_rows::Place;
+use queen_core::types::QueueNo;
 use std::ops::{AddAssign, RangeInclusive, SubAssign};
 
 const PID: Column<i64> = Column::at(1);
@@ -76,17 +77,17 @@ fn from_row(row: &Row<'_>) -> Summary {
     Summary { pid: row.get(PID), oldest_at: row.get(OLDEST_AT), newest_at: row.get(NEWEST_AT), totals }
 }
 
-pub fn find(tables: &Tables, qid: i64, pid: i64) -> Option<(Summary, Tid)> {
+pub fn find(tables: &Tables, qid: QueueNo, pid: i64) -> Option<(Summary, Tid)> {
     let table = tables.partition_summary().borrow();
-    let mut scan = table.scan(BY_PID, &[eq(1, Value::Int8(qid)), eq(2, Value::Int8(pid))], Visibility::CommittedNow);
+    let mut scan = table.scan(BY_PID, &[eq(1, qid), eq(2, Value::Int8(pid))], Visibility::CommittedNow);
     scan.forward().map(|row| (from_row(&row), row.tid))
 }
 
-pub fn write(tables: &Tables, qid: i64, summary: &Summary, replaced: Option<Tid>) {
+pub fn write(tables: &Tables, qid: QueueNo, summary: &Summary, replaced: Option<Tid>) {
     let Totals { messages, appended, segments, bytes, .. } = summary.totals;
     let span_bits = u64::BITS - summary.newest_at.abs_diff(summary.oldest_at).leading_zeros();
     let row = [
-        Value::Int8(qid),
+        qid.into(),
         Value::Int8(summary.pid),
         Value::Time(summary.oldest_at),
         Value::Time(summary.newest_at),
@@ -109,7 +110,7 @@ pub fn delete(tables: &Tables, tid: Tid) {
 }
 
 /// Adds up the summaries of the partitions `first` to `last`.
-pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, first: i64, last: i64) -> Totals {
+pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, first: i64, last: i64) -> Totals {
     let mut sum = Totals::default();
     each_between(tables, snapshot, qid, first..=last, |summary| sum += summary.totals);
     sum
@@ -119,31 +120,31 @@ pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, first: i64, las
 pub fn each_between(
     tables: &Tables,
     snapshot: &LatestSnapshot,
-    qid: i64,
+    qid: QueueNo,
     pids: RangeInclusive<i64>,
     mut visit: impl FnMut(Summary),
 ) {
     let table = tables.partition_summary().borrow();
     let [from, upto] = within(2, &pids);
-    let mut scan = table.scan_in(BY_PID, &[eq(1, Value::Int8(qid)), from, upto], snapshot);
+    let mut scan = table.scan_in(BY_PID, &[eq(1, qid), from, upto], snapshot);
     while let Some(row) = scan.forward() {
         visit(from_row(&row));
     }
 }
 
 /// Returns at most `limit` partitions that were summarized after the transaction `xid` had begun to write.
-pub fn written_after(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, xid: u32, limit: usize) -> Vec<i64> {
+pub fn written_after(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, xid: u32, limit: usize) -> Vec<i64> {
     let table = tables.partition_summary().borrow();
-    let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Int8(xact::with_epoch(xid)))];
+    let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Int8(xact::with_epoch(xid)))];
     let mut scan = table.scan_in(BY_NEXT_XID, &keys, snapshot);
     std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).take(limit).collect()
 }
 
 /// Returns the partitions whose first segment precedes a time and a pid, and whose last one does not. Such a partition
 /// ends within its own span after that time, so each value of `span_bits` needs only a short range of the index.
-pub fn spanning(tables: &Tables, snapshot: &LatestSnapshot, qid: i64, bound @ (time, _): (i64, i64)) -> Vec<i64> {
+pub fn spanning(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, bound @ (time, _): (i64, i64)) -> Vec<i64> {
     let table = tables.partition_summary().borrow();
-    let queue = eq(1, Value::Int8(qid));
+    let queue = eq(1, qid);
     let next_bits = |&bits: &i64| {
         let keys = [queue, cmp(2, Compare::Greater, Value::Int8(bits))];
         table.scan_in(BY_SPAN, &keys, snapshot).forward().map(|row| row.get(SPAN_BITS))
@@ -184,7 +185,7 @@ impl Order {
 pub fn page(
     tables: &Tables,
     snapshot: &LatestSnapshot,
-    qid: i64,
+    qid: QueueNo,
     order: Order,
     (time, pid): (i64, i64),
     limit: usize,
@@ -199,13 +200,13 @@ pub fn page(
             found.push(from_row(&row));
         }
     };
-    let (queue, beyond) = (eq(1, Value::Int8(qid)), if is_forward { Compare::Greater } else { Compare::Less });
+    let (queue, beyond) = (eq(1, qid), if is_forward { Compare::Greater } else { Compare::Less });
     read(&[queue, eq(2, Value::Time(time)), cmp(3, beyond, Value::Int8(pid))]);
     read(&[queue, cmp(2, beyond, Value::Time(time))]);
     found
 }
 
 /// Returns the place of the next summary, oldest first. For the holder of housekeeping's lock, who needs no snapshot.
-pub fn next_by_oldest(tables: &Tables, qid: i64, after: Place) -> Option<Place> {
+pub fn next_by_oldest(tables: &Tables, qid: QueueNo, after: Place) -> Option<Place> {
     after.next_in(&tables.partition_summary().borrow(), Order::OldestFirst as usize, qid, (OLDEST_AT, PID))
 }

@@ -7,10 +7,11 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::storage::partition_summary::Totals;
+use queen_core::types::QueueNo;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-const QID: Column<i64> = Column::at(0);
+const QID: Column<QueueNo> = Column::at(0);
 const UPTO_PID: Column<i64> = Column::at(1);
 const HORIZON: Column<i64> = Column::at(2);
 const PARTITIONS: Column<i64> = Column::at(3);
@@ -41,24 +42,24 @@ fn from_row(row: &Row<'_>) -> QueueSummary {
     QueueSummary { upto_pid: row.get(UPTO_PID), horizon: row.get(HORIZON), totals }
 }
 
-pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: i64) -> Option<QueueSummary> {
+pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo) -> Option<QueueSummary> {
     let table = tables.queue_summary().borrow();
-    table.scan_in(0, &[eq(1, Value::Int8(qid))], snapshot).forward().map(|row| from_row(&row))
+    table.scan_in(0, &[eq(1, qid)], snapshot).forward().map(|row| from_row(&row))
 }
 
 /// For the holder of housekeeping's lock, beside whom nobody replaces the row.
-pub fn find(tables: &Tables, qid: i64) -> Option<(QueueSummary, Tid)> {
+pub fn find(tables: &Tables, qid: QueueNo) -> Option<(QueueSummary, Tid)> {
     let table = tables.queue_summary().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, qid)], Visibility::CommittedNow);
     scan.forward().map(|row| (from_row(&row), row.tid))
 }
 
 /// Returns the latest horizon, committed or not.
-pub fn horizon(tables: &Tables, qid: i64) -> Option<i64> {
+pub fn horizon(tables: &Tables, qid: QueueNo) -> Option<i64> {
     let (table, mut latest) = (tables.queue_summary().borrow(), None);
     // The first scan misses both versions of the row if their writer ends between them.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
-        let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], visibility);
+        let mut scan = table.scan(0, &[eq(1, qid)], visibility);
         while let Some(row) = scan.forward() {
             latest = latest.max(Some(from_row(&row).horizon));
         }
@@ -72,10 +73,10 @@ pub fn try_lock(tables: &Tables, tid: Tid) -> bool {
 }
 
 /// Appends see the horizon at once. The caller has locked the row, if there is one.
-pub fn write(tables: &Tables, qid: i64, summary: &QueueSummary) {
+pub fn write(tables: &Tables, qid: QueueNo, summary: &QueueSummary) {
     let totals = summary.totals;
     let row = [
-        Value::Int8(qid),
+        qid.into(),
         Value::Int8(summary.upto_pid),
         Value::Time(summary.horizon),
         Value::Int8(totals.partitions),
@@ -95,7 +96,7 @@ pub fn write(tables: &Tables, qid: i64, summary: &QueueSummary) {
 }
 
 /// Makes all partitions of the queue active. Does nothing while another transaction changes the row.
-pub fn forget(tables: &Tables, qid: i64) {
+pub fn forget(tables: &Tables, qid: QueueNo) {
     if let Some((_, tid)) = find(tables, qid) {
         tables.queue_summary().borrow().delete_unless_locked(tid);
     }
@@ -106,22 +107,22 @@ fn tables_of_summaries(tables: &Tables) -> [&RefCell<Table>; 3] {
 }
 
 /// Returns the queues, dropped or not, that have a row in any table of summaries.
-pub fn queues_with_rows(tables: &Tables) -> BTreeSet<i64> {
+pub fn queues_with_rows(tables: &Tables) -> BTreeSet<QueueNo> {
     let mut qids = BTreeSet::new();
     for table in tables_of_summaries(tables).map(RefCell::borrow) {
-        let next = |&after: &i64| {
-            let mut scan = table.scan(0, &[cmp(1, Compare::Greater, Value::Int8(after))], Visibility::CommittedNow);
+        let next = |&after: &QueueNo| {
+            let mut scan = table.scan(0, &[cmp(1, Compare::Greater, after)], Visibility::CommittedNow);
             scan.forward().map(|row| row.get(QID))
         };
-        qids.extend(std::iter::successors(next(&0), next));
+        qids.extend(std::iter::successors(next(&QueueNo::NONE), next));
     }
     qids
 }
 
 /// Deletes a queue's rows in all these tables. Returns `false` if `must_stop` has ended that.
-pub fn delete_rows(tables: &Tables, qid: i64, must_stop: impl Fn() -> bool) -> bool {
+pub fn delete_rows(tables: &Tables, qid: QueueNo, must_stop: impl Fn() -> bool) -> bool {
     for table in tables_of_summaries(tables).map(RefCell::borrow) {
-        let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], Visibility::CommittedNow);
+        let mut scan = table.scan(0, &[eq(1, qid)], Visibility::CommittedNow);
         while let Some(tid) = scan.forward().map(|row| row.tid) {
             table.delete(tid);
             if must_stop() {

@@ -3,12 +3,18 @@
 
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::segment;
+use queen_core::types::QueueNo;
 
-pub fn of_queue(tables: &Tables, qid: i64) -> i64 {
-    segment::trimmed(tables, -qid) + 1
+/// Returns the `pid` of the queue's rows in `trimmed`.
+pub fn key(qid: QueueNo) -> i64 {
+    -qid.raw()
+}
+
+pub fn of_queue(tables: &Tables, qid: QueueNo) -> i64 {
+    segment::trimmed(tables, key(qid)) + 1
 }
 
 /// The caller holds the lock of maintenance.
-pub fn add(tables: &Tables, qid: i64, messages: i64) {
-    segment::set_trimmed(tables, -qid, segment::trimmed(tables, -qid) + messages);
+pub fn add(tables: &Tables, qid: QueueNo, messages: i64) {
+    segment::set_trimmed(tables, key(qid), segment::trimmed(tables, key(qid)) + messages);
 }

@@ -10,6 +10,7 @@ use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::tables::position::delivery::{self, Due};
+use queen_core::types::QueueNo;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -31,7 +32,7 @@ thread_local! {
 #[derive(Clone, Default)]
 pub struct LeftEvents {
     gid: i64,
-    qid: i64,
+    qid: QueueNo,
     group: String,
     /// Tells subscribers with different handlers apart.
     settings_hash: u64,
@@ -151,7 +152,7 @@ impl LeftEvents {
 
 /// Returns the name under which this session waits. A commit wakes one consumer for each name, and a subscriber that leaves
 /// events cannot stand in for the one that takes them.
-pub fn waiter_name<'a>(qids: &[i64], group: &'a str) -> Cow<'a, str> {
+pub fn waiter_name<'a>(qids: &[QueueNo], group: &'a str) -> Cow<'a, str> {
     OF_GROUPS.with_borrow(|all| {
         let left = all.iter().find(|left| qids.contains(&left.qid) && left.group == group && left.is_fresh());
         left.map_or(group.into(), |left| format!("{group}\n{}", left.settings_hash).into())

@@ -14,6 +14,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::options::ReplayTo;
+use queen_core::types::QueueNo;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -40,7 +41,7 @@ pub struct Replay<'a> {
 #[derive(Default)]
 pub struct Decisions {
     /// By id. `None` if the queue is gone or damaged.
-    queues: BTreeMap<i64, Option<(Queue, Vec<Tally>)>>,
+    queues: BTreeMap<QueueNo, Option<(Queue, Vec<Tally>)>>,
     expiries: Expiries,
 }
 
@@ -95,7 +96,7 @@ impl Tally {
 }
 
 impl Decisions {
-    fn of_queue(&mut self, tables: &Tables, qid: i64) -> Option<&mut (Queue, Vec<Tally>)> {
+    fn of_queue(&mut self, tables: &Tables, qid: QueueNo) -> Option<&mut (Queue, Vec<Tally>)> {
         let read = || {
             let queue = queue::by_qid(tables, qid).ok()??;
             Some((queue, subscription::one_per_name(tables, qid).into_iter().map(Tally::new).collect()))

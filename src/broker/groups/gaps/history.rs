@@ -5,6 +5,7 @@ use crate::broker::storage::survey::Survey;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::{erased_messages, removed_messages};
+use queen_core::types::QueueNo;
 
 pub(super) struct History {
     pub stored: i64,
@@ -13,7 +14,7 @@ pub(super) struct History {
 }
 
 impl History {
-    pub fn of(tables: &Tables, qid: i64) -> Self {
+    pub fn of(tables: &Tables, qid: QueueNo) -> Self {
         let survey = Survey::of(tables, qid);
         let idle = survey.idle_totals();
         let mut history = History { stored: idle.messages, deleted: idle.appended - idle.messages };
@@ -30,7 +31,7 @@ impl History {
     }
 }
 
-pub(super) fn has_message_before(tables: &Tables, qid: i64, time: i64) -> bool {
+pub(super) fn has_message_before(tables: &Tables, qid: QueueNo, time: i64) -> bool {
     let survey = Survey::of(tables, qid);
     let oldest_idle = survey.idle_oldest_first((i64::MIN, i64::MAX)).next();
     oldest_idle.is_some_and(|summary| summary.oldest_at < time)

@@ -10,6 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
+use queen_core::types::QueueNo;
 use std::collections::HashMap;
 
 pub struct ListedQueue {
@@ -21,7 +22,7 @@ pub struct Candidates<'t> {
     tables: &'t Tables,
     filter: &'t MessageFilter<'t>,
     /// By qid.
-    pub queues: HashMap<i64, ListedQueue>,
+    pub queues: HashMap<QueueNo, ListedQueue>,
     /// Time and pid of the first segment to list, of each partition for which no summary tells that. Ascending.
     visited: Vec<(i64, i64)>,
     /// Of the queues whose idle partitions can have matches.
@@ -34,7 +35,7 @@ impl<'t> Candidates<'t> {
             Some(name) => queue::find(tables, tenant, name)?.into_iter().collect(),
             None => queue::of_tenant(tables, tenant)?,
         };
-        let mut pids_by_queue: HashMap<i64, Vec<i64>> = HashMap::new();
+        let mut pids_by_queue: HashMap<QueueNo, Vec<i64>> = HashMap::new();
         for partition in filter.partition_ids.iter().flatten().filter_map(|&id| partition::by_id(tables, id)) {
             if filter.partition.is_none_or(|name| partition.name == name) {
                 pids_by_queue.entry(partition.qid).or_default().push(partition.pid);
@@ -75,7 +76,7 @@ impl<'t> Candidates<'t> {
         }
     }
 
-    fn add_queue(&mut self, qid: i64, groups: &[Subscription]) {
+    fn add_queue(&mut self, qid: QueueNo, groups: &[Subscription]) {
         let mut survey = Survey::of(self.tables, qid);
         let needs_idle = survey.has_summaries() && !self.try_narrow_by_status(&mut survey, qid, groups);
         self.visit(survey.active().map(|partition| partition.pid));
@@ -87,7 +88,7 @@ impl<'t> Candidates<'t> {
     }
 
     /// Makes the survey visit each partition that can have the wanted status. Returns `false` if any idle one can.
-    fn try_narrow_by_status(&self, survey: &mut Survey<'_>, qid: i64, groups: &[Subscription]) -> bool {
+    fn try_narrow_by_status(&self, survey: &mut Survey<'_>, qid: QueueNo, groups: &[Subscription]) -> bool {
         let tables = self.tables;
         match self.filter.status {
             None => return false,

@@ -10,6 +10,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::defaults::Rule;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, job_type};
 use queen_core::names;
+use queen_core::types::QueueNo;
 use std::time::Instant;
 
 const MAX_ARGUMENT_CHARS: usize = 500;
@@ -136,8 +137,8 @@ impl List {
 
     fn add_waiting(&mut self, search: &Search<'_>) -> Result<bool> {
         let [qid, pid, ..] = self.key_in(LiveState::Waiting).unwrap_or_default();
-        search.each_place((qid, pid), |place, spans| {
-            self.add_spans(search, place, (LiveState::Waiting, place.queue.qid), spans)
+        search.each_place((QueueNo::new(qid), pid), |place, spans| {
+            self.add_spans(search, place, (LiveState::Waiting, place.queue.qid.raw()), spans)
         })
     }
 

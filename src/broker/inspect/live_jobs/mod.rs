@@ -19,6 +19,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::segment::Frame;
+use queen_core::types::QueueNo;
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -96,7 +97,7 @@ impl<'a> Search<'a> {
             has_time()
         };
         let is_complete = self.each_timer(None, |_, is_match| add(LiveState::Scheduled, is_match))?
-            && self.each_place((0, 0), |place, spans| {
+            && self.each_place((QueueNo::NONE, 0), |place, spans| {
                 Ok(self.each_job(place, &spans, |job| add(job.span.state, job.is_match))? && has_time())
             })?;
         Ok((counts, is_complete))
@@ -105,7 +106,7 @@ impl<'a> Search<'a> {
     /// Visits the places from the keys of a queue and a partition on, each with its spans in the filter's states.
     pub fn each_place(
         &self,
-        (qid, pid): (i64, i64),
+        (qid, pid): (QueueNo, i64),
         mut visit: impl FnMut(Place<'_>, Vec<Span>) -> Result<bool>,
     ) -> Result<bool> {
         let (tables, wanted) = (self.tables, self.filter.group.as_deref());

@@ -12,6 +12,7 @@ use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, Hint, REVIEW, REVIEW_AFTER_CHANGE};
 use crate::tables::storage::partition::{self, Partition};
+use queen_core::types::QueueNo;
 use std::collections::BTreeSet;
 
 /// Number of partitions that [`lead_to_unread`] visits itself. It leaves the rest to a sweep.
@@ -20,7 +21,7 @@ const MAX_VISITED_AT_START: usize = 10_000;
 const MAX_HINTS_IN_ADVANCE: usize = 100;
 
 /// Returns whether the queue has so few partitions that a visit to all is cheap.
-pub fn is_small(tables: &Tables, qid: i64) -> bool {
+pub fn is_small(tables: &Tables, qid: QueueNo) -> bool {
     !partition::has_at_least(tables, qid, settings::summary_min_partitions())
 }
 
@@ -117,7 +118,7 @@ impl Reach {
         Reach::with_sweeps(tables, gid, |_, _| true)
     }
 
-    pub fn committed(self, tables: &Tables, qid: i64) -> impl Iterator<Item = Partition> {
+    pub fn committed(self, tables: &Tables, qid: QueueNo) -> impl Iterator<Item = Partition> {
         let rest = self.all_after.into_iter().flat_map(move |after| partition::all_after(tables, qid, after));
         self.listed.into_iter().filter_map(|pid| partition::by_pid(tables, pid)).chain(rest)
     }

@@ -1,0 +1,9 @@
+//! Gives each kind of number its own type, so that the compiler refuses a group for a partition, or a duration for a time.
+//!
+//! Only code that stores a value, or exchanges it with PostgreSQL or a user, calls `raw`. `cargo xtask layers` refuses
+//! that call in `src/broker/`.
+
+mod number;
+pub mod of;
+
+pub use number::{Number, QueueNo};

@@ -1,0 +1,66 @@
+//! The numbers by which queen's tables refer to each other. Users never see them.
+
+use super::of;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::marker::PhantomData;
+use std::num::ParseIntError;
+use std::str::FromStr;
+
+/// The primary key of a queue: the column `qid`.
+pub type QueueNo = Number<of::Queue>;
+
+/// A number from the sequence of one table. It starts at 1, and a later row has a higher one.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+#[repr(transparent)]
+pub struct Number<Of>(i64, #[serde(skip)] PhantomData<Of>);
+
+impl<Of> Number<Of> {
+    /// The lowest `bigint`, as the bound of a range.
+    pub const MIN: Self = Self::new(i64::MIN);
+    /// Comes right before the first row.
+    pub const NONE: Self = Self::new(0);
+    /// Comes after all rows.
+    pub const MAX: Self = Self::new(i64::MAX);
+
+    /// Wraps a stored number.
+    pub const fn new(raw: i64) -> Self {
+        Self(raw, PhantomData)
+    }
+
+    /// Returns the stored number.
+    pub const fn raw(self) -> i64 {
+        self.0
+    }
+
+    /// Returns the lowest number after this one, which no row may have.
+    pub const fn next(self) -> Self {
+        Self::new(self.0.saturating_add(1))
+    }
+
+    /// Returns the highest number before this one, which no row may have.
+    pub const fn previous(self) -> Self {
+        Self::new(self.0.saturating_sub(1))
+    }
+}
+
+impl<Of> FromStr for Number<Of> {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, ParseIntError> {
+        text.parse().map(Self::new)
+    }
+}
+
+impl<Of> fmt::Debug for Number<Of> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl<Of> fmt::Display for Number<Of> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
