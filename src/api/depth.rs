@@ -19,7 +19,7 @@ use crate::tables::workers::worker_report::{self, Living};
 use pgrx::pg_sys::Datum;
 use queen_core::defaults::Rule;
 use queen_core::names;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 
 fn columns(depth: &Depth) -> [Value<'static>; 11] {
     [
@@ -75,7 +75,7 @@ fn key_columns(tables: &Tables, group: &Subscription, depth: &Depth, workers: i3
 arguments! {
     pub struct DepthArguments {
         of_qid: Option<QueueNo>,
-        of_gid: Option<i64>,
+        of_gid: Option<GroupNo>,
     }
 }
 

@@ -101,7 +101,7 @@ pub fn received_ranges(call: &Call, args: ReceivedArguments<'_>) -> Result<Datum
         rows.put(&[
             Value::Text(&group.name),
             Value::Uuid(partition.id),
-            Value::Int8(group.gid),
+            group.gid.into(),
             Value::Int8(partition.pid),
             Value::Int8(delivery.first),
             Value::Int8(delivery.last),

@@ -11,10 +11,11 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::groups::ignored_event;
 use pgrx::pg_sys::Datum;
+use queen_core::types::GroupNo;
 
 arguments! {
     pub struct OffsetArguments {
-        gid: i64,
+        gid: GroupNo,
         pid: i64,
         at_offset: i64,
     }

@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
@@ -35,7 +35,7 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
             break;
         };
         if qid != at.qid {
-            at = HintCheck { qid, gid: 0, pid: 0 };
+            at = HintCheck { qid, gid: GroupNo::NONE, pid: 0 };
         }
         let mut groups = subscription::of_queue(tables, qid);
         groups.retain(|group| group.gid >= at.gid && group.registered);
@@ -51,7 +51,7 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
             }
         }
         if left > 0 {
-            (at, left) = (HintCheck { qid: qid.next(), gid: 0, pid: 0 }, left - 1);
+            (at, left) = (HintCheck { qid: qid.next(), gid: GroupNo::NONE, pid: 0 }, left - 1);
         }
     }
     if at != before || lost > 0 {
@@ -138,7 +138,7 @@ struct DueMessage {
 }
 
 /// Returns `None` unless a pop that reached the partition would get a message, and no open transaction is using it.
-fn due_message(tables: &Tables, tenant: u128, gid: i64, pid: i64) -> Option<DueMessage> {
+fn due_message(tables: &Tables, tenant: u128, gid: GroupNo, pid: i64) -> Option<DueMessage> {
     let mut rows = ConsumerRows::find(tables, tenant, gid, pid).ok()??;
     // A paused group needs its hints, too: for its counts, and when it is resumed.
     rows.group.paused = false;

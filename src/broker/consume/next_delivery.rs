@@ -18,6 +18,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{delivery_hint, segment};
 use queen_core::priority;
+use queen_core::types::GroupNo;
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 
@@ -209,9 +210,9 @@ fn skip_in_use(
 }
 
 /// Returns true at most once a second for a group, because a client that rolls its empty pops back never cleans up.
-fn may_ask_for_cleanup(gid: i64, now: i64) -> bool {
+fn may_ask_for_cleanup(gid: GroupNo, now: i64) -> bool {
     thread_local! {
-        static ASKED_AT: RefCell<HashMap<i64, i64>> = RefCell::default();
+        static ASKED_AT: RefCell<HashMap<GroupNo, i64>> = RefCell::default();
     }
     ASKED_AT.with_borrow_mut(|asked| {
         asked.retain(|_, at| (*at..*at + RECHECK).contains(&now));

@@ -10,13 +10,14 @@ use crate::tables::queues::queue;
 use queen_core::defaults::Rule;
 use queen_core::names;
 use queen_core::segment::Frame;
+use queen_core::types::GroupNo;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 pub struct Payloads {
     opener: Opener,
     /// By group: its queue, and the number of payloads without a key.
-    undecrypted: BTreeMap<i64, (String, i64)>,
+    undecrypted: BTreeMap<GroupNo, (String, i64)>,
 }
 
 impl Payloads {

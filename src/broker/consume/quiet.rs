@@ -13,6 +13,7 @@ use crate::pg::shared::waiters::MAX_SLEEP_MS;
 use crate::pg::shared::{consumer_times, hint_times};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint;
+use queen_core::types::GroupNo;
 use std::convert::Infallible;
 
 /// The longest time without a check, in microseconds. It is shorter than the silence after which a group counts as
@@ -26,14 +27,14 @@ const END_MARGIN: i64 = 100_000;
 /// A group without a hint that is due before `until`.
 #[derive(Clone, Copy)]
 pub struct QuietGroup {
-    gid: i64,
+    gid: GroupNo,
     last_hint_at: i64,
     until: i64,
 }
 
 impl QuietGroup {
     /// Returns `None` unless a consumer that waits until `end` can skip a check.
-    pub fn find(tables: &Tables, queue: &Queue, gid: i64, now: i64, end: i64) -> Option<QuietGroup> {
+    pub fn find(tables: &Tables, queue: &Queue, gid: GroupNo, now: i64, end: i64) -> Option<QuietGroup> {
         let longest = match activity::max_lag(queue) {
             0 => LONGEST,
             lag => lag.min(LONGEST),

@@ -10,12 +10,13 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::missed_count;
 use queen_core::events::Subscriber;
+use queen_core::types::GroupNo;
 
 pub struct EventPop<'a> {
     pub tenant: u128,
     pub queue: &'a str,
     pub group: &'a str,
-    pub gid: i64,
+    pub gid: GroupNo,
     pub start: Wish,
     pub leases: usize,
     pub lease_seconds: Option<i32>,

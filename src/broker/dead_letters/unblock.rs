@@ -17,7 +17,7 @@ pub enum Closing {
     /// Its replay has this offset in the same partition.
     Replayed(i64),
     /// Its replay is in another partition of the queue, and only for this group. A rebuild gets it there.
-    Moved { partition_id: PartitionId, offset: Offset },
+    Moved { partition_id: u128, offset: i64 },
     /// The key does without the message, and so does a rebuild.
     Skipped,
     /// The message has had its effect, which a rebuild must repeat.

@@ -9,11 +9,11 @@ use crate::tables::common::newest_row::NewestRowCache;
 use crate::tables::groups::group_activity;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 
 thread_local! {
     /// The activity of each group that [`note_all`] has last seen.
-    static SEEN: NewestRowCache<i64> = const { NewestRowCache::new() };
+    static SEEN: NewestRowCache<GroupNo> = const { NewestRowCache::new() };
 }
 
 /// Returns how far the stored activity may lag behind, in microseconds: a tenth of the idle time.
@@ -22,7 +22,7 @@ pub fn max_lag(queue: &Queue) -> i64 {
 }
 
 /// Records that the group is active now. Returns the stored time, or `None` if the queue keeps idle groups.
-pub fn note(tables: &Tables, queue: &Queue, gid: i64) -> Option<i64> {
+pub fn note(tables: &Tables, queue: &Queue, gid: GroupNo) -> Option<i64> {
     consumer_times::set(gid);
     if max_lag(queue) == 0 || !transaction::may_write() {
         return None;
@@ -35,7 +35,7 @@ pub fn note(tables: &Tables, queue: &Queue, gid: i64) -> Option<i64> {
 }
 
 /// Records that the group is active until this transaction ends.
-pub fn note_use(tables: &Tables, queue: &Queue, gid: i64) {
+pub fn note_use(tables: &Tables, queue: &Queue, gid: GroupNo) {
     if note(tables, queue, gid).is_some() {
         group_activity::mark_in_use(gid);
     }

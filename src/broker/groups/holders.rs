@@ -22,12 +22,13 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::Head;
 use queen_core::defaults::Rule;
+use queen_core::types::GroupNo;
 
 /// What one group keeps in a partition: the messages behind the offset `settled` that are dated at or after `since`.
 pub struct Hold<'a> {
     pub name: &'a str,
     /// `None` if the group is absent from the queue.
-    pub gid: Option<i64>,
+    pub gid: Option<GroupNo>,
     pub settled: i64,
     pub since: i64,
 }

@@ -62,7 +62,7 @@ pub fn drop_idle(tables: &Tables, queue: &Queue, check: &mut GroupCheck, until: 
             Some(_) if may_lapse => group_activity::insert_excuse(tables, gid, idle_since),
             Some(_) => group_activity::insert(tables, gid, idle_since),
         }
-        *check = GroupCheck { gid: gid + 1, ..GroupCheck::default() };
+        *check = GroupCheck { gid: gid.next(), ..GroupCheck::default() };
         if clock::has_passed(until) {
             return Ok(());
         }

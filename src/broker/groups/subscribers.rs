@@ -17,6 +17,7 @@ use queen_core::events::{StartAt, Subscriber};
 use queen_core::jobs::job_queue::Answer;
 use queen_core::jobs::worker_report::Details;
 use queen_core::options::GroupOptions;
+use queen_core::types::GroupNo;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -33,7 +34,7 @@ pub fn before_pop(
     queue: &str,
     group: &str,
     subscriber: &mut Subscriber,
-) -> Result<Option<(i64, BTreeSet<String>)>> {
+) -> Result<Option<(GroupNo, BTreeSet<String>)>> {
     let caller = Caller::new(tables, tenant, queue, group);
     let mut found = caller.find_declared()?;
     if found.is_none() && caller.try_lock()? {

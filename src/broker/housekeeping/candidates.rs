@@ -14,7 +14,7 @@ use crate::tables::groups::subscription::Subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Pass, Shortcut, Stage};
 use crate::tables::storage::delivery_hint::BLOCKED;
 use crate::tables::storage::{changed_partition, partition, partition_summary};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 
 /// Number of kept partitions of each kind that a pass visits despite a shortcut.
 const ALWAYS_TRIED: i64 = 100;
@@ -86,7 +86,7 @@ impl<'a> Candidates<'a> {
             Stage::Active if self.summarized_upto > 0 => self.begin(Stage::Empty, i64::MIN),
             Stage::Empty => self.begin(Stage::Old, i64::MIN + 1),
             Stage::Old => self.begin(Stage::DatedAhead, clock::now() + clock::MIN_STEP),
-            Stage::DatedAhead if deletes_unsettled => self.begin(Stage::Pausing(0), self.hints_from),
+            Stage::DatedAhead if deletes_unsettled => self.begin(Stage::Pausing(GroupNo::NONE), self.hints_from),
             _ => return None,
         }
         Some(Candidate::Nothing)
@@ -137,12 +137,12 @@ impl<'a> Candidates<'a> {
     }
 
     /// A pause has a hint at its end. A group that pops only by name has no hints.
-    fn next_pause(&mut self, gid: i64) -> Option<Candidate<'a>> {
+    fn next_pause(&mut self, gid: GroupNo) -> Option<Candidate<'a>> {
         let group = self.groups.iter().filter(|group| group.gid >= gid).min_by_key(|group| group.gid)?;
         let rows = if group.registered { GroupRows::Hints } else { GroupRows::Cursors };
         let Some(place) = rows.next(self.tables, group.gid, self.pass.after).filter(|place| place.time < BLOCKED)
         else {
-            self.begin(Stage::Pausing(group.gid + 1), self.hints_from);
+            self.begin(Stage::Pausing(group.gid.next()), self.hints_from);
             return Some(Candidate::Nothing);
         };
         self.pass.after = place;

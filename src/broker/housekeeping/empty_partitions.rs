@@ -13,7 +13,7 @@ use crate::pg::values::row::IfLocked;
 use crate::tables::dead_letters::{dead_letter_state, replay_item, substitute};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{removed_messages, segment};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::cell::OnceCell;
 use std::collections::HashSet;
 
@@ -21,7 +21,7 @@ use std::collections::HashSet;
 /// reads the partition. Without that, a new message would count as settled by all once another reader has settled it.
 /// A sole reader can be forgotten, because a message without readers is never settled by all. It counts as a reader
 /// again from its next pop that finds the partition.
-pub fn reader_to_remember(readers: &Readers<'_>) -> Option<i64> {
+pub fn reader_to_remember(readers: &Readers<'_>) -> Option<GroupNo> {
     let by_name = readers.all.iter().find(|reader| !reader.group.registered)?;
     (readers.all.len() > 1).then_some(by_name.group.gid)
 }

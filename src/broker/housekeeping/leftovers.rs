@@ -12,6 +12,7 @@ use crate::tables::groups::subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Lap, LeftoverSearch};
 use crate::tables::outcomes::group_offsets;
 use crate::tables::storage::{partition, segment};
+use queen_core::types::GroupNo;
 
 /// Number of partitions in a slice.
 const SLICE: i64 = 64;
@@ -27,7 +28,7 @@ pub fn remove(tables: &Tables, search: &mut LeftoverSearch, until: Option<i64>) 
     while let Some(&rows) = GroupRows::ALL.get(search.table) {
         let Some(gid) = rows.first_group_from(tables, search.gid) else {
             search.table += 1;
-            turn_to(search, 0);
+            turn_to(search, GroupNo::NONE);
             continue;
         };
         if gid != search.gid {
@@ -45,7 +46,7 @@ pub fn remove(tables: &Tables, search: &mut LeftoverSearch, until: Option<i64>) 
             deleted += part.rows;
         }
         if !part.has_more {
-            turn_to(search, gid + 1);
+            turn_to(search, gid.next());
         }
         if clock::has_passed(until) {
             return Deleted { rows: deleted, has_more: true };
@@ -57,7 +58,7 @@ pub fn remove(tables: &Tables, search: &mut LeftoverSearch, until: Option<i64>) 
     Deleted { rows: deleted, has_more: false }
 }
 
-fn turn_to(search: &mut LeftoverSearch, gid: i64) {
+fn turn_to(search: &mut LeftoverSearch, gid: GroupNo) {
     search.gid = gid;
     search.passed = 0;
     search.has_seen_start = false;
@@ -100,7 +101,7 @@ fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, u
 }
 
 /// Deletes what a group does not need any more in a partition that exists. Returns the number of deleted cursors.
-fn remove_outdated(tables: &Tables, rows: GroupRows, gid: i64, pid: i64) -> i64 {
+fn remove_outdated(tables: &Tables, rows: GroupRows, gid: GroupNo, pid: i64) -> i64 {
     match rows {
         // Deliveries lead to the busy partitions, which should not wait for their turn among the idle ones.
         GroupRows::ParallelCursors | GroupRows::Deliveries => position::remove_outdated(tables, gid, pid),

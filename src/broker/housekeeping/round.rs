@@ -35,7 +35,7 @@ use crate::tables::queues::{queue, queue_grant};
 use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -180,7 +180,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     reserve::release_if_full();
     let before = Progress::read();
     let mut bookmarks = before.bookmarks.clone();
-    bookmarks.leftovers = LeftoverSearch { table: 0, gid: 0, ..bookmarks.leftovers };
+    bookmarks.leftovers = LeftoverSearch { table: 0, gid: GroupNo::NONE, ..bookmarks.leftovers };
     let mut orphans = scope.remove_leftovers(&mut bookmarks.leftovers, None).rows;
     summaries::write_all(tables, visited.iter().copied());
     lost_hints::heal(tables, Some(tenant));

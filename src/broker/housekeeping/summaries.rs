@@ -32,7 +32,7 @@ const PAGE: usize = 64;
 #[derive(Clone, Copy)]
 enum Caller {
     /// A step of a round, which commits soon after this [steady](clock::steady) time.
-    Round { until: Timestamp },
+    Round { until: i64 },
     /// `queen.maintain()`, whose transaction may stay open.
     Maintain,
 }

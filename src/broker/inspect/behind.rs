@@ -11,6 +11,7 @@ use crate::tables::queues::queue::Queue;
 use queen_core::delivery::behind::{SILENCE, Signs};
 use queen_core::options::QueueOptions;
 use queen_core::rate_limit::RateLimit;
+use queen_core::types::GroupNo;
 
 /// Maximum number of partitions that are searched for the open transaction of a consumer.
 const MAX_SEARCHED: usize = 1000;
@@ -91,7 +92,7 @@ impl Backlog {
     }
 
     /// Looks for consumers that do not report: a lease, a recent call, or a pop whose transaction is open.
-    fn has_consumer(&self, tables: &Tables, gid: i64, now: i64) -> Option<bool> {
+    fn has_consumer(&self, tables: &Tables, gid: GroupNo, now: i64) -> Option<bool> {
         if self.processing > 0 || now - consumer_times::latest(gid)? < SILENCE {
             return Some(true);
         }
@@ -102,7 +103,7 @@ impl Backlog {
     }
 }
 
-fn is_at_rate_limit(tables: &Tables, gid: i64, limit: RateLimit) -> bool {
+fn is_at_rate_limit(tables: &Tables, gid: GroupNo, limit: RateLimit) -> bool {
     let longer = RateLimit { period: limit.period + RATE_LIMIT_SLACK, ..limit };
     Window::read(tables, gid, longer).room(tables, 1).is_err()
 }

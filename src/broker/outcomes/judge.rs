@@ -10,6 +10,7 @@ use crate::tables::outcomes::{job_value, outcome};
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Stage};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::GroupNo;
 use std::collections::HashMap;
 
 /// A stored message of a partition.
@@ -47,7 +48,7 @@ struct Certainty {
 
 /// Remembers what all messages of a group share.
 #[derive(Default)]
-pub struct Judge(HashMap<i64, Certainty>);
+pub struct Judge(HashMap<GroupNo, Certainty>);
 
 impl Judge {
     pub fn stage(&mut self, consumer: &Consumer<'_>, place: Place) -> Result<Stage> {

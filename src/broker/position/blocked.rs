@@ -14,6 +14,7 @@ use crate::tables::storage::{delivery_hint, segment};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
+use queen_core::types::GroupNo;
 use std::ops::RangeInclusive;
 
 /// What a dead letter means for the later messages of its key.
@@ -165,14 +166,14 @@ fn has_open_dead_letter(tables: &Tables, cursor: &Cursor) -> bool {
     cursor.blocked_by.is_some_and(|id| dead_letter_state::is_open(tables, id))
 }
 
-pub fn count_keys(tables: &Tables, gid: i64) -> usize {
+pub fn count_keys(tables: &Tables, gid: GroupNo) -> usize {
     let pids = delivery_hint::blocked_partitions(tables, gid).into_iter();
     pids.filter_map(|pid| cursor::newest(tables, gid, pid))
         .filter(|cursor| has_open_dead_letter(tables, cursor))
         .count()
 }
 
-pub fn lock_if_blocked(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
+pub fn lock_if_blocked(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Cursor> {
     match cursor::lock_unless(tables, gid, pid, IfLocked::Wait, |cursor| !has_open_dead_letter(tables, cursor)) {
         LockedCursor::Held(cursor) => Some(*cursor),
         LockedCursor::Missing(_) | LockedCursor::Busy => None,

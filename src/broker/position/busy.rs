@@ -4,6 +4,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::position::{cursor, delivery};
 use crate::tables::storage::delivery_hint;
+use queen_core::types::GroupNo;
 use std::collections::BTreeSet;
 
 /// Up to this many ordered cursors are cheaper to visit than the hints, of which parallel partitions can have many.
@@ -25,7 +26,7 @@ pub fn busy_partitions(tables: &Tables, group: &Subscription) -> BTreeSet<i64> {
 
 /// Returns the partitions with a cursor, also an uncommitted one, that can be busy without a hint of their own. A hint or
 /// a sweep leads a registered group to each lease and each pause.
-pub fn unhinted_partitions(tables: &Tables, gid: i64, is_registered: bool, hinted: &BTreeSet<i64>) -> Vec<i64> {
+pub fn unhinted_partitions(tables: &Tables, gid: GroupNo, is_registered: bool, hinted: &BTreeSet<i64>) -> Vec<i64> {
     let after = match is_registered {
         true => hinted.range(..0).filter_map(|&pid| delivery_hint::swept_after(pid)).min(),
         false => Some(0),

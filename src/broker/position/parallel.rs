@@ -19,7 +19,7 @@ use crate::tables::storage::partition;
 use crate::tables::storage::segment;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
 const IN_USE_RECHECK: i64 = 50_000;
@@ -192,12 +192,12 @@ pub fn least_option(tables: &Tables, group: &Subscription) -> Parallel {
 }
 
 /// Returns whether the group has read any partition in parallel, perhaps in an open transaction.
-pub fn has_begun(tables: &Tables, gid: i64) -> bool {
+pub fn has_begun(tables: &Tables, gid: GroupNo) -> bool {
     parallel_cursor::each_of_group(tables, gid).next().is_some()
 }
 
 /// Returns the partitions that the group has read in parallel, also in open transactions.
-pub fn partitions(tables: &Tables, gid: i64) -> Vec<i64> {
+pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<i64> {
     parallel_cursor::of_group(tables, gid)
 }
 
@@ -224,7 +224,7 @@ pub fn taker_of(consumer: &Consumer<'_>, offset: i64) -> Option<InProgress> {
 
 /// Keeps other transactions from popping until this one ends. A change of the group's start needs this, or their pops
 /// would build on a first cursor that a rollback makes wrong.
-pub fn exclude_pops(gid: i64) {
+pub fn exclude_pops(gid: GroupNo) {
     lock(Resource::MoveParallelCursor(gid), IfLocked::Wait);
 }
 

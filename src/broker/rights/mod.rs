@@ -19,6 +19,7 @@ use hint::refuse;
 use queen_core::names;
 pub use queen_core::rights::Right;
 use queen_core::rights::{Grant, Need};
+use queen_core::types::GroupNo;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -31,7 +32,7 @@ type Pusher = (u64, Role, u128);
 thread_local! {
     static LAST_PUSH: RefCell<Option<(Pusher, String)>> = const { RefCell::new(None) };
     static GRANTS: Cache<(Role, u128), Rc<[Grant]>> = const { Cache::new() };
-    static GROUP_NAMES: Cache<i64, Rc<str>> = const { Cache::new() };
+    static GROUP_NAMES: Cache<GroupNo, Rc<str>> = const { Cache::new() };
     static QUEUES_OF_OTHERS: Cache<(Role, u128, String), Vec<String>> = const { Cache::new() };
 }
 
@@ -124,7 +125,7 @@ pub fn require_for_lease(queue: &str, group: &str) -> Result<()> {
 }
 
 /// Returns whether the caller may settle for a group whose row it has not read. A group never changes its name.
-pub fn may_settle(tables: &Tables, queue: &str, gid: i64) -> bool {
+pub fn may_settle(tables: &Tables, queue: &str, gid: GroupNo) -> bool {
     caller::service().is_none() || {
         let read = || subscription::by_gid(tables, gid).map(|group| group.name).unwrap_or_default().into();
         let group = GROUP_NAMES.with(|known| known.get(generation(), gid, read));

@@ -2,7 +2,7 @@
 //! acknowledgment usually finds its lease's partitions in the session's memory, without searching the tables.
 
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ const MAX_LEASES: usize = 256;
 #[derive(Clone, Copy)]
 pub enum LeasedFrom {
     OneOrdered {
-        gid: i64,
+        gid: GroupNo,
         pid: i64,
     },
     /// The pop has stored this one row of `delivery`, which may have changed since.

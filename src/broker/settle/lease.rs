@@ -18,6 +18,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
+use queen_core::types::GroupNo;
 
 /// Returns the consumer group that holds the given lease on the partition.
 pub fn group_of(tables: &Tables, pid: i64, lease: u128) -> Option<Subscription> {
@@ -131,7 +132,7 @@ fn with_cursor<T>(
     tables: &Tables,
     tenant: u128,
     lease: u128,
-    (gid, pid): (i64, i64),
+    (gid, pid): (GroupNo, i64),
     change: impl FnOnce(&Consumer<'_>, &Cursor) -> T,
 ) -> Result<Option<T>> {
     let Some(rows) = ConsumerRows::of_lease(tables, tenant, gid, pid)? else { return Ok(None) };

@@ -14,6 +14,7 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::position::{cursor, delivery};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
+use queen_core::types::GroupNo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -43,13 +44,13 @@ impl Group {
 struct Completion<'a> {
     tables: &'a Tables,
     tenant: u128,
-    groups: BTreeMap<i64, Rc<Group>>,
+    groups: BTreeMap<GroupNo, Rc<Group>>,
     messages: BTreeMap<u128, i64>,
 }
 
 impl Completion<'_> {
     /// Returns `None` if the tenant has no such group.
-    fn group(&mut self, gid: i64) -> Result<Option<Rc<Group>>> {
+    fn group(&mut self, gid: GroupNo) -> Result<Option<Rc<Group>>> {
         if !self.groups.contains_key(&gid)
             && let Some(row) = subscription::by_gid(self.tables, gid)
             && let Some(queue) = queue::by_qid(self.tables, row.qid)?.filter(|queue| queue.tenant == self.tenant)

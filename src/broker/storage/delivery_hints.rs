@@ -35,7 +35,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, DueHint, Hint, PARKED};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::{segment, stored_time};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
@@ -261,7 +261,7 @@ pub fn remove_followed(tables: &Tables, hint: &Hint) -> bool {
 
 /// Postpones one delivery hint, so that it points the group's pops to its partition only from `time` on. Returns
 /// `false` if another transaction has locked or deleted the table row `hint`.
-pub fn postpone(tables: &Tables, gid: i64, hint: &Hint, time: i64) -> bool {
+pub fn postpone(tables: &Tables, gid: GroupNo, hint: &Hint, time: i64) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
         // Delete any identical row before the insert, to avoid a duplicate.
@@ -331,7 +331,7 @@ fn add_shared(consumer: &Consumer<'_>, time: i64) {
 const TURN: i64 = 100_000;
 
 /// Puts a partition last in line for pops if it has been in line for longer than [`TURN`].
-pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
+pub fn end_turn(tables: &Tables, gid: GroupNo, hint: &Hint) {
     let now = clock::now();
     if now - hint.due_at > TURN {
         postpone(tables, gid, hint, now);
@@ -339,7 +339,7 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
 }
 
 /// Replaces due hints of one partition by a single one at the end of the line, unless that is one young hint already.
-pub fn put_last(tables: &Tables, gid: i64, hints: &[Hint]) {
+pub fn put_last(tables: &Tables, gid: GroupNo, hints: &[Hint]) {
     let Some(first) = hints.first().filter(|first| hints.len() > 1 || clock::now() - first.due_at > TURN) else {
         return;
     };
@@ -350,7 +350,7 @@ pub fn put_last(tables: &Tables, gid: i64, hints: &[Hint]) {
 
 /// Replaces a followed hint and the partition's next due ones by a single hint, after a pop has redelivered `messages`,
 /// each of which may have had its own. Returns `false` if there are no others.
-pub fn merge_due(tables: &Tables, gid: i64, due: &DueHint, messages: usize) -> bool {
+pub fn merge_due(tables: &Tables, gid: GroupNo, due: &DueHint, messages: usize) -> bool {
     let mut next = delivery_hint::between(tables, gid, (due.hint.due_at, due.visited_until), None, 64 + 2 * messages);
     next.retain(|&(hint, is_changing)| hint.pid == due.hint.pid && !is_changing);
     if next.len() < 2 {
@@ -373,7 +373,7 @@ pub fn may_pile_up(consumer: &Consumer<'_>) -> bool {
 }
 
 /// Deletes the due hints behind a followed one, after the caller has leased their ordered partition.
-pub fn remove_repeated(tables: &Tables, gid: i64, due: &DueHint) {
+pub fn remove_repeated(tables: &Tables, gid: GroupNo, due: &DueHint) {
     for (hint, is_changing) in delivery_hint::between(tables, gid, (due.hint.due_at + 1, due.visited_until), None, 256)
     {
         if hint.pid == due.hint.pid && !is_changing {
@@ -414,7 +414,7 @@ pub fn unpark(consumer: &Consumer<'_>) {
     }
 }
 
-pub fn remove_of_group(gid: i64) {
+pub fn remove_of_group(gid: GroupNo) {
     delivery_hint::delete_of_group(gid);
 }
 

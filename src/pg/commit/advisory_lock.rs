@@ -6,7 +6,7 @@ use crate::pg::process::database;
 use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::IfLocked;
 use pgrx::pg_sys;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 
 /// The value of the field `locktag_field4` in all advisory locks of this extension. PostgreSQL's functions such as
 /// `pg_advisory_lock` set `locktag_field4` to 1 or 2, so their locks never conflict with those of this extension.
@@ -24,24 +24,24 @@ pub enum Resource {
     /// inserted.
     PartitionKey(QueueNo),
     /// The right to create a cursor: the position of a consumer group (first field) in a partition (second field).
-    Cursor(i64, i64),
+    Cursor(GroupNo, i64),
     /// Protects the cursor of a consumer group (first field) in a partition (second field) that is consumed in
     /// parallel. A pop releases its lock on the group's cursor as soon as it has leased its messages. Commits that hold
     /// pops back share it.
-    ParallelCursor(i64, i64),
+    ParallelCursor(GroupNo, i64),
     /// The right to move or delete the [cursors](Self::ParallelCursor) of one consumer group in all partitions that are
     /// consumed in parallel. A transaction that seeks or drops a consumer group locks all of the group's cursors
     /// exclusively until it ends, and a pop takes the same lock in shared mode while it leases messages. One lock
     /// covers a group's cursors in all partitions, because a lock per partition could fill PostgreSQL's lock table.
-    MoveParallelCursor(i64),
+    MoveParallelCursor(GroupNo),
     /// The queue's option `parallel`: shared by a group's first parallel pop from a partition until it has written its
     /// cursor, and exclusive to reduce the option.
     ParallelOption(QueueNo),
     /// Shared while a parallel cursor of this group is replaced by an ordered one, and exclusive to drop the group.
-    BackToOrder(i64),
+    BackToOrder(GroupNo),
     /// Makes the pops of a consumer group with a concurrency or rate limit take turns: each pop holds this lock only
     /// until it has leased its messages.
-    Concurrency(i64),
+    Concurrency(GroupNo),
     /// Keeps a queue from being dropped while one of its consumer groups is added or changed: the changing transaction
     /// takes this lock in shared mode, and the dropping transaction in exclusive mode.
     Groups(QueueNo),
@@ -50,9 +50,9 @@ pub enum Resource {
     /// Stands for the cursors of such a group in all idle partitions.
     IdleCursors(QueueNo, u64),
     /// Keeps a consumer group from being dropped as idle: transactions that use it take this lock in shared mode.
-    GroupInUse(i64),
+    GroupInUse(GroupNo),
     /// Shared by the commits that file dead letters of this group, and exclusive to decide whether it must be paused.
-    Count(i64),
+    Count(GroupNo),
     /// The exclusive right to run the broker's periodic maintenance, such as deleting old messages.
     Housekeeping,
     /// The exclusive right to add scheduled messages to their queues when their time has come.
@@ -95,7 +95,7 @@ fn key(what: &Resource) -> u64 {
     match *what {
         Resource::Queue(hash) => mix(0, hash),
         Resource::Partitions(qid) => mix(1, qid.raw() as u64),
-        Resource::Cursor(gid, pid) => mix(2, (gid as u64).rotate_left(36) ^ pid as u64),
+        Resource::Cursor(gid, pid) => mix(2, (gid.raw() as u64).rotate_left(36) ^ pid as u64),
         Resource::Groups(qid) => mix(3, qid.raw() as u64),
         Resource::Housekeeping => mix(4, 0),
         Resource::Tally => mix(4, 1),
@@ -104,20 +104,20 @@ fn key(what: &Resource) -> u64 {
         Resource::SchedulesTurn(tenant) => of_tenant(tenant, 0xfe),
         Resource::SchedulesLine(tenant, place) => of_tenant(tenant, 0xfd).wrapping_add(place.into()),
         Resource::SchedulesAlone(tenant) => of_tenant(tenant, 0xfc),
-        Resource::BackToOrder(gid) => mix(4, (gid as u64) << 8 | 0xfb),
+        Resource::BackToOrder(gid) => mix(4, (gid.raw() as u64) << 8 | 0xfb),
         Resource::Restore => mix(4, 3),
         Resource::Appending(pid) => mix(11, pid as u64),
         Resource::Sharing(pid) => mix(13, pid as u64),
         Resource::ProcessedMark(hash) => mix(14, hash),
         Resource::Group(qid, name) => mix(5, (qid.raw() as u64).rotate_left(36) ^ name),
         Resource::IdleCursors(qid, name) => mix(5, (qid.raw() as u64).rotate_left(36) ^ !name),
-        Resource::GroupInUse(gid) => mix(15, gid as u64),
-        Resource::Count(gid) => mix(6, gid as u64),
+        Resource::GroupInUse(gid) => mix(15, gid.raw() as u64),
+        Resource::Count(gid) => mix(6, gid.raw() as u64),
         Resource::PartitionKey(qid) => mix(7, qid.raw() as u64),
-        Resource::ParallelCursor(gid, pid) => mix(8, (gid as u64).rotate_left(36) ^ pid as u64),
+        Resource::ParallelCursor(gid, pid) => mix(8, (gid.raw() as u64).rotate_left(36) ^ pid as u64),
         Resource::ParallelOption(qid) => mix(12, qid.raw() as u64),
-        Resource::Concurrency(gid) => mix(10, gid as u64),
-        Resource::MoveParallelCursor(gid) => mix(9, gid as u64),
+        Resource::Concurrency(gid) => mix(10, gid.raw() as u64),
+        Resource::MoveParallelCursor(gid) => mix(9, gid.raw() as u64),
     }
 }
 

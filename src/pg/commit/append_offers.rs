@@ -98,7 +98,7 @@ fn tag(pid: i64) -> u64 {
 
 pub enum Offer {
     /// Another session has committed the messages from `offset` on, as one of so many offers.
-    Stored { offset: Offset, offers: usize },
+    Stored { offset: i64, offers: usize },
     /// The caller must store them itself. This is the result of its last attempt to lock.
     Withdrawn(Lock),
 }

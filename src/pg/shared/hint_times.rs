@@ -3,17 +3,18 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
+use queen_core::types::GroupNo;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed, Ordering::SeqCst};
 
 pub(in crate::pg) static TIMES: Shared<AtomicI64> = Shared::new(c"queen hints", || 1 << 14);
 
-fn slot(gid: i64) -> Option<&'static AtomicI64> {
+fn slot(gid: GroupNo) -> Option<&'static AtomicI64> {
     TIMES.by_hash(area::hash(gid))
 }
 
 /// Must be called after the hint is in the index. A backend that reads the time and then scans the index then either
 /// finds the hint, or reads another time later.
-pub fn set(gid: i64) {
+pub fn set(gid: GroupNo) {
     if let Some(slot) = slot(gid) {
         let now = clock::now();
         _ = EXPECTED.compare_exchange(slot.swap(now, SeqCst), now, Relaxed, Relaxed);
@@ -24,13 +25,13 @@ pub fn set(gid: i64) {
 static EXPECTED: AtomicI64 = AtomicI64::new(0);
 
 /// Runs `work`, and returns whether another backend has written a hint for the group meanwhile.
-pub fn watch<E>(gid: i64, work: impl FnOnce() -> Result<(), E>) -> Result<bool, E> {
+pub fn watch<E>(gid: GroupNo, work: impl FnOnce() -> Result<(), E>) -> Result<bool, E> {
     let Some(slot) = slot(gid) else { return work().map(|()| false) };
     EXPECTED.store(slot.load(SeqCst), Relaxed);
     work().map(|()| slot.load(SeqCst) != EXPECTED.load(Relaxed))
 }
 
 /// Returns `None` without shared memory, and on a standby, where hints arrive with the WAL.
-pub fn latest(gid: i64) -> Option<i64> {
+pub fn latest(gid: GroupNo) -> Option<i64> {
     slot(gid).filter(|_| !database::is_standby()).map(|slot| slot.load(SeqCst))
 }

@@ -3,6 +3,7 @@
 
 use crate::pg::process::clock;
 use crate::pg::shared::area::{self, Shared};
+use queen_core::types::GroupNo;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
@@ -18,10 +19,10 @@ pub(in crate::pg) static SLOTS: Shared<Slot> = Shared::new(c"queen rollbacks", |
 
 thread_local! {
     /// The groups that the running transaction has used.
-    static USED: RefCell<BTreeSet<i64>> = const { RefCell::new(BTreeSet::new()) };
+    static USED: RefCell<BTreeSet<GroupNo>> = const { RefCell::new(BTreeSet::new()) };
 }
 
-pub fn note_use(gid: i64) {
+pub fn note_use(gid: GroupNo) {
     USED.with_borrow_mut(|used| used.insert(gid));
 }
 
@@ -35,18 +36,18 @@ pub(in crate::pg) fn end_transaction() {
     USED.with_borrow_mut(BTreeSet::clear);
 }
 
-fn slot(gid: i64) -> Option<(&'static Slot, u64)> {
+fn slot(gid: GroupNo) -> Option<(&'static Slot, u64)> {
     let key = area::hash(gid);
     Some((SLOTS.by_hash(key)?, key))
 }
 
-fn set(gid: i64) {
+fn set(gid: GroupNo) {
     if let Some((slot, key)) = slot(gid) {
         slot.at.store(clock::now(), SeqCst);
         slot.key.store(key, SeqCst);
     }
 }
 
-pub fn get(gid: i64) -> Option<i64> {
+pub fn get(gid: GroupNo) -> Option<i64> {
     slot(gid).filter(|(slot, key)| slot.key.load(SeqCst) == *key).map(|(slot, _)| slot.at.load(SeqCst))
 }

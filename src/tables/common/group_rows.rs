@@ -6,10 +6,11 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::{Bigint, Value};
+use queen_core::types::GroupNo;
 use serde::{Deserialize, Serialize};
 use std::cell::Ref;
 
-const GID: Column<i64> = Column::at(0);
+const GID: Column<GroupNo> = Column::at(0);
 const PID: Column<i64> = Column::at(1);
 const HINT_DUE_AT: Column<i64> = Column::at(1);
 const HINT_PID: Column<i64> = Column::at(2);
@@ -92,43 +93,41 @@ impl GroupRows {
     }
 
     /// Returns the first group from `gid` on that has rows. It may not exist any more.
-    pub fn first_group_from(self, tables: &Tables, gid: i64) -> Option<i64> {
-        let keys = [cmp(1, Compare::GreaterOrEqual, Value::Int8(gid))];
+    pub fn first_group_from(self, tables: &Tables, gid: GroupNo) -> Option<GroupNo> {
+        let keys = [cmp(1, Compare::GreaterOrEqual, gid)];
         self.table(tables).scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(GID))
     }
 
     /// Returns the next place at which the group has rows. The `pid` of a sweep is negative.
-    pub fn next(self, tables: &Tables, gid: i64, after: Place) -> Option<Place> {
+    pub fn next(self, tables: &Tables, gid: GroupNo, after: Place) -> Option<Place> {
         let table = self.table(tables);
         if self == Self::Hints {
             return after.next_in(&table, 0, gid, (HINT_DUE_AT, HINT_PID));
         }
-        let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Int8(after.pid))];
+        let keys = [eq(1, gid), cmp(2, Compare::Greater, Value::Int8(after.pid))];
         table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| Place { pid: row.get(PID), ..after })
     }
 
     /// Returns the last place at which the group has rows.
-    pub fn last(self, tables: &Tables, gid: i64) -> Option<Place> {
-        self.table(tables).scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow).backward().map(
-            |row| match self {
-                Self::Hints => Place { time: row.get(HINT_DUE_AT), pid: row.get(HINT_PID) },
-                _ => Place { pid: row.get(PID), ..Place::START },
-            },
-        )
+    pub fn last(self, tables: &Tables, gid: GroupNo) -> Option<Place> {
+        self.table(tables).scan(0, &[eq(1, gid)], Visibility::CommittedNow).backward().map(|row| match self {
+            Self::Hints => Place { time: row.get(HINT_DUE_AT), pid: row.get(HINT_PID) },
+            _ => Place { pid: row.get(PID), ..Place::START },
+        })
     }
 
     /// Returns the `pid` of each of the group's rows, or `None` if there are more than `limit`.
-    pub fn few_partitions(self, tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>> {
+    pub fn few_partitions(self, tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<i64>> {
         let table = self.table(tables);
         let column = if self == Self::Hints { HINT_PID } else { PID };
-        let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::LatestSnapshot);
+        let mut scan = table.scan(0, &[eq(1, gid)], Visibility::LatestSnapshot);
         let pids: Vec<i64> = std::iter::from_fn(|| scan.forward().map(|row| row.get(column))).take(limit + 1).collect();
         (pids.len() <= limit).then_some(pids)
     }
 
     /// Returns the number of deleted rows.
-    pub fn delete_at(self, tables: &Tables, gid: i64, place: Place) -> i64 {
-        let (group, pid) = (eq(1, Value::Int8(gid)), Value::Int8(place.pid));
+    pub fn delete_at(self, tables: &Tables, gid: GroupNo, place: Place) -> i64 {
+        let (group, pid) = (eq(1, gid), Value::Int8(place.pid));
         match self {
             Self::Hints => self.delete(tables, &[group, eq(2, Value::Time(place.time)), eq(3, pid)], i64::MAX),
             _ => self.delete(tables, &[group, eq(2, pid)], i64::MAX),
@@ -136,8 +135,8 @@ impl GroupRows {
     }
 
     /// Deletes at most `limit` rows, and returns their number.
-    pub fn delete_of_group(self, tables: &Tables, gid: i64, limit: i64) -> i64 {
-        self.delete(tables, &[eq(1, Value::Int8(gid))], limit)
+    pub fn delete_of_group(self, tables: &Tables, gid: GroupNo, limit: i64) -> i64 {
+        self.delete(tables, &[eq(1, gid)], limit)
     }
 
     fn delete(self, tables: &Tables, keys: &[Key<'_>], limit: i64) -> i64 {

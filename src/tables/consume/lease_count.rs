@@ -12,6 +12,7 @@ use crate::tables::common::scan_starts::MAX_REMEMBERED;
 use crate::tables::position::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use queen_core::id::{lease_id, unix_micros};
 use queen_core::scan_start::ScanStart;
+use queen_core::types::GroupNo;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -35,7 +36,7 @@ pub enum Purpose {
 /// A group's leases in one partition, or in all of them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Leases {
-    pub gid: i64,
+    pub gid: GroupNo,
     pub pid: Option<i64>,
     pub purpose: Purpose,
 }
@@ -75,7 +76,7 @@ pub fn may_grow(lease: u128) -> bool {
 
 /// Lease ids begin with the time of their pop.
 fn first_lease_at(time: i64) -> u128 {
-    lease_id(clock::to_unix(time), 0, 0)
+    lease_id(clock::to_unix(time), GroupNo::NONE, 0)
 }
 
 impl Leases {
@@ -124,7 +125,7 @@ impl Leases {
     /// Reads the running leases whose ids lie between the two of `ids`, or all of them.
     fn read(self, tables: &Tables, ids: Option<(u128, u128)>, now: i64, caller: StatementSnapshot) -> Vec<Row> {
         let table = tables.delivery().borrow();
-        let gid = Value::Int8(self.gid);
+        let gid = self.gid;
         let mut rows = Vec::new();
         // A scan without a snapshot may miss a lease that is being renewed, and one with it misses uncommitted leases.
         let unseen = Visibility::DeletedSince(caller);

@@ -13,9 +13,9 @@ use crate::pg::values::row::{Row, Tid};
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use queen_core::rate_limit::{CountedPop, Limited, RateLimit};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 
-const GID: Column<i64> = Column::at(0);
+const GID: Column<GroupNo> = Column::at(0);
 const TOTAL: Column<i64> = Column::at(1);
 const MESSAGES: Column<i64> = Column::at(2);
 const AT: Column<i64> = Column::at(3);
@@ -26,7 +26,7 @@ const MAX_DELETED: usize = 8;
 
 /// A group's window, as its newest row describes it.
 pub struct Window {
-    gid: i64,
+    gid: GroupNo,
     limit: RateLimit,
     /// The number of the last delivery.
     total: i64,
@@ -39,9 +39,9 @@ fn from_row(row: &Row<'_>) -> CountedPop {
 }
 
 impl Window {
-    pub fn read(tables: &Tables, gid: i64, limit: RateLimit) -> Window {
+    pub fn read(tables: &Tables, gid: GroupNo, limit: RateLimit) -> Window {
         let table = tables.rate_window().borrow();
-        let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
+        let mut scan = table.scan(0, &[eq(1, gid)], Visibility::IncludingUncommitted);
         // Numbers begin at the clock, which is above those of any deleted rows.
         let first = clock::now();
         let (total, expired) = scan.backward().map_or((first, first), |row| (row.get(TOTAL), row.get(EXPIRED)));
@@ -49,7 +49,7 @@ impl Window {
     }
 
     fn above<'t>(&self, table: &'t Table, number: i64) -> Scan<'t> {
-        let keys = [eq(1, Value::Int8(self.gid)), cmp(2, Compare::Greater, Value::Int8(number))];
+        let keys = [eq(1, self.gid), cmp(2, Compare::Greater, Value::Int8(number))];
         table.scan(0, &keys, Visibility::IncludingUncommitted)
     }
 
@@ -73,7 +73,7 @@ impl Window {
     fn refunded(&self, table: &Table) -> i64 {
         let now = clock::now();
         let since = cmp(2, Compare::Greater, Value::Int8(now - self.limit.period));
-        let keys = [eq(1, Value::Int8(-self.gid)), since, cmp(2, Compare::LessOrEqual, Value::Int8(now))];
+        let keys = [eq(1, self.gid.negated()), since, cmp(2, Compare::LessOrEqual, Value::Int8(now))];
         let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
         std::iter::from_fn(|| scan.forward().map(|row| row.get(MESSAGES))).sum()
     }
@@ -92,16 +92,16 @@ impl Window {
                 old.push(scan.in_progress().is_none().then_some(tid));
             }
         }
-        let [gid, total, messages, expired] = [self.gid, self.total + messages, messages, expired].map(Value::Int8);
-        table.insert(&[gid, total, messages, Value::Time(now), expired]);
+        let [total, messages, expired] = [self.total + messages, messages, expired].map(Value::Int8);
+        table.insert(&[self.gid.into(), total, messages, Value::Time(now), expired]);
         old.into_iter().flatten().for_each(|tid| _ = table.delete_unless_locked(tid));
     }
 }
 
 /// Lets one delivery of a pop not count.
-pub fn refund(tables: &Tables, gid: i64, limit: RateLimit, popped_at: i64) {
+pub fn refund(tables: &Tables, gid: GroupNo, limit: RateLimit, popped_at: i64) {
     let (table, at) = (tables.rate_window().borrow(), limit.time_of_refund(popped_at));
-    let [gid, total] = [-gid, at].map(Value::Int8);
+    let (gid, total): (Value<'_>, _) = (gid.negated().into(), Value::Int8(at));
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, total)], Visibility::CommittedNow);
     let earlier: Vec<_> = std::iter::from_fn(|| scan.backward().map(|row| (row.tid, row.get(MESSAGES)))).collect();
     let merged: i64 =
@@ -110,9 +110,9 @@ pub fn refund(tables: &Tables, gid: i64, limit: RateLimit, popped_at: i64) {
 }
 
 /// Deletes the group's rows.
-pub fn remove(tables: &Tables, gid: i64) {
+pub fn remove(tables: &Tables, gid: GroupNo) {
     remove_outside(tables, gid, None);
-    remove_outside(tables, -gid, None);
+    remove_outside(tables, gid.negated(), None);
 }
 
 /// Deletes the rows of the queue's groups.
@@ -121,10 +121,10 @@ pub fn remove_of_queue(tables: &Tables, qid: QueueNo) {
 }
 
 /// Deletes the rows that `limit` does not need. It needs the newest, at which scans stop.
-fn remove_outside(tables: &Tables, gid: i64, limit: Option<RateLimit>) {
+fn remove_outside(tables: &Tables, gid: GroupNo, limit: Option<RateLimit>) {
     let (table, now) = (tables.rate_window().borrow(), clock::now());
     let old: Vec<Tid> = {
-        let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow);
+        let mut scan = table.scan(0, &[eq(1, gid)], Visibility::CommittedNow);
         let rows = std::iter::from_fn(|| scan.backward().map(|row| (row.tid, from_row(&row).at)));
         let is_old = |at| limit.is_none_or(|limit| !limit.counts(at, now));
         rows.skip(usize::from(limit.is_some())).filter(|&(_, at)| is_old(at)).map(|(tid, _)| tid).collect()
@@ -134,21 +134,21 @@ fn remove_outside(tables: &Tables, gid: i64, limit: Option<RateLimit>) {
 
 /// Deletes what pops have left: the rows of idle groups, and those that were uncommitted when their time came.
 pub fn remove_unused(tables: &Tables) {
-    let next = |after| {
-        let keys = [cmp(1, Compare::Greater, Value::Int8(after))];
+    let next = |after: GroupNo| {
+        let keys = [cmp(1, Compare::Greater, after)];
         tables.rate_window().borrow().find(0, &keys, |row| row.get(GID))
     };
-    let mut after = i64::MIN;
+    let mut after = GroupNo::MIN;
     while let Some(gid) = next(after) {
         // A queue with damaged options keeps its rows.
-        if let Ok(limit) = limit_of(tables, gid.abs()) {
+        if let Ok(limit) = limit_of(tables, gid.max(gid.negated())) {
             remove_outside(tables, gid, limit);
         }
         after = gid;
     }
 }
 
-fn limit_of(tables: &Tables, gid: i64) -> Result<Option<RateLimit>> {
+fn limit_of(tables: &Tables, gid: GroupNo) -> Result<Option<RateLimit>> {
     let Some(group) = subscription::by_gid(tables, gid) else { return Ok(None) };
     Ok(queue::by_qid(tables, group.qid)?.and_then(|queue| group.options(&queue).rate()))
 }

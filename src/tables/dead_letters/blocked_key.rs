@@ -7,6 +7,7 @@ use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::dlq_tally::Kind;
 use crate::tables::groups::subscription;
 use crate::tables::storage::delivery_hint;
+use queen_core::types::GroupNo;
 
 /// The condition that the open dead letter `r` blocks its key.
 pub(in crate::tables) const IS_BLOCKING: &str =
@@ -33,10 +34,13 @@ pub fn count_dead_letters(kinds: &[Kind]) -> i64 {
 }
 
 /// Every ordered worker keeps asking this, so the usual answer needs no statement.
-pub fn count(tables: &Tables, gid: i64) -> i64 {
+pub fn count(tables: &Tables, gid: GroupNo) -> i64 {
     if delivery_hint::blocked_partitions(tables, gid).is_empty() {
         return 0;
     }
     let statement = "SELECT count(*) FROM queen.blocked_key WHERE gid = $1";
-    spi::select("counting blocked keys", statement, &[gid.into()], |row| row[1].value()).pop().flatten().unwrap_or(0)
+    spi::select("counting blocked keys", statement, &[spi::int8(gid)], |row| row[1].value())
+        .pop()
+        .flatten()
+        .unwrap_or(0)
 }

@@ -7,22 +7,23 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::groups::subscription;
+use queen_core::types::GroupNo;
 use std::collections::BTreeSet;
 
 const NAME: Column<&str> = Column::at(1);
 
-fn rows(tables: &Tables, gid: i64) -> Vec<(Tid, String)> {
+fn rows(tables: &Tables, gid: GroupNo) -> Vec<(Tid, String)> {
     let table = tables.event_type().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, gid)], Visibility::CommittedNow);
     std::iter::from_fn(|| scan.forward().map(|row| (row.tid, row.get(NAME).to_owned()))).collect()
 }
 
-pub fn of_group(tables: &Tables, gid: i64) -> BTreeSet<String> {
+pub fn of_group(tables: &Tables, gid: GroupNo) -> BTreeSet<String> {
     rows(tables, gid).into_iter().map(|(_, name)| name).collect()
 }
 
 /// The caller has locked the group.
-pub fn set(tables: &Tables, gid: i64, mut names: BTreeSet<String>) {
+pub fn set(tables: &Tables, gid: GroupNo, mut names: BTreeSet<String>) {
     let table = tables.event_type().borrow();
     for (tid, name) in rows(tables, gid) {
         if !names.remove(&name) {
@@ -30,7 +31,7 @@ pub fn set(tables: &Tables, gid: i64, mut names: BTreeSet<String>) {
         }
     }
     for name in names {
-        table.insert(&[Value::Int8(gid), Value::Text(&name)]);
+        table.insert(&[gid.into(), Value::Text(&name)]);
     }
     transaction::require_durable();
 }

@@ -8,43 +8,44 @@ use crate::pg::shared::rollback_times;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Tid};
+use queen_core::types::GroupNo;
 
 const AT: Column<i64> = Column::at(1);
 
 /// Returns the group's last activity. Transactions that are open or have rolled back count, too.
-pub fn last(tables: &Tables, gid: i64) -> Option<i64> {
+pub fn last(tables: &Tables, gid: GroupNo) -> Option<i64> {
     let table = tables.group_activity().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(0, &[eq(1, gid)], Visibility::IncludingUncommitted);
     let stored = scan.backward()?.get(AT);
     Some(rollback_times::get(gid).map_or(stored, |at| at.max(stored)))
 }
 
-pub fn insert(tables: &Tables, gid: i64, at: i64) {
+pub fn insert(tables: &Tables, gid: GroupNo, at: i64) {
     rollback_times::note_use(gid);
-    tables.group_activity().borrow().insert(&[Value::Int8(gid), Value::Time(at)]);
+    tables.group_activity().borrow().insert(&[gid.into(), Value::Time(at)]);
 }
 
 /// Records that no message has waited for the group before this time. That puts off its drop, but is no activity.
-pub fn insert_excuse(tables: &Tables, gid: i64, at: i64) {
-    tables.group_activity().borrow().insert(&[Value::Int8(-gid), Value::Time(at)]);
+pub fn insert_excuse(tables: &Tables, gid: GroupNo, at: i64) {
+    tables.group_activity().borrow().insert(&[gid.negated().into(), Value::Time(at)]);
 }
 
-pub fn last_excuse(tables: &Tables, gid: i64) -> Option<i64> {
+pub fn last_excuse(tables: &Tables, gid: GroupNo) -> Option<i64> {
     let table = tables.group_activity().borrow();
-    table.scan(0, &[eq(1, Value::Int8(-gid))], Visibility::CommittedNow).backward().map(|row| row.get(AT))
+    table.scan(0, &[eq(1, gid.negated())], Visibility::CommittedNow).backward().map(|row| row.get(AT))
 }
 
 /// Shows until the transaction ends that it uses the group. Never waits.
-pub fn mark_in_use(gid: i64) {
+pub fn mark_in_use(gid: GroupNo) {
     rollback_times::note_use(gid);
     share(Resource::GroupInUse(gid), IfLocked::Skip);
 }
 
 /// Deletes the group's activity and excuses, except the `kept` newest rows of each.
-pub fn remove(tables: &Tables, gid: i64, kept: usize) {
+pub fn remove(tables: &Tables, gid: GroupNo, kept: usize) {
     let table = tables.group_activity().borrow();
-    for key in [gid, -gid] {
-        let mut scan = table.scan(0, &[eq(1, Value::Int8(key))], Visibility::CommittedNow);
+    for key in [gid, gid.negated()] {
+        let mut scan = table.scan(0, &[eq(1, key)], Visibility::CommittedNow);
         let rows: Vec<Tid> = std::iter::from_fn(|| scan.backward().map(|row| row.tid)).skip(kept).collect();
         rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
     }

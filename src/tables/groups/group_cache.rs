@@ -7,7 +7,7 @@ use crate::pg::shared::group_changes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::queue_summary;
 use foldhash::HashMap;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -26,7 +26,7 @@ pub struct Groups {
     /// Whether it is certain that no other transaction was changing one of them.
     is_lasting: bool,
     /// By group and partition: the count of moves during an append that has found the group behind, and that append's end.
-    behind: RefCell<HashMap<(i64, i64), (u64, i64)>>,
+    behind: RefCell<HashMap<(GroupNo, i64), (u64, i64)>>,
 }
 
 thread_local! {
@@ -65,7 +65,13 @@ pub fn of_queue(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
 impl Groups {
     /// Returns whether a group may have reached `tail`, for an open append behind it that ends at `end`. No position has
     /// reached that end yet. So a later append needs `look` only if one has moved since, and perhaps far enough.
-    pub fn may_have_reached(&self, (gid, pid): (i64, i64), tail: i64, end: i64, look: impl FnOnce() -> bool) -> bool {
+    pub fn may_have_reached(
+        &self,
+        (gid, pid): (GroupNo, i64),
+        tail: i64,
+        end: i64,
+        look: impl FnOnce() -> bool,
+    ) -> bool {
         let Some((moves, furthest)) = group_changes::moves(gid, pid) else { return look() };
         let known = self.behind.borrow().get(&(gid, pid)).copied();
         if known.is_some_and(|(seen, unread)| unread <= tail && (seen == moves || furthest < tail)) {

@@ -3,6 +3,7 @@
 use crate::pg::process::report;
 use foldhash::HashMap;
 use queen_core::options::{GroupOptions, QueueOptions};
+use queen_core::types::GroupNo;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -16,9 +17,9 @@ pub struct Parsed {
 }
 
 impl Parsed {
-    pub(in crate::tables) fn of(gid: i64, text: &str) -> Rc<Self> {
+    pub(in crate::tables) fn of(gid: GroupNo, text: &str) -> Rc<Self> {
         thread_local! {
-            static KNOWN: RefCell<HashMap<i64, (String, Rc<Parsed>)>> = RefCell::default();
+            static KNOWN: RefCell<HashMap<GroupNo, (String, Rc<Parsed>)>> = RefCell::default();
         }
         KNOWN.with_borrow_mut(|known| {
             if let Some((_, parsed)) = known.get(&gid).filter(|(stored, _)| stored == text) {

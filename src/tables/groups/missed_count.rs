@@ -7,9 +7,10 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::groups::subscription;
+use queen_core::types::GroupNo;
 use std::cell::Cell;
 
-const GID: Column<i64> = Column::at(0);
+const GID: Column<GroupNo> = Column::at(0);
 const CAUSE: Column<&str> = Column::at(1);
 const MESSAGES: Column<i64> = Column::at(3);
 
@@ -23,18 +24,18 @@ pub enum Cause {
     Erased,
 }
 
-pub fn add(tables: &Tables, gid: i64, cause: Cause, messages: i64) {
+pub fn add(tables: &Tables, gid: GroupNo, cause: Cause, messages: i64) {
     let cause = match cause {
         Cause::DeletedUnread => "deleted_unread",
         Cause::Undecrypted => "undecrypted",
         Cause::Erased => "erased",
     };
-    let row = [Value::Int8(gid), Value::Text(cause), Value::Time(clock::now()), Value::Int8(messages)];
+    let row = [gid.into(), Value::Text(cause), Value::Time(clock::now()), Value::Int8(messages)];
     tables.missed_count().borrow().insert(&row);
 }
 
 /// Counts events of types that the group does not want. Most pops of a subscriber do, so a session replaces its last row.
-pub fn add_passed(tables: &Tables, gid: i64, events: i64) {
+pub fn add_passed(tables: &Tables, gid: GroupNo, events: i64) {
     thread_local! {
         static LAST: Cell<Option<Tid>> = const { Cell::new(None) };
     }
@@ -45,7 +46,7 @@ pub fn add_passed(tables: &Tables, gid: i64, events: i64) {
     };
     let sum = events + if LAST.take().is_some_and(|tid| table.delete_if(tid, is_count)) { earlier.get() } else { 0 };
     LAST.set(Some(table.insert_next_state(&[
-        Value::Int8(gid),
+        gid.into(),
         Value::Text("passed"),
         Value::Time(clock::now()),
         Value::Int8(sum),

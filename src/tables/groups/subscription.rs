@@ -20,10 +20,10 @@ use crate::tables::queues::queue::Queue;
 use foldhash::HashMap;
 use queen_core::options::{GroupOptions, QueueOptions};
 use queen_core::segment::transaction_hash;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::rc::Rc;
 
-const GID: Column<i64> = Column::at(0);
+const GID: Column<GroupNo> = Column::at(0);
 const QID: Column<QueueNo> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const REGISTERED: Column<bool> = Column::at(3);
@@ -70,7 +70,7 @@ pub const BEGINNING: i64 = i64::MIN;
 
 #[derive(Clone, Debug)]
 pub struct Subscription {
-    pub gid: i64,
+    pub gid: GroupNo,
     pub qid: QueueNo,
     pub name: String,
     /// Whether the group is **registered**, which means that it can pop without naming a partition. Only groups that
@@ -151,21 +151,21 @@ pub fn find(tables: &Tables, qid: QueueNo, name: &str) -> Option<Subscription> {
     table.find_unique(0, &[KeyColumn::int8(QID, qid), KeyColumn::Text(NAME, name)], |row| from_row(&table, row))
 }
 
-pub fn by_gid(tables: &Tables, gid: i64) -> Option<Subscription> {
+pub fn by_gid(tables: &Tables, gid: GroupNo) -> Option<Subscription> {
     let table = tables.subscription().borrow();
     table.find_unique(1, &[KeyColumn::int8(GID, gid)], |row| from_row(&table, row))
 }
 
-pub fn is_known(tables: &Tables, gid: i64) -> bool {
+pub fn is_known(tables: &Tables, gid: GroupNo) -> bool {
     let table = tables.subscription().borrow();
-    let keys = [eq(1, Value::Int8(gid))];
+    let keys = [eq(1, gid)];
     [Visibility::IncludingUncommitted, Visibility::LatestSnapshot]
         .into_iter()
         .any(|visibility| table.scan(1, &keys, visibility).forward().is_some())
 }
 
 /// Returns whether the group is registered now, or will be if an open transaction commits.
-pub fn may_be_registered(tables: &Tables, gid: i64) -> bool {
+pub fn may_be_registered(tables: &Tables, gid: GroupNo) -> bool {
     may_have_row(tables, gid, |_, row| row.get(REGISTERED))
 }
 
@@ -174,9 +174,9 @@ pub fn may_start_earlier(tables: &Tables, group: &Subscription) -> bool {
     group.start_at != BEGINNING && may_have_row(tables, group.gid, |_, row| row.get(START_AT) < group.start_at)
 }
 
-fn may_have_row(tables: &Tables, gid: i64, fits: impl Fn(&Table, &Row<'_>) -> bool) -> bool {
+fn may_have_row(tables: &Tables, gid: GroupNo, fits: impl Fn(&Table, &Row<'_>) -> bool) -> bool {
     let table = tables.subscription().borrow();
-    let mut scan = table.scan(1, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(1, &[eq(1, gid)], Visibility::IncludingUncommitted);
     let flags: Vec<bool> = std::iter::from_fn(|| scan.forward().map(|row| fits(&table, &row))).collect();
     // The scan finds no row if the group is changed at this very moment.
     flags.is_empty() || flags.contains(&true)
@@ -191,7 +191,7 @@ pub fn of_queue(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
 /// again, returns the committed one.
 pub fn one_per_name(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
     let mut groups = of_queue(tables, qid);
-    let mut chosen: HashMap<String, i64> = HashMap::default();
+    let mut chosen: HashMap<String, GroupNo> = HashMap::default();
     for group in &groups {
         if !chosen.contains_key(&group.name) || by_gid(tables, group.gid).is_some() {
             chosen.insert(group.name.clone(), group.gid);
@@ -227,7 +227,7 @@ pub fn unless_changing(tables: &Tables, qid: QueueNo) -> Option<Vec<Subscription
 fn scan_all(tables: &Tables, qid: QueueNo, choose_start: fn(i64, i64) -> i64) -> Vec<Subscription> {
     let table = tables.subscription().borrow();
     let mut found: Vec<Subscription> = Vec::new();
-    let mut places: HashMap<i64, usize> = HashMap::default();
+    let mut places: HashMap<GroupNo, usize> = HashMap::default();
     // The first scan misses both versions of a row if their writer ends between them.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &[eq(1, qid)], visibility);
@@ -303,7 +303,7 @@ pub struct NewSubscription {
 /// Creates a group. The caller has locked the group's name ([`lock_group`]), and checked that the name is unused.
 pub fn create(tables: &Tables, qid: QueueNo, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
-    let gid: i64 = next_value(c"subscription_gid_seq");
+    let gid: GroupNo = next_value(c"subscription_gid_seq");
     let start_at = match start {
         Start::All => BEGINNING,
         Start::At(time) | Start::NewSince(time) => time,
@@ -348,10 +348,10 @@ impl OtherColumns {
 
 /// Reads the row of a group, and locks it until the transaction ends. The advisory lock on a group ([`lock_group`])
 /// does not exclude all writers of its row, because queen pauses a group with too many dead letters without that lock.
-fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumns)> {
+fn lock_row(tables: &Tables, gid: GroupNo) -> Option<(Tid, Subscription, OtherColumns)> {
     loop {
         let table = tables.subscription().borrow();
-        let found = table.find(1, &[eq(1, Value::Int8(gid))], |row| {
+        let found = table.find(1, &[eq(1, gid)], |row| {
             let pause = Pause {
                 since: row.get(PAUSED_AT),
                 reason: row.get(PAUSE_REASON).map(str::to_owned),
@@ -371,7 +371,11 @@ fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumn
 
 /// Lets the closure `change` edit a group's row, and stores the row unless the closure returns `None`. Returns whether
 /// the group's row has changed.
-fn replace(tables: &Tables, gid: i64, change: impl FnOnce(&mut Subscription, &mut OtherColumns) -> Option<()>) -> bool {
+fn replace(
+    tables: &Tables,
+    gid: GroupNo,
+    change: impl FnOnce(&mut Subscription, &mut OtherColumns) -> Option<()>,
+) -> bool {
     let Some((tid, mut subscription, mut rest)) = lock_row(tables, gid) else { return false };
     if change(&mut subscription, &mut rest).is_none() {
         return false;
@@ -402,7 +406,7 @@ pub fn register(tables: &Tables, subscription: &mut Subscription, conflation: bo
 
 /// Changes the position at which a group starts to read partitions that it has not read yet. Returns `false` if the
 /// group does not exist. The caller has locked the group with [`lock_group`].
-pub fn set_start(tables: &Tables, gid: i64, start_at: i64) -> bool {
+pub fn set_start(tables: &Tables, gid: GroupNo, start_at: i64) -> bool {
     replace(tables, gid, |stored, rest| {
         stored.start_at = start_at;
         rest.mode = Start::At(start_at).mode().to_owned();
@@ -411,7 +415,7 @@ pub fn set_start(tables: &Tables, gid: i64, start_at: i64) -> bool {
 }
 
 /// The caller has locked the group with [`lock_group`].
-pub fn set_options(tables: &Tables, gid: i64, options: &GroupOptions) {
+pub fn set_options(tables: &Tables, gid: GroupNo, options: &GroupOptions) {
     replace(tables, gid, |stored, _| {
         stored.own = options.to_stored().map(|text| Parsed::of(gid, &text));
         Some(())
@@ -420,7 +424,7 @@ pub fn set_options(tables: &Tables, gid: i64, options: &GroupOptions) {
 }
 
 /// Returns `false` only if all options of the group are those of its queue. That rarely reads a row.
-pub fn may_have_options(tables: &Tables, gid: i64) -> bool {
+pub fn may_have_options(tables: &Tables, gid: GroupNo) -> bool {
     thread_local! {
         static USERS: Users = Users::default();
     }
@@ -430,7 +434,7 @@ pub fn may_have_options(tables: &Tables, gid: i64) -> bool {
 }
 
 /// Pauses a group. Returns `false` if the group is already paused or does not exist.
-pub fn pause(tables: &Tables, gid: i64, reason: Option<&str>) -> bool {
+pub fn pause(tables: &Tables, gid: GroupNo, reason: Option<&str>) -> bool {
     replace(tables, gid, |_, rest| {
         if rest.pause.since.is_some() {
             return None;
@@ -442,7 +446,7 @@ pub fn pause(tables: &Tables, gid: i64, reason: Option<&str>) -> bool {
 }
 
 /// Resumes a paused group. Returns `false` if the group is not paused.
-pub fn resume(tables: &Tables, gid: i64) -> bool {
+pub fn resume(tables: &Tables, gid: GroupNo) -> bool {
     replace(tables, gid, |_, rest| {
         rest.pause.since.take()?;
         rest.pause = Pause { resumed_at: Some(clock::now()), ..Pause::default() };
@@ -453,10 +457,10 @@ pub fn resume(tables: &Tables, gid: i64) -> bool {
 /// Returns the time at which the group was last resumed, or `i64::MIN` if it was never resumed. When queen decides
 /// whether to pause a group for too many dead letters, it counts only those since the group was last resumed. Returns
 /// `None` if the group is already paused or does not exist.
-pub fn counts_since(tables: &Tables, gid: i64) -> Option<i64> {
+pub fn counts_since(tables: &Tables, gid: GroupNo) -> Option<i64> {
     let table = tables.subscription().borrow();
     table
-        .find(1, &[eq(1, Value::Int8(gid))], |row| (row.get(PAUSED_AT).is_none(), row.get(RESUMED_AT)))
+        .find(1, &[eq(1, gid)], |row| (row.get(PAUSED_AT).is_none(), row.get(RESUMED_AT)))
         .and_then(|(active, resumed_at)| active.then_some(resumed_at.unwrap_or(i64::MIN)))
 }
 
@@ -481,7 +485,7 @@ fn update(tables: &Tables, tid: Tid, s: &Subscription, rest: &OtherColumns) {
 
 fn values<'a>(s: &'a Subscription, rest: &'a OtherColumns) -> [Value<'a>; 11] {
     [
-        Value::Int8(s.gid),
+        s.gid.into(),
         s.qid.into(),
         Value::Text(&s.name),
         Value::Bool(s.registered),
@@ -506,12 +510,12 @@ pub(in crate::tables) fn delete_rows_without_group(table: &str) -> i64 {
         );
         let mut gids = Vec::new();
         for row in client.select(&gone, None, &[])? {
-            gids.extend(row["gid"].value::<i64>()?);
+            gids.extend(spi::read_int8::<GroupNo>(&row["gid"])?);
         }
         for gid in gids {
             // Drop `Tables` before the SPI connection closes, because closing frees the memory of its index scans.
             if !is_known(&Tables::default(), gid) {
-                n += client.update(&format!("DELETE FROM queen.{table} WHERE gid = $1"), None, &[gid.into()])?.len();
+                n += client.update(&format!("DELETE FROM queen.{table} WHERE gid = $1"), None, &[spi::int8(gid)])?.len();
             }
         }
         Ok::<_, pgrx::spi::Error>(n as i64)

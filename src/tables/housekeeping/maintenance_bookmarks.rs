@@ -1,7 +1,7 @@
 //! The column `bookmarks` of `queen.maintenance_progress`: where the searches of housekeeping go on. Losing it only repeats work.
 
 use crate::tables::common::group_rows::{GroupRows, Place};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ pub struct Lap {
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupCheck {
     pub is_done: bool,
-    pub gid: i64,
+    pub gid: GroupNo,
     pub pid: i64,
     /// Since when messages have waited in the partitions up to there.
     pub waiting_since: Option<i64>,
@@ -69,7 +69,7 @@ pub enum Stage {
     Old,
     DatedAhead,
     /// Those in which the first group from this id on may pause before a retry.
-    Pausing(i64),
+    Pausing(GroupNo),
 }
 
 /// How far retention has come in a queue.
@@ -97,12 +97,12 @@ pub struct Shortcut {
 pub struct LeftoverSearch {
     /// It goes on in this table of [`GroupRows::ALL`], with this group.
     pub table: usize,
-    pub gid: i64,
+    pub gid: GroupNo,
     /// How many needed places of that group it has passed, and whether it has been at their start.
     pub passed: i64,
     pub has_seen_start: bool,
     /// Where the next slice begins, for the groups that have more than one.
-    pub laps: BTreeMap<i64, BTreeMap<GroupRows, Lap>>,
+    pub laps: BTreeMap<GroupNo, BTreeMap<GroupRows, Lap>>,
     /// How many partitions retention has removed since the last search.
     pub removed_partitions: i64,
 }

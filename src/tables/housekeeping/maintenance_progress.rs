@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, read_int8, read_time};
 use crate::tables::housekeeping::maintenance_bookmarks::Bookmarks;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Held {
     pub qid: QueueNo,
     /// 0 for a group that is absent from the queue, which has a name instead.
-    pub gid: i64,
+    pub gid: GroupNo,
     pub absent_group: Option<String>,
     /// The group's first unsettled message, in one of the partitions.
     pub pid: i64,
@@ -156,7 +156,7 @@ pub fn write_findings(held: &[Held], bookmarks: &Bookmarks) {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct HintCheck {
     pub qid: QueueNo,
-    pub gid: i64,
+    pub gid: GroupNo,
     pub pid: i64,
 }
 
@@ -177,7 +177,7 @@ impl HintCheck {
     pub fn write(&self, lost: i64) {
         let statement = "UPDATE queen.maintenance_progress \
             SET checked_qid = $1, checked_gid = $2, checked_pid = $3, lost_hints = lost_hints + $4";
-        let args = [spi::int8(self.qid), self.gid.into(), self.pid.into(), lost.into()];
+        let args = [spi::int8(self.qid), spi::int8(self.gid), self.pid.into(), lost.into()];
         spi::execute("writing the progress of maintenance", statement, &args);
     }
 }

@@ -1,8 +1,11 @@
 //! Remembers which messages keep coming back, because their positions do not tell since when. Only housekeeping writes it.
 
 use crate::pg::calls::spi;
+use crate::pg::values::datum::Bigint;
+use pgrx::spi::SpiHeapTupleDataEntry;
 use pgrx::spi::{SpiHeapTupleData, SpiResult};
 use queen_core::jobs::stall::{Streak, Turn};
+use queen_core::types::GroupNo;
 use std::collections::BTreeMap;
 
 const TASK: &str = "watching messages that come back";
@@ -11,17 +14,19 @@ const COLUMNS: &str = r#"gid, pid, "offset", turn_at, deliveries, changes, first
 /// The streaks of a group, by partition and offset.
 pub type Streaks = BTreeMap<(i64, i64), Streak>;
 
-fn read(row: &SpiHeapTupleData<'_>) -> SpiResult<(i64, (i64, i64), Streak)> {
-    let number = |n: usize| row[n].value::<i64>().map(Option::unwrap_or_default);
+fn read(row: &SpiHeapTupleData<'_>) -> SpiResult<(GroupNo, (i64, i64), Streak)> {
+    fn number<T: Bigint + Default>(entry: &SpiHeapTupleDataEntry<'_>) -> SpiResult<T> {
+        spi::read_int8(entry).map(Option::unwrap_or_default)
+    }
     let time = |n: usize| spi::read_time(&row[n]).map(Option::unwrap_or_default);
     let turn = Turn { at: time(4)?, deliveries: row[5].value()?.unwrap_or_default() };
     let streak =
         Streak { turn, changes: row[6].value()?.unwrap_or_default(), first_seen_at: time(7)?, seen_at: time(8)? };
-    Ok((number(1)?, (number(2)?, number(3)?), streak))
+    Ok((number(&row[1])?, (number(&row[2])?, number(&row[3])?), streak))
 }
 
-fn by_group(rows: Vec<(i64, (i64, i64), Streak)>) -> BTreeMap<i64, Streaks> {
-    let mut groups: BTreeMap<i64, Streaks> = BTreeMap::new();
+fn by_group(rows: Vec<(GroupNo, (i64, i64), Streak)>) -> BTreeMap<GroupNo, Streaks> {
+    let mut groups: BTreeMap<GroupNo, Streaks> = BTreeMap::new();
     for (gid, place, streak) in rows {
         groups.entry(gid).or_default().insert(place, streak);
     }
@@ -29,17 +34,17 @@ fn by_group(rows: Vec<(i64, (i64, i64), Streak)>) -> BTreeMap<i64, Streaks> {
 }
 
 /// Returns the streaks that began before `time`, by group.
-pub fn begun_before(time: i64) -> BTreeMap<i64, Streaks> {
+pub fn begun_before(time: i64) -> BTreeMap<GroupNo, Streaks> {
     let statement = format!("SELECT {COLUMNS} FROM queen.retry_streak WHERE first_seen_at < $1");
     by_group(spi::select(TASK, &statement, &[spi::time(time)], read))
 }
 
 /// Deletes all streaks, and returns them by group.
-pub fn take_all() -> BTreeMap<i64, Streaks> {
+pub fn take_all() -> BTreeMap<GroupNo, Streaks> {
     by_group(spi::query(TASK, &format!("DELETE FROM queen.retry_streak RETURNING {COLUMNS}"), &[], read))
 }
 
-pub fn insert(gid: i64, streaks: &Streaks) {
+pub fn insert(gid: GroupNo, streaks: &Streaks) {
     if streaks.is_empty() {
         return;
     }
@@ -52,7 +57,7 @@ pub fn insert(gid: i64, streaks: &Streaks) {
     let column = |value: fn(&Streak) -> i64| streaks.values().map(value).collect::<Vec<i64>>().into();
     let (pids, offsets): (Vec<i64>, Vec<i64>) = streaks.keys().copied().unzip();
     let arguments = [
-        gid.into(),
+        spi::int8(gid),
         pids.into(),
         offsets.into(),
         column(|streak| streak.turn.at),

@@ -8,12 +8,13 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::groups::ignored_event;
 use crate::tables::outcomes::job_value::AT_OFFSET;
+use queen_core::types::GroupNo;
 use std::ops::RangeInclusive;
 
-pub(in crate::tables) fn delete(table: &Table, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {
+pub(in crate::tables) fn delete(table: &Table, gid: GroupNo, pid: i64, offsets: RangeInclusive<i64>) {
     let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start()));
     let upto = cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end()));
-    delete_matching(table, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), from, upto]);
+    delete_matching(table, &[eq(1, gid), eq(2, Value::Int8(pid)), from, upto]);
 }
 
 /// A row that is locked is being deleted by another transaction.
@@ -54,26 +55,26 @@ fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[i64]) {
     delete_matching(&tables.refused_job().borrow(), keys);
 }
 
-pub(in crate::tables) fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64, kept: &[i64]) {
+pub(in crate::tables) fn forget_after(tables: &Tables, gid: GroupNo, pid: i64, offset: i64, kept: &[i64]) {
     let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(offset + 1));
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), from];
+    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), from];
     let marks: Vec<_> = kept.iter().map(|&one| (one, ignored_event::contains(tables, (gid, pid), one))).collect();
     ignored_event::keep_before(tables, (gid, pid), offset + 1, || forget(tables, &keys, kept));
     ignored_event::set(tables, (gid, pid), marks);
 }
 
-pub fn forget_of_group(tables: &Tables, gid: i64) {
-    forget(tables, &[eq(1, Value::Int8(gid))], &[]);
+pub fn forget_of_group(tables: &Tables, gid: GroupNo) {
+    forget(tables, &[eq(1, gid)], &[]);
 }
 
-pub fn delete_range(tables: &Tables, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {
+pub fn delete_range(tables: &Tables, gid: GroupNo, pid: i64, offsets: RangeInclusive<i64>) {
     delete(&tables.outcome().borrow(), gid, pid, offsets.clone());
     delete(&tables.ignored_event().borrow(), gid, pid, offsets.clone());
     delete(&tables.job_value().borrow(), gid, pid, offsets);
 }
 
-pub fn delete_of_group(tables: &Tables, gid: i64) {
+pub fn delete_of_group(tables: &Tables, gid: GroupNo) {
     for table in [tables.outcome(), tables.job_value(), tables.ignored_event()] {
-        delete_matching(&table.borrow(), &[eq(1, Value::Int8(gid))]);
+        delete_matching(&table.borrow(), &[eq(1, gid)]);
     }
 }

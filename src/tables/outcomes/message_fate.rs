@@ -9,6 +9,7 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
+use queen_core::types::GroupNo;
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
 pub fn is_dead_letter(
@@ -36,7 +37,7 @@ fn number<T: std::str::FromStr>(text: Option<String>) -> Option<T> {
 
 pub enum Event {
     Cancelled(Ending),
-    Replayed { to_queue: String, as_message: MessageId },
+    Replayed { to_queue: String, as_message: u128 },
 }
 
 /// Returns the last cancellation or replay of a message for a group, or for any, from the audit log. A message that was
@@ -156,10 +157,10 @@ pub fn replayed_from(tenant: u128, message_id: u128) -> Option<u128> {
 }
 
 /// Returns the last failure of a message that is retried.
-pub fn failed_attempt((gid, pid): (i64, i64), offset: i64, failures: i32) -> Option<LastFailure> {
+pub fn failed_attempt((gid, pid): (GroupNo, i64), offset: i64, failures: i32) -> Option<LastFailure> {
     let statement = "SELECT error, traceback FROM queen.failed_attempt \
           WHERE (gid, pid, at_offset, failures) = ($1::bigint, $2::bigint, $3::bigint, $4::bigint) ORDER BY failed_at DESC";
-    let args = [gid, pid, offset, failures.into()].map(|n| n.to_string());
+    let args = [gid.to_string(), pid.to_string(), offset.to_string(), failures.to_string()];
     let [error, traceback] = spi::first_row_now("reading an error", statement, &args.each_ref().map(String::as_str))?;
     Some(LastFailure { error, traceback, attempts: None, is_replayable: false })
 }

@@ -11,6 +11,8 @@ use crate::pg::values::row::Row;
 use crate::tables::outcomes::group_offsets;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::GroupNo;
+use std::ops::RangeInclusive;
 
 const FIRST_OFFSET: Column<i64> = Column::at(3);
 const AT: Column<i64> = Column::at(4);
@@ -21,20 +23,35 @@ const ACTOR: Column<Option<&str>> = Column::at(6);
 const NO_PARTITION: i64 = 0;
 
 /// Marks the offsets `first..=last`, which the caller settles in this transaction.
-pub fn record(tables: &Tables, gid: i64, pid: i64, first: i64, last: i64, outcome: Outcome, actor: Option<&str>) {
-    insert(tables, [gid, pid, last, first], clock::now(), outcome, actor);
+pub fn record(tables: &Tables, gid: GroupNo, pid: i64, first: i64, last: i64, outcome: Outcome, actor: Option<&str>) {
+    insert(tables, (gid, pid), first..=last, clock::now(), outcome, actor);
 }
 
-fn insert(tables: &Tables, place: [i64; 4], at: i64, outcome: Outcome, actor: Option<&str>) {
-    let [gid, pid, last, first] = place.map(Value::Int8);
-    let row = [gid, pid, last, first, Value::Time(at), Value::Text(outcome.as_str()), Value::opt_text(actor)];
+fn insert(
+    tables: &Tables,
+    (gid, pid): (GroupNo, i64),
+    offsets: RangeInclusive<i64>,
+    at: i64,
+    outcome: Outcome,
+    actor: Option<&str>,
+) {
+    let (first, last) = offsets.into_inner();
+    let row = [
+        gid.into(),
+        pid.into(),
+        last.into(),
+        first.into(),
+        Value::Time(at),
+        Value::Text(outcome.as_str()),
+        Value::opt_text(actor),
+    ];
     tables.outcome().borrow().insert(&row);
 }
 
 /// Returns the first offset of the range that contains `offset`, and its ending.
-pub fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<(i64, Ending)> {
+pub fn holding(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<(i64, Ending)> {
     let table = tables.outcome().borrow();
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
     let read = |row: Row<'_>| {
         let (outcome, by) = (Outcome::from_stored(row.get(OUTCOME)), row.get(ACTOR).map(str::to_owned));
         (row.get(FIRST_OFFSET), Ending { outcome, by, at: Some(row.get(AT)) })
@@ -42,14 +59,14 @@ pub fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<(i64,
     table.scan(0, &keys, Visibility::LatestSnapshot).forward().map(read).filter(|&(first, _)| first <= offset)
 }
 
-pub fn find(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Ending> {
+pub fn find(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<Ending> {
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
 }
 
 /// Returns the outcome of a message if this transaction has recorded it.
-pub fn find_own(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Outcome> {
+pub fn find_own(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<Outcome> {
     let table = tables.outcome().borrow();
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let outcome =
         scan.forward().filter(|row| row.get(FIRST_OFFSET) <= offset).map(|row| Outcome::from_stored(row.get(OUTCOME)));
@@ -58,32 +75,32 @@ pub fn find_own(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Outc
 
 /// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again. It does not
 /// get the replays at the offsets `kept`.
-pub fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64, kept: &[i64]) {
+pub fn forget_after(tables: &Tables, gid: GroupNo, pid: i64, offset: i64, kept: &[i64]) {
     let divided = holding(tables, gid, pid, offset + 1).filter(|&(first, _)| first <= offset);
     let of_kept = kept.iter().filter_map(|&one| Some((one, one, find(tables, gid, pid, one)?)));
     let remaining: Vec<_> = of_kept.chain(divided.map(|(first, ending)| (first, offset, ending))).collect();
     group_offsets::forget_after(tables, gid, pid, offset, kept);
     for (first, last, Ending { outcome, by, at }) in remaining {
-        insert(tables, [gid, pid, last, first], at.unwrap_or_default(), outcome, by.as_deref());
+        insert(tables, (gid, pid), first..=last, at.unwrap_or_default(), outcome, by.as_deref());
     }
 }
 
 /// Remembers that the group may have begun to read partitions at this time, although it now has another start.
-pub fn note_former_start(tables: &Tables, gid: i64, start_at: i64) {
+pub fn note_former_start(tables: &Tables, gid: GroupNo, start_at: i64) {
     if former_start(tables, gid).is_none_or(|former| former < start_at) {
         group_offsets::delete(&tables.outcome().borrow(), gid, NO_PARTITION, 0..=0);
-        insert(tables, [gid, NO_PARTITION, 0, 0], start_at, Outcome::Settled, None);
+        insert(tables, (gid, NO_PARTITION), 0..=0, start_at, Outcome::Settled, None);
     }
 }
 
-pub fn former_start(tables: &Tables, gid: i64) -> Option<i64> {
+pub fn former_start(tables: &Tables, gid: GroupNo) -> Option<i64> {
     find(tables, gid, NO_PARTITION, 0)?.at
 }
 
 /// Returns since when this database records outcomes, if the group is older than that.
-pub fn recorded_since(gid: i64) -> Option<i64> {
+pub fn recorded_since(gid: GroupNo) -> Option<i64> {
     let statement = "SELECT v.at FROM queen.subscription s, \
               (SELECT min(at) FROM queen.version_history WHERE version NOT IN ('0.0.1', '0.1.0', '0.2.0')) v (at) \
          WHERE s.gid = $1 AND s.created_at < v.at";
-    spi::select("reading the history of versions", statement, &[gid.into()], |row| spi::read_time(&row[1])).pop()?
+    spi::select("reading the history of versions", statement, &[spi::int8(gid)], |row| spi::read_time(&row[1])).pop()?
 }

@@ -6,6 +6,7 @@ use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::position::{cursor, delivery};
+use queen_core::types::GroupNo;
 
 pub struct StoredLease {
     pub id: u128,
@@ -14,12 +15,12 @@ pub struct StoredLease {
     pub writer: Option<u32>,
 }
 
-pub fn of_cursor(tables: &Tables, gid: i64, pid: i64) -> Vec<StoredLease> {
-    find(&tables.cursor().borrow(), &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], cursor::EXPIRES_AT)
+pub fn of_cursor(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<StoredLease> {
+    find(&tables.cursor().borrow(), &[eq(1, gid), eq(2, Value::Int8(pid))], cursor::EXPIRES_AT)
 }
 
-pub fn of_deliveries(tables: &Tables, gid: i64) -> Vec<StoredLease> {
-    find(&tables.delivery().borrow(), &[eq(1, Value::Int8(gid))], delivery::DUE_AT)
+pub fn of_deliveries(tables: &Tables, gid: GroupNo) -> Vec<StoredLease> {
+    find(&tables.delivery().borrow(), &[eq(1, gid)], delivery::DUE_AT)
 }
 
 fn find(table: &Table, keys: &[Key<'_>], end: Column<i64>) -> Vec<StoredLease> {

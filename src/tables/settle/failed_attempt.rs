@@ -7,6 +7,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::position::delivery::Delivery;
+use queen_core::types::GroupNo;
 
 const FAILED_AT: Column<i64> = Column::at(3);
 const JOB: Column<Option<&str>> = Column::at(5);
@@ -14,7 +15,7 @@ const ERROR: Column<Option<&str>> = Column::at(6);
 const TRACEBACK: Column<Option<&str>> = Column::at(7);
 
 pub struct FailedAttempt {
-    pub gid: i64,
+    pub gid: GroupNo,
     pub pid: i64,
     pub offset: i64,
     pub failed_at: i64,
@@ -31,9 +32,15 @@ pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<
 }
 
 /// Returns the last failure of a message that has failed so often since that time. Older rows are from before a seek.
-pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, failures: i64, since: i64) -> Option<FailedAttempt> {
+pub fn find(
+    tables: &Tables,
+    (gid, pid): (GroupNo, i64),
+    offset: i64,
+    failures: i64,
+    since: i64,
+) -> Option<FailedAttempt> {
     let table = tables.failed_attempt().borrow();
-    let keys = [(1, gid), (2, pid), (3, offset), (4, failures)].map(|(column, key)| eq(column, Value::Int8(key)));
+    let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, failures)];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let next = || {
         let row = scan.forward()?;
@@ -46,7 +53,7 @@ pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, failures: i64,
 /// Stores a failure in place of the one before it. Never waits.
 pub fn replace(tables: &Tables, attempt: &FailedAttempt) {
     let table = tables.failed_attempt().borrow();
-    let [gid, pid, offset] = [attempt.gid, attempt.pid, attempt.offset].map(Value::Int8);
+    let [gid, pid, offset]: [Value<'_>; 3] = [attempt.gid.into(), attempt.pid.into(), attempt.offset.into()];
     if attempt.failures > 1 {
         // The count is part of the key, so that the scan meets no dead rows of earlier failures.
         let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, Value::Int8(attempt.failures - 1))];

@@ -6,6 +6,7 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
+use queen_core::types::GroupNo;
 
 const FIRST_AT: Column<i64> = Column::at(4);
 const LEASE_ID: Column<u128> = Column::at(5);
@@ -16,16 +17,22 @@ pub struct Refusal {
     pub is_repeated: bool,
 }
 
-pub fn add(tables: &Tables, (gid, pid): (i64, i64), offset: i64, lease: u128) -> Refusal {
-    let (table, now, [gid, pid, offset]) =
-        (tables.refused_job().borrow(), clock::now(), [gid, pid, offset].map(Value::Int8));
+pub fn add(tables: &Tables, (gid, pid): (GroupNo, i64), offset: i64, lease: u128) -> Refusal {
+    let (table, now) = (tables.refused_job().borrow(), clock::now());
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, offset)], Visibility::CommittedNow);
     let refusal = scan.backward().map_or(Refusal { first_at: now, is_repeated: false }, |last| {
         let refusal = Refusal { first_at: last.get(FIRST_AT).min(now), is_repeated: last.get(LEASE_ID) == lease };
         table.delete_unless_locked(last.tid);
         refusal
     });
-    table.insert_next_state(&[gid, pid, offset, Value::Time(now), Value::Time(refusal.first_at), Value::Uuid(lease)]);
+    table.insert_next_state(&[
+        gid.into(),
+        pid.into(),
+        offset.into(),
+        Value::Time(now),
+        Value::Time(refusal.first_at),
+        Value::Uuid(lease),
+    ]);
     refusal
 }
 

@@ -7,28 +7,29 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::position::delivery::Delivery;
+use queen_core::types::GroupNo;
 
 const REASON: Column<Option<&str>> = Column::at(4);
 
 /// Returns why the delivery's message at `offset` waits.
 pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<String> {
     let table = tables.wait_reason().borrow();
-    let [gid, pid, offset] = [delivery.gid, delivery.pid, offset].map(Value::Int8);
-    let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, Value::Time(delivery.due_at))];
+
+    let keys = [eq(1, delivery.gid), eq(2, delivery.pid), eq(3, offset), eq(4, Value::Time(delivery.due_at))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     scan.forward()?.get(REASON).map(str::to_owned)
 }
 
 /// Stores a reason in place of the one before it. Never waits.
-pub fn replace(tables: &Tables, (gid, pid): (i64, i64), offset: i64, due_at: i64, reason: &str) {
+pub fn replace(tables: &Tables, (gid, pid): (GroupNo, i64), offset: i64, due_at: i64, reason: &str) {
     let table = tables.wait_reason().borrow();
-    let [gid, pid, offset] = [gid, pid, offset].map(Value::Int8);
+
     // From the end, the scan meets no dead rows of earlier pauses.
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, offset)], Visibility::CommittedNow);
     if let Some(last) = scan.backward() {
         table.delete_unless_locked(last.tid);
     }
-    table.insert(&[gid, pid, offset, Value::Time(due_at), Value::opt_text(Some(reason))]);
+    table.insert(&[gid.into(), pid.into(), offset.into(), Value::Time(due_at), Value::opt_text(Some(reason))]);
 }
 
 /// Deletes the reasons of pauses that are over.

@@ -11,11 +11,11 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 
-const GID: Column<i64> = Column::at(0);
+const GID: Column<GroupNo> = Column::at(0);
 const DUE_AT: Column<i64> = Column::at(1);
 const PID: Column<i64> = Column::at(2);
 
@@ -40,7 +40,7 @@ pub const REVIEW_AFTER_CHANGE: i64 = i64::MIN;
 thread_local! {
     /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
     /// messages that are due within a second.
-    static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
+    static SHORT_RANGE_UNTIL: RefCell<HashMap<GroupNo, i64>> = RefCell::default();
     /// The time at which [`next_group`] may scan the index for groups with messages again after slow scans, and whether
     /// its last scan was slow.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
@@ -94,11 +94,11 @@ pub fn swept_after(pid: i64) -> Option<i64> {
 }
 
 /// Writes a delivery hint, a row that makes the group's pops read the partition from the time `due_at` on.
-pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
+pub fn insert(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
     let mut due_at = due_at;
     loop {
-        let tid = table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
+        let tid = table.insert(&[gid.into(), Value::Time(due_at), Value::Int8(pid)]);
         remember(Hint { tid, due_at, pid });
         // If the new delivery hint's `due_at` is already well in the past, insert the hint again with the current time,
         // because the index scans of other backends start at a recent `due_at` and may miss the first row.
@@ -112,14 +112,14 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
 }
 
 /// Makes the group's pops look for messages in all partitions with an id greater than the argument `after`.
-pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
+pub fn insert_sweep(tables: &Tables, gid: GroupNo, after: i64) {
     insert(tables, gid, clock::now(), -1 - after);
 }
 
 /// Returns the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
 /// transaction is changing it.
-pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
+pub fn find(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) -> Option<Hint> {
+    let keys = [eq(1, gid), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
     let table = tables.ready().borrow();
     if let Some(hint) = RECENT.with_borrow(|recent| recent[slot_of(pid)])
         && (hint.due_at, hint.pid) == (due_at, pid)
@@ -138,9 +138,9 @@ pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
 
 /// Deletes the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
 /// transaction is changing it.
-pub fn delete_exact(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
+pub fn delete_exact(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
+    let keys = [eq(1, gid), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
     let mut found = Vec::new();
     {
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
@@ -160,7 +160,7 @@ pub fn delete(tables: &Tables, hint: &Hint) -> bool {
     tables.ready().borrow().delete_unless_locked(hint.tid)
 }
 
-pub fn delete_of_group(gid: i64) {
+pub fn delete_of_group(gid: GroupNo) {
     delete_where("gid = $1", gid);
 }
 
@@ -195,7 +195,7 @@ pub struct DueHint {
 /// until `visit` returns `false`.
 pub fn each_due<E>(
     tables: &Tables,
-    gid: i64,
+    gid: GroupNo,
     now: i64,
     visit: impl FnMut(&DueHint) -> Result<bool, E>,
 ) -> Result<(), E> {
@@ -205,7 +205,7 @@ pub fn each_due<E>(
 /// Like [`each_due`], for a caller that will probably need `further` hints after the first. It reads them with one scan.
 pub fn each_due_expecting<E>(
     tables: &Tables,
-    gid: i64,
+    gid: GroupNo,
     now: i64,
     further: usize,
     mut visit: impl FnMut(&DueHint) -> Result<bool, E>,
@@ -222,7 +222,7 @@ pub fn each_due_expecting<E>(
         {
             let table = tables.ready().borrow();
             let keys = [
-                eq(1, Value::Int8(gid)),
+                eq(1, gid),
                 cmp(2, Compare::GreaterOrEqual, Value::Time(from.0)),
                 cmp(2, Compare::LessOrEqual, Value::Time(now)),
             ];
@@ -262,7 +262,7 @@ pub fn each_due_expecting<E>(
 
 /// Returns the partition's hints that have become due since this backend last asked, and now and then all due ones.
 /// Leaves out those that another transaction is changing.
-pub fn recent_of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<DueHint> {
+pub fn recent_of_partition(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<DueHint> {
     let (scan, now) = (BoundedScan::begin(Scanned::HintsOfPartition { gid, pid }), clock::now());
     let found = between(tables, gid, (scan.from(), now), Some(pid), usize::MAX);
     scan.end();
@@ -276,15 +276,16 @@ pub fn recent_of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<DueHint> 
 ///
 /// Scanning the index of the table `ready` can be slow while an old snapshot blocks VACUUM. After two consecutive slow
 /// index scans, this function stops scanning for some time, and returns `gid`, as if every group had messages.
-pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
+pub fn next_group(tables: &Tables, gid: GroupNo, candidates: usize) -> GroupNo {
     let begun = clock::steady();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();
     if begun < ask_each_until {
         return gid;
     }
     let table = tables.ready().borrow();
-    let key = cmp(1, Compare::GreaterOrEqual, Value::Int8(gid));
-    let found = table.scan(0, &[key], Visibility::IncludingUncommitted).forward().map_or(i64::MAX, |row| row.get(GID));
+    let key = cmp(1, Compare::GreaterOrEqual, gid);
+    let found =
+        table.scan(0, &[key], Visibility::IncludingUncommitted).forward().map_or(GroupNo::MAX, |row| row.get(GID));
     let took = clock::steady() - begun;
     let is_slow = took > SLOW_SCAN.max(candidates as i64 * LOOKUP_TIME);
     let pause = if is_slow && was_slow { took * 20 } else { 0 };
@@ -297,7 +298,7 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
 /// After two consecutive slow index scans, this function temporarily looks only for messages that are due within a
 /// second ([`SHORT_RANGE`]) and, if it finds nothing, returns the current time plus one second, so that the caller
 /// checks again then.
-pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
+pub fn earliest_of_all(tables: &Tables, gid: GroupNo) -> Option<i64> {
     let begun = clock::steady();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
         let upto = clock::now() + SHORT_RANGE;
@@ -320,10 +321,10 @@ pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
 }
 
 /// Returns the first time in `(after, upto]` at which the group should check a partition for messages, if there is one.
-pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Option<i64> {
+pub fn earliest_after(tables: &Tables, gid: GroupNo, after: i64, upto: i64) -> Option<i64> {
     let table = tables.ready().borrow();
     let keys = [
-        eq(1, Value::Int8(gid)),
+        eq(1, gid),
         cmp(2, Compare::Greater, Value::Time(after)),
         cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
     ];
@@ -335,13 +336,13 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
 ///
 /// The argument `upto` limits the index scan, so that it reads fewer deleted rows, which pile up while VACUUM is
 /// blocked.
-pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
+pub fn earliest(tables: &Tables, gid: GroupNo, upto: i64) -> Option<i64> {
     let mut hint_scan = BoundedScan::begin(Scanned::Hints { gid });
     let mut found = None;
     {
         let table = tables.ready().borrow();
         let keys = [
-            eq(1, Value::Int8(gid)),
+            eq(1, gid),
             cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from())),
             cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
         ];
@@ -364,13 +365,13 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
 /// with whether another transaction is changing it.
 pub fn between(
     tables: &Tables,
-    gid: i64,
+    gid: GroupNo,
     (from, upto): (i64, i64),
     pid: Option<i64>,
     limit: usize,
 ) -> Vec<(Hint, bool)> {
     let table = tables.ready().borrow();
-    let mut keys = vec![eq(1, Value::Int8(gid))];
+    let mut keys = vec![eq(1, gid)];
     if from == upto {
         keys.push(eq(2, Value::Time(from)));
     } else {
@@ -390,9 +391,9 @@ pub fn between(
 
 /// Calls `visit` at least once with each hint, committed or not, whose `pid` is at most `last`, and with whether another
 /// transaction was seen changing it.
-pub fn each_upto_pid(tables: &Tables, gid: i64, last: i64, mut visit: impl FnMut(Hint, bool)) {
+pub fn each_upto_pid(tables: &Tables, gid: GroupNo, last: i64, mut visit: impl FnMut(Hint, bool)) {
     let table = tables.ready().borrow();
-    let keys = [eq(1, Value::Int8(gid)), cmp(3, Compare::LessOrEqual, Value::Int8(last))];
+    let keys = [eq(1, gid), cmp(3, Compare::LessOrEqual, Value::Int8(last))];
     // Only a scan with a snapshot is sure to find a hint that is being replaced.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &keys, visibility);
@@ -403,7 +404,7 @@ pub fn each_upto_pid(tables: &Tables, gid: i64, last: i64, mut visit: impl FnMut
 }
 
 /// Removes the partitions from the sorted `pids` to which a hint or a sweep, committed or not, leads by the time `upto`.
-pub fn keep_unhinted(tables: &Tables, gid: i64, upto: i64, pids: &mut Vec<i64>) {
+pub fn keep_unhinted(tables: &Tables, gid: GroupNo, upto: i64, pids: &mut Vec<i64>) {
     let mut has_review = false;
     if !pids.is_empty() {
         each_upto_pid(tables, gid, REVIEW, |review, _| has_review |= review.due_at <= upto);
@@ -415,7 +416,7 @@ pub fn keep_unhinted(tables: &Tables, gid: i64, upto: i64, pids: &mut Vec<i64>) 
         let (Some(&first), Some(&last)) = (pids.first(), pids.last()) else { return };
         for (lowest, highest) in [(first, last), (i64::MIN, -1)] {
             let keys = [
-                eq(1, Value::Int8(gid)),
+                eq(1, gid),
                 cmp(2, Compare::LessOrEqual, Value::Time(upto)),
                 cmp(3, Compare::GreaterOrEqual, Value::Int8(lowest)),
                 cmp(3, Compare::LessOrEqual, Value::Int8(highest)),
@@ -436,33 +437,33 @@ pub fn keep_unhinted(tables: &Tables, gid: i64, upto: i64, pids: &mut Vec<i64>) 
 }
 
 /// Returns the `pid` of each committed hint of a group.
-pub fn partitions(tables: &Tables, gid: i64) -> BTreeSet<i64> {
+pub fn partitions(tables: &Tables, gid: GroupNo) -> BTreeSet<i64> {
     let table = tables.ready().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, gid)], Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)).collect()
 }
 
-pub(in crate::tables) fn mark_blocked(tables: &Tables, gid: i64, pid: i64) {
-    tables.ready().borrow().insert(&[Value::Int8(gid), Value::Time(BLOCKED), Value::Int8(pid)]);
+pub(in crate::tables) fn mark_blocked(tables: &Tables, gid: GroupNo, pid: i64) {
+    tables.ready().borrow().insert(&[gid.into(), Value::Time(BLOCKED), Value::Int8(pid)]);
 }
 
-pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: i64, pid: i64) {
+pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: GroupNo, pid: i64) {
     delete_exact(tables, gid, BLOCKED, pid);
 }
 
 /// Returns the sorted ids of the partitions whose cursor has `blocked_by`.
-pub fn blocked_partitions(tables: &Tables, gid: i64) -> Vec<i64> {
+pub fn blocked_partitions(tables: &Tables, gid: GroupNo) -> Vec<i64> {
     let table = tables.ready().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, gid), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).collect()
 }
 
 /// Like [`partitions`], without reading the hints at [`BLOCKED`].
-pub fn unblocked_partitions(tables: &Tables, gid: i64) -> BTreeSet<i64> {
+pub fn unblocked_partitions(tables: &Tables, gid: GroupNo) -> BTreeSet<i64> {
     let (table, snapshot) = (tables.ready().borrow(), LatestSnapshot::take());
     let mut pids = BTreeSet::new();
     for (side, time) in [(Compare::LessOrEqual, BLOCKED - 1), (Compare::Greater, BLOCKED)] {
-        let mut scan = table.scan_in(0, &[eq(1, Value::Int8(gid)), cmp(2, side, Value::Time(time))], &snapshot);
+        let mut scan = table.scan_in(0, &[eq(1, gid), cmp(2, side, Value::Time(time))], &snapshot);
         pids.extend(std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)));
     }
     pids

@@ -11,6 +11,7 @@ use crate::tables::workers::worker_claim::KEPT_FOR;
 use queen_core::events::Terms;
 use queen_core::events::roster::{Entry, POP_RENEWAL, Start};
 use queen_core::jobs::claims::Claim;
+use queen_core::types::GroupNo;
 use std::collections::HashMap;
 use std::rc::Rc;
 
@@ -58,16 +59,16 @@ fn rows(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<(Tid, Entry)> {
 }
 
 /// Returns the group's entries whose last sign of life is after `time`.
-pub fn seen_after(tables: &Tables, gid: i64, time: i64) -> Vec<Entry> {
-    let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::Greater, Value::Time(time))];
+pub fn seen_after(tables: &Tables, gid: GroupNo, time: i64) -> Vec<Entry> {
+    let keys = [eq(1, gid), cmp(2, Compare::Greater, Value::Time(time))];
     rows(tables, BY_TIME, &keys).into_iter().map(|(_, entry)| entry).collect()
 }
 
 /// Returns whether the application's claim to a version holds, or `None` if a pop must renew its entry.
-pub fn is_claimed(tables: &Tables, gid: i64, application: &str, version: i64) -> Option<bool> {
+pub fn is_claimed(tables: &Tables, gid: GroupNo, application: &str, version: i64) -> Option<bool> {
     let now = clock::now();
     let keys = [
-        eq(1, Value::Int8(gid)),
+        eq(1, gid),
         eq(2, Value::Text("")),
         eq(3, Value::Text(application)),
         cmp(4, Compare::Greater, Value::Time(now - POP_RENEWAL)),
@@ -83,9 +84,9 @@ pub fn is_claimed(tables: &Tables, gid: i64, application: &str, version: i64) ->
     None
 }
 
-pub fn replace(tables: &Tables, gid: i64, entry: &Entry) {
+pub fn replace(tables: &Tables, gid: GroupNo, entry: &Entry) {
     let (worker, anonymous) = entry.identity();
-    let mut keys = vec![eq(1, Value::Int8(gid)), eq(2, Value::Text(worker))];
+    let mut keys = vec![eq(1, gid), eq(2, Value::Text(worker))];
     keys.extend(anonymous.map(|(application, _)| eq(3, Value::Text(application))));
     let stored = rows(tables, BY_OWNER, &keys);
     let table = tables.subscriber_claim().borrow();
@@ -93,7 +94,7 @@ pub fn replace(tables: &Tables, gid: i64, entry: &Entry) {
         table.delete_unless_locked(*tid);
     }
     table.insert_next_state(&[
-        Value::Int8(gid),
+        gid.into(),
         Value::Int8(entry.claim.version),
         Value::Time(entry.claim.since),
         Value::Time(entry.claim.seen_at),

@@ -9,6 +9,8 @@ use std::str::FromStr;
 
 /// The primary key of a queue: the column `qid`.
 pub type QueueNo = Number<of::Queue>;
+/// The primary key of a consumer group in one queue: the column `gid`.
+pub type GroupNo = Number<of::Group>;
 
 /// A number from the sequence of one table. It starts at 1, and a later row has a higher one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -42,6 +44,11 @@ impl<Of> Number<Of> {
     /// Returns the highest number before this one, which no row may have.
     pub const fn previous(self) -> Self {
         Self::new(self.0.saturating_sub(1))
+    }
+
+    /// Returns the number with the other sign, under which a table can keep a second kind of rows for the same owner.
+    pub const fn negated(self) -> Self {
+        Self::new(self.0.saturating_neg())
     }
 }
 

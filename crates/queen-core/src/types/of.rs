@@ -8,4 +8,4 @@ macro_rules! markers {
     )*};
 }
 
-markers!(Queue);
+markers!(Queue, Group);

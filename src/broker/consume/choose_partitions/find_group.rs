@@ -11,6 +11,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::defaults::Rule;
 use queen_core::options::Interface;
+use queen_core::types::GroupNo;
 
 impl Search<'_> {
     /// Pops from the partition that the client has named. Creates the group if it does not exist, but does not create
@@ -111,7 +112,7 @@ impl Search<'_> {
     }
 
     /// Like [`Self::any`], but finds nothing if the group was dropped, because a new one would lack its options.
-    pub fn of_known_group(&mut self, tenant: u128, queue_name: &str, gid: i64) -> Result<()> {
+    pub fn of_known_group(&mut self, tenant: u128, queue_name: &str, gid: GroupNo) -> Result<()> {
         match queue::find(self.tables, tenant, queue_name)?.zip(subscription::by_gid(self.tables, gid)) {
             Some((queue, group)) if group.registered => {
                 activity::note_use(self.tables, &queue, gid);

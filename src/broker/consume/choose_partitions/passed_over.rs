@@ -9,20 +9,21 @@ use crate::error::Result;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition;
+use queen_core::types::GroupNo;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 thread_local! {
     /// The partition for each group.
-    static PASSED_OVER: RefCell<BTreeMap<i64, i64>> = const { RefCell::new(BTreeMap::new()) };
+    static PASSED_OVER: RefCell<BTreeMap<GroupNo, i64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-pub(super) fn note(gid: i64, pid: i64) {
+pub(super) fn note(gid: GroupNo, pid: i64) {
     PASSED_OVER.with_borrow_mut(|partitions| _ = partitions.entry(gid).or_insert(pid));
 }
 
 /// Returns the groups for which a pop has passed such a message.
-pub fn groups() -> Vec<i64> {
+pub fn groups() -> Vec<GroupNo> {
     PASSED_OVER.with_borrow(|partitions| partitions.keys().copied().collect())
 }
 

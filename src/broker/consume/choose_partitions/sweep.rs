@@ -13,6 +13,7 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::{DueHint, Hint};
 use crate::tables::storage::partition;
+use queen_core::types::GroupNo;
 
 /// Number of partitions that are read at once.
 const PAGE: usize = 256;
@@ -32,7 +33,7 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    pub fn begin(tables: &Tables, gid: i64, due: &DueHint) -> Sweep {
+    pub fn begin(tables: &Tables, gid: GroupNo, due: &DueHint) -> Sweep {
         let hint = due.in_progress.is_none().then_some(due.hint);
         Sweep { hint, rest: Reach::of(tables, gid, &due.hint), revisits: Vec::new(), misses: 0 }
     }

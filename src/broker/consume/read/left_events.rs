@@ -10,7 +10,7 @@ use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::tables::position::delivery::{self, Due};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ thread_local! {
 
 #[derive(Clone, Default)]
 pub struct LeftEvents {
-    gid: i64,
+    gid: GroupNo,
     qid: QueueNo,
     group: String,
     /// Tells subscribers with different handlers apart.
@@ -48,7 +48,7 @@ pub struct LeftEvents {
 
 impl LeftEvents {
     /// Takes the memory out of the session, until [`Self::keep`]. That of a subscriber with other settings is dropped.
-    pub fn for_pop(gid: i64, settings: &str) -> Self {
+    pub fn for_pop(gid: GroupNo, settings: &str) -> Self {
         let settings_hash = xxhash_rust::xxh3::xxh3_64(settings.as_bytes());
         let kept = OF_GROUPS.with_borrow_mut(|all| {
             all.retain(Self::is_fresh);
@@ -73,7 +73,7 @@ impl LeftEvents {
         }
     }
 
-    pub fn for_wait(gid: i64) -> Self {
+    pub fn for_wait(gid: GroupNo) -> Self {
         OF_GROUPS.with_borrow_mut(|all| {
             let Some(left) = all.iter_mut().find(|left| left.gid == gid && left.is_fresh()) else {
                 return Self::default();

@@ -10,7 +10,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::defaults::Rule;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, job_type};
 use queen_core::names;
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::time::Instant;
 
 const MAX_ARGUMENT_CHARS: usize = 500;
@@ -99,7 +99,7 @@ impl List {
         (state, rank): (LiveState, i64),
         mut spans: Vec<Span>,
     ) -> Result<bool> {
-        let gid = place.group.map_or(0, |group| group.gid);
+        let gid = place.group.map_or(GroupNo::NONE, |group| group.gid).raw();
         let at = |offset| JobCursor { state, key: [rank, place.partition.pid, gid, offset] };
         let end = at(spans.last().map_or(i64::MAX, |span| span.delivery.last));
         spans.retain(|span| span.state == state && Some(at(span.delivery.last)) > self.cursor);

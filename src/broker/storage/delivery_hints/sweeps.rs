@@ -12,7 +12,7 @@ use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, Hint, REVIEW, REVIEW_AFTER_CHANGE};
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::QueueNo;
+use queen_core::types::{GroupNo, QueueNo};
 use std::collections::BTreeSet;
 
 /// Number of partitions that [`lead_to_unread`] visits itself. It leaves the rest to a sweep.
@@ -105,7 +105,7 @@ pub struct Reach {
 
 impl Reach {
     /// Returns the partitions of a sweep or a review.
-    pub fn of(tables: &Tables, gid: i64, hint: &Hint) -> Reach {
+    pub fn of(tables: &Tables, gid: GroupNo, hint: &Hint) -> Reach {
         if !hint.is_review() {
             return Reach { all_after: hint.sweep_after(), ..Reach::default() };
         }
@@ -114,7 +114,7 @@ impl Reach {
     }
 
     /// Returns the partitions in which a registered group may have unsettled messages, whatever open transactions do.
-    pub fn of_group(tables: &Tables, gid: i64) -> Reach {
+    pub fn of_group(tables: &Tables, gid: GroupNo) -> Reach {
         Reach::with_sweeps(tables, gid, |_, _| true)
     }
 
@@ -123,7 +123,7 @@ impl Reach {
         self.listed.into_iter().filter_map(|pid| partition::by_pid(tables, pid)).chain(rest)
     }
 
-    fn with_sweeps(tables: &Tables, gid: i64, includes: impl Fn(&Hint, bool) -> bool) -> Reach {
+    fn with_sweeps(tables: &Tables, gid: GroupNo, includes: impl Fn(&Hint, bool) -> bool) -> Reach {
         let mut reach = Reach::default();
         delivery_hint::each_upto_pid(tables, gid, i64::MAX, |hint, is_changing| match hint.sweep_after() {
             None => _ = reach.listed.insert(hint.pid),
@@ -140,14 +140,14 @@ impl Reach {
 
 /// Deletes a sweep or a review that the caller may have read long ago, and must now replace. Returns `false` if it is gone,
 /// or another transaction is changing it.
-pub fn take(tables: &Tables, gid: i64, hint: &Hint) -> bool {
+pub fn take(tables: &Tables, gid: GroupNo, hint: &Hint) -> bool {
     let stored = delivery_hint::between(tables, gid, (hint.due_at, hint.due_at), Some(hint.pid), usize::MAX);
     stored.iter().any(|(other, is_changing)| other.is_same_row(hint) && !is_changing)
         && delivery_hint::delete(tables, hint)
 }
 
 /// Deletes the group's sweeps that no other transaction is changing. Returns the id behind which the widest began.
-pub fn take_all(tables: &Tables, gid: i64) -> Option<i64> {
+pub fn take_all(tables: &Tables, gid: GroupNo) -> Option<i64> {
     let mut sweeps = Vec::new();
     delivery_hint::each_upto_pid(tables, gid, -1, |hint, _| sweeps.extend((!hint.is_review()).then_some(hint)));
     sweeps.iter().filter(|hint| take(tables, gid, hint)).filter_map(Hint::sweep_after).min()
@@ -161,7 +161,7 @@ pub fn advance(tables: &Tables, queue: &Queue, until: i64) -> bool {
         || subscription::of_queue(tables, queue.qid).iter().all(|group| advance_group(tables, queue, group.gid, until))
 }
 
-fn advance_group(tables: &Tables, queue: &Queue, gid: i64, until: i64) -> bool {
+fn advance_group(tables: &Tables, queue: &Queue, gid: GroupNo, until: i64) -> bool {
     let Some(after) = take_all(tables, gid) else { return true };
     // Read after the sweeps, one of which may have come with another start.
     let Some(group) = &subscription::by_gid(tables, gid) else { return true };

@@ -108,7 +108,7 @@ fn any_acknowledgment() -> impl Strategy<Value = Acknowledgment> {
 #[derive(Clone, Debug)]
 enum Step {
     Pop { size: i64, lease_expired: bool },
-    Ack { lease_id: Option<LeaseId>, acks: Vec<Acknowledgment> },
+    Ack { lease_id: Option<u128>, acks: Vec<Acknowledgment> },
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
