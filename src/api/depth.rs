@@ -64,11 +64,11 @@ fn key_columns(tables: &Tables, group: &Subscription, depth: &Depth, workers: i3
         Value::Int8(keys.unserved),
         Value::Bool(are_few),
         Value::Bool(are_few && Rule::FewLateKeysOnlyWarn.holds_with(compatible_release::defaults())),
-        Value::opt_int8(keys.late.worst()),
+        keys.late.worst().into(),
         Value::Int8(keys.blocked.keys),
         Value::Int8(keys.blocked.messages),
         Value::opt_time(keys.blocked.since),
-        Value::opt_int8(keys.blocked.worst()),
+        keys.blocked.worst().into(),
     ]
 }
 

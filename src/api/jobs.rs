@@ -102,7 +102,7 @@ pub fn received_ranges(call: &Call, args: ReceivedArguments<'_>) -> Result<Datum
             Value::Text(&group.name),
             Value::Uuid(partition.id),
             group.gid.into(),
-            Value::Int8(partition.pid),
+            partition.pid.into(),
             Value::Int8(delivery.first),
             Value::Int8(delivery.last),
             Value::Int4(delivery.attempts),

@@ -2,7 +2,7 @@
 
 use crate::api::arguments;
 use crate::api::payloads::{PayloadArguments, Payloads};
-use crate::broker::inspect::browse::{self, MessageFilter, Place, StoredMessage};
+use crate::broker::inspect::browse::{self, MessageFilter, StoredMessage};
 use crate::broker::inspect::message_redaction::{Redacted, redacted};
 use crate::broker::inspect::status::MessageStatus;
 use crate::broker::storage::encryption::Opener;
@@ -16,6 +16,7 @@ use crate::settings;
 use crate::tables::database::compatible_release;
 use crate::tables::queues::queue::Queue;
 use pgrx::pg_sys::Datum;
+use queen_core::list_place::ListPlace;
 use queen_core::names;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -211,9 +212,9 @@ pub fn messages(
 }
 
 /// Parses the SQL argument `after`: the pagination token of the last message on the previous page.
-pub(super) fn place(text: Option<&str>) -> Result<Option<Place>> {
+pub(super) fn place(text: Option<&str>) -> Result<Option<ListPlace>> {
     let invalid = || error(ErrorKind::InvalidArgument, "after must be the page_cursor of a listed message");
-    text.map(|text| Place::parse(text).ok_or_else(invalid)).transpose()
+    text.map(|text| ListPlace::parse(text).ok_or_else(invalid)).transpose()
 }
 
 pub(super) fn parse_status(name: &str) -> Result<MessageStatus> {

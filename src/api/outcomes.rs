@@ -27,7 +27,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::{Outcome, next_look};
 use queen_core::names;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::time::Duration;
 
 fn job(queue: &str, message_id: u128, group: Option<&str>) -> Result<Job> {
@@ -167,7 +167,7 @@ pub fn run_state(call: &Call, args: RunArguments<'_>) -> Result<Datum> {
 arguments! {
     pub struct OffsetArguments {
         gid: Option<GroupNo>,
-        pid: Option<i64>,
+        pid: Option<PartitionNo>,
         at_offset: Option<i64>,
     }
 }

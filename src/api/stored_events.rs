@@ -11,12 +11,12 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::groups::ignored_event;
 use pgrx::pg_sys::Datum;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 arguments! {
     pub struct OffsetArguments {
         gid: GroupNo,
-        pid: i64,
+        pid: PartitionNo,
         at_offset: i64,
     }
 }

@@ -25,6 +25,7 @@ pub mod iso_time;
 pub mod jobs;
 pub mod jsonb;
 pub mod limits;
+pub mod list_place;
 pub mod names;
 pub mod options;
 pub mod payload;

@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
@@ -35,14 +35,14 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
             break;
         };
         if qid != at.qid {
-            at = HintCheck { qid, gid: GroupNo::NONE, pid: 0 };
+            at = HintCheck { qid, gid: GroupNo::NONE, pid: PartitionNo::NONE };
         }
         let mut groups = subscription::of_queue(tables, qid);
         groups.retain(|group| group.gid >= at.gid && group.registered);
         groups.sort_unstable_by_key(|group| group.gid);
         for group in &groups {
-            let after = if group.gid == at.gid { at.pid } else { 0 };
-            let pids: Vec<i64> = partition::after(tables, qid, after, left).iter().map(|one| one.pid).collect();
+            let after = if group.gid == at.gid { at.pid } else { PartitionNo::NONE };
+            let pids: Vec<PartitionNo> = partition::after(tables, qid, after, left).iter().map(|one| one.pid).collect();
             at = HintCheck { qid, gid: group.gid, pid: pids.last().copied().unwrap_or(after) };
             left = left.saturating_sub(pids.len() + 1);
             lost += heal_group(tables, qid, group, pids, caller);
@@ -51,7 +51,7 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
             }
         }
         if left > 0 {
-            (at, left) = (HintCheck { qid: qid.next(), gid: GroupNo::NONE, pid: 0 }, left - 1);
+            (at, left) = (HintCheck { qid: qid.next(), gid: GroupNo::NONE, pid: PartitionNo::NONE }, left - 1);
         }
     }
     if at != before || lost > 0 {
@@ -64,7 +64,7 @@ pub fn heal(tables: &Tables, caller: Option<u128>) {
 pub struct Backlogs<'a> {
     tables: &'a Tables,
     queue: &'a Queue,
-    of_groups: Vec<(Subscription, Vec<i64>)>,
+    of_groups: Vec<(Subscription, Vec<PartitionNo>)>,
 }
 
 impl<'a> Backlogs<'a> {
@@ -100,7 +100,13 @@ impl<'a> Backlogs<'a> {
 
 /// Returns the number of hints that it has written. It takes no lock that a pop could wait for. Instead, a hint counts
 /// as lost only if the same message was due before and after a search that found none.
-fn heal_group(tables: &Tables, qid: QueueNo, group: &Subscription, mut pids: Vec<i64>, caller: Option<u128>) -> i64 {
+fn heal_group(
+    tables: &Tables,
+    qid: QueueNo,
+    group: &Subscription,
+    mut pids: Vec<PartitionNo>,
+    caller: Option<u128>,
+) -> i64 {
     let Some((tenant, queue)) = queue::name_of(tables, qid) else { return 0 };
     let keep_unhinted = |pids: &mut _| delivery_hint::keep_unhinted(tables, group.gid, clock::now() + GRACE, pids);
     keep_unhinted(&mut pids);
@@ -138,7 +144,7 @@ struct DueMessage {
 }
 
 /// Returns `None` unless a pop that reached the partition would get a message, and no open transaction is using it.
-fn due_message(tables: &Tables, tenant: u128, gid: GroupNo, pid: i64) -> Option<DueMessage> {
+fn due_message(tables: &Tables, tenant: u128, gid: GroupNo, pid: PartitionNo) -> Option<DueMessage> {
     let mut rows = ConsumerRows::find(tables, tenant, gid, pid).ok()??;
     // A paused group needs its hints, too: for its counts, and when it is resumed.
     rows.group.paused = false;

@@ -15,10 +15,11 @@ use crate::tables::consume::rate_window::Window;
 use crate::tables::groups::subscription;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::Queue;
+use crate::tables::storage::delivery_hint::Target;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{delivery_hint, segment};
 use queen_core::priority;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 
@@ -151,21 +152,23 @@ fn skip_in_use(
             // Like a partition in use, one that waits for another process must keep its hint.
             if left.skips(&consumer) { Ok((Some(left.expires_at()), true)) } else { look(&consumer, now, which) }
         };
-        let partition = (!checked.contains(&hint.pid)).then(|| partition::by_pid(tables, hint.pid));
-        let next = match (hint.sweep_after(), partition) {
-            (_, None) => None,
-            (_, Some(Some(partition)))
+        let pid = hint.target.partition();
+        if pid.is_some_and(|pid| checked.contains(&pid)) {
+            return Ok(true);
+        }
+        let next = match (hint.target, pid.and_then(|pid| partition::by_pid(tables, pid))) {
+            (Target::Partition(pid), Some(partition))
                 if due.in_progress.is_none()
                     || priority::is_reserved(&partition.name)
                     || (Consumer { tables, queue, partition: &partition, group }).may_share() =>
             {
-                checked.insert(hint.pid);
+                checked.insert(pid);
                 let (next, is_idle) = match partition_limit(&Consumer { tables, queue, partition: &partition, group }) {
                     Some(full) => (Some(full.until.unwrap_or(now + RECHECK)), full.until.is_some()),
                     None => {
                         let (next, is_in_use) = look(&partition, Redeliveries::Due)?;
                         let is_idle = next.is_none_or(|time| time > now) && !is_in_use;
-                        (next, is_idle && !has_uncommitted_messages(tables, hint.pid))
+                        (next, is_idle && !has_uncommitted_messages(tables, pid))
                     }
                 };
                 needless += usize::from(is_idle && due.in_progress.is_none());
@@ -174,9 +177,13 @@ fn skip_in_use(
             }
             // The commit of this hint wakes waiting consumers.
             _ if is_inserted => None,
-            (Some(_), _) if awaits_change(tables, queue, hint) => Some(now + RECHECK),
+            // The transaction that deletes the hint, or creates the partition, may roll back.
+            (Target::Partition(pid), _) if due.in_progress.is_some() || partition::is_known(tables, pid) => {
+                Some(now + RECHECK)
+            }
+            _ if awaits_change(tables, queue, hint) => Some(now + RECHECK),
             // Another pop is sweeping, and has not committed the hints that it writes.
-            (Some(_), _) if due.in_progress.is_some() => {
+            _ if due.in_progress.is_some() => {
                 let mut next = now + RECHECK;
                 for partition in Reach::of(tables, group.gid, hint).committed(tables, queue.qid) {
                     if partition_limit(&Consumer { tables, queue, partition: &partition, group }).is_none() {
@@ -188,10 +195,7 @@ fn skip_in_use(
                 }
                 Some(next)
             }
-            (Some(_), _) => Some(now),
-            // The transaction that deletes the hint, or creates the partition, may roll back.
-            (None, _) if due.in_progress.is_some() || partition::is_known(tables, hint.pid) => Some(now + RECHECK),
-            (None, _) => Some(now),
+            _ => Some(now),
         };
         earliest = earliest.into_iter().chain(next).min();
         Ok::<_, crate::error::Error>(earliest.is_none_or(|earliest| earliest > now))
@@ -220,7 +224,7 @@ fn may_ask_for_cleanup(gid: GroupNo, now: i64) -> bool {
     })
 }
 
-fn has_uncommitted_messages(tables: &Tables, pid: i64) -> bool {
+fn has_uncommitted_messages(tables: &Tables, pid: PartitionNo) -> bool {
     let end = |visibility| segment::tail(tables, pid, visibility).offset;
     end(Visibility::IncludingUncommitted) > end(Visibility::CommittedNow)
 }

@@ -11,6 +11,7 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
 use queen_core::names;
+use queen_core::types::PartitionNo;
 use std::cell::Cell;
 
 /// Maximum number of queue names that a pop compares to detect a misspelled name.
@@ -51,7 +52,7 @@ fn report_new_queue(tables: &Tables, tenant: u128, name: &str) {
 /// Returns whether messages wait only because another consumer of the group has leased the queue's only partition.
 fn waits_for_only_partition(tables: &Tables, group: &str, tenant: u128, queue_name: &str) -> Result<bool> {
     let Some(queue) = queue::find_recent(tables, tenant, queue_name)? else { return Ok(false) };
-    let partitions = partition::after(tables, queue.qid, 0, 2);
+    let partitions = partition::after(tables, queue.qid, PartitionNo::NONE, 2);
     let ([only], Some(group)) = (partitions.as_slice(), subscription::find(tables, queue.qid, group)) else {
         return Ok(false);
     };

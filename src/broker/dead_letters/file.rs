@@ -38,6 +38,7 @@ use queen_core::replay::replay_headers;
 use queen_core::secrets::mask;
 use queen_core::secrets::redact::{AllowedPaths, redact};
 use queen_core::segment::{Frame, OwnedFrame};
+use queen_core::types::PartitionNo;
 use queen_core::{id, names};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -105,7 +106,7 @@ pub struct Found {
 }
 
 /// Reads the message at `offset`. Returns an error if the message was deleted or is damaged.
-fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
+fn find(tables: &Tables, pid: PartitionNo, offset: i64) -> Result<Found> {
     let gone = || {
         let what = format!("the message at offset {offset} cannot be filed as a dead letter: its segment was deleted");
         error(ErrorKind::CorruptSegment, what)

@@ -3,7 +3,7 @@
 use crate::broker::groups::subscribe;
 use crate::broker::rights;
 use crate::pg::process::interrupts;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
@@ -143,7 +143,7 @@ impl Cancellation<'_> {
         name: &str,
         group: Option<&str>,
         ids: &BTreeSet<u128>,
-        offsets: &mut BTreeMap<(GroupNo, i64), BTreeSet<i64>>,
+        offsets: &mut BTreeMap<(GroupNo, PartitionNo), BTreeSet<i64>>,
     ) -> Result<()> {
         let (tables, tenant) = (self.tables, self.tenant);
         let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(()) };

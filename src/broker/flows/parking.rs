@@ -14,6 +14,7 @@ use crate::tables::flows::watched_job;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, WakeUps, pause_between_rounds, pause_while_parked};
+use queen_core::types::PartitionNo;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -110,7 +111,7 @@ pub fn look() -> Vec<(Tid, u128)> {
     if began >= due_at {
         while clock::steady() < began + LOOK_TIME && reached.len() < 2 * MAX_WOKEN {
             line = line.next(&tables).unwrap_or_default();
-            if line.pid == 0 {
+            if line.pid == PartitionNo::NONE {
                 break;
             }
             reached.extend(reached_in(&tables, &line));

@@ -17,8 +17,9 @@ use crate::tables::groups::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::groups::{first_wait, group_activity};
 use crate::tables::housekeeping::maintenance_bookmarks::GroupCheck;
 use crate::tables::queues::queue::Queue;
-use crate::tables::storage::delivery_hint::REVIEW;
+use crate::tables::storage::delivery_hint::Target;
 use crate::tables::storage::partition::{self, Partition};
+use queen_core::types::PartitionNo;
 use std::collections::BTreeSet;
 
 /// Number of a group's rows in one table that a step reads or deletes at once.
@@ -136,7 +137,7 @@ fn search_backlog(
 fn possible_backlog<'t>(
     tables: &'t Tables,
     group: &Subscription,
-    after: i64,
+    after: PartitionNo,
 ) -> Box<dyn Iterator<Item = Partition> + 't> {
     let signs = match group.registered {
         true => [GroupRows::Hints, GroupRows::Deliveries],
@@ -145,7 +146,9 @@ fn possible_backlog<'t>(
     let mut pids = BTreeSet::new();
     for rows in signs {
         match rows.few_partitions(tables, group.gid, FEW_ROWS) {
-            Some(found) if found.iter().all(|&pid| pid > 0 || pid <= REVIEW) => pids.extend(found),
+            Some(found) if found.iter().all(|&pid| Target::from_stored(pid).sweep_after().is_none()) => {
+                pids.extend(found)
+            }
             _ => return Box::new(partition::all_after(tables, group.qid, after)),
         }
     }

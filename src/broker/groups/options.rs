@@ -15,6 +15,7 @@ use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::names;
 use queen_core::options::{GroupOptions, Interface, QueueOptions};
+use queen_core::types::PartitionNo;
 use serde_json::{Map, Value, json};
 
 /// Returns a queue and its group, and keeps others from changing the options of either. Creates what is missing.
@@ -57,7 +58,7 @@ pub fn configure(tables: &Tables, queue: &Queue, group: &Subscription, changes: 
 }
 
 /// Returns at least the parallel partitions that may not be drained. Pops convert the others when they get a message.
-fn partitions_to_convert(tables: &Tables, group: &Subscription) -> Vec<i64> {
+fn partitions_to_convert(tables: &Tables, group: &Subscription) -> Vec<PartitionNo> {
     if !group.registered || sweeps::is_small(tables, group.qid) {
         return parallel::partitions(tables, group.gid);
     }

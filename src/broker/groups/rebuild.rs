@@ -11,6 +11,7 @@ use crate::tables::storage::segment;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::cut;
 use queen_core::options::GroupOptions;
+use queen_core::types::PartitionNo;
 use std::collections::HashSet;
 
 /// Makes a group that this transaction has created a rebuild of `source_name`. Returns a warning for the subscriber.
@@ -55,7 +56,7 @@ pub(super) fn check_existing(own: &GroupOptions, source_name: &str) -> Option<St
 }
 
 /// A dropped group of the same name may have left decisions, and replays that were only for it.
-fn forget_namesake(tables: &Tables, group: &Subscription, decisions: &[(i64, Substitute)]) {
+fn forget_namesake(tables: &Tables, group: &Subscription, decisions: &[(PartitionNo, Substitute)]) {
     for (pid, old) in substitute::of_group(tables, group.qid, &group.name) {
         interrupts::check();
         Substitutes { tables, group, pid }.delete(old);
@@ -68,7 +69,7 @@ fn forget_namesake(tables: &Tables, group: &Subscription, decisions: &[(i64, Sub
 }
 
 /// Takes each replay that a second reading of the source [would take](Substitutes::can_take).
-fn copy(tables: &Tables, group: &Subscription, decisions: &[(i64, Substitute)]) {
+fn copy(tables: &Tables, group: &Subscription, decisions: &[(PartitionNo, Substitute)]) {
     let places: HashSet<_> = decisions.iter().map(|(pid, one)| (*pid, one.place)).collect();
     for &(pid, one) in decisions.iter().filter(|(_, one)| one.reserved_for().is_none()) {
         interrupts::check();

@@ -24,6 +24,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::overlap;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::PartitionNo;
 
 #[derive(Clone, Copy)]
 pub enum Target {
@@ -84,7 +85,7 @@ pub fn move_to(
     tables: &Tables,
     queue: &Queue,
     group: &Subscription,
-    pids: &[i64],
+    pids: &[PartitionNo],
     target: Target,
     ending: (Outcome, &str),
 ) {
@@ -162,7 +163,7 @@ fn note_outcomes(
 }
 
 /// A cancel can move a group past an open append. A seek to the end must not move it back, so it waits for that append.
-fn wait_if_ahead(tables: &Tables, queue: &Queue, group: &Subscription, pid: i64) {
+fn wait_if_ahead(tables: &Tables, queue: &Queue, group: &Subscription, pid: PartitionNo) {
     while let Some((base, open)) = overlap::first_open(tables, pid)
         && let Some(partition) = &partition::by_pid(tables, pid)
         && (Consumer { tables, queue, partition, group }).received_upto() >= base
@@ -175,7 +176,7 @@ fn wait_if_ahead(tables: &Tables, queue: &Queue, group: &Subscription, pid: i64)
 pub(super) fn visit_affected(survey: &mut Survey<'_>, group: Option<&Subscription>, target: Target) {
     match group {
         Some(group) if group.registered => survey.also_visit_unsettled(group),
-        Some(_) => survey.also_visit_after(0),
+        Some(_) => survey.also_visit_after(PartitionNo::NONE),
         None => {}
     }
     if let Target::Time(time) = target {
@@ -184,33 +185,37 @@ pub(super) fn visit_affected(survey: &mut Survey<'_>, group: Option<&Subscriptio
 }
 
 /// Returns the sorted ids of the partitions in which a seek changes something, and the number of the others.
-fn partitions_to_move(tables: &Tables, queue: &Queue, group: &Subscription, target: Target) -> (Vec<i64>, i64) {
+fn partitions_to_move(tables: &Tables, queue: &Queue, group: &Subscription, target: Target) -> (Vec<PartitionNo>, i64) {
     let mut survey = Survey::with_uncommitted(tables, queue.qid);
     // An open seek in a single partition has an uncommitted hint.
     survey.also_visit(Reach::of_group(tables, group.gid).listed);
     visit_affected(&mut survey, Some(group), target);
     // A partition that the group has never read gets a cursor, so that a later change of the start does not apply to it.
-    let is_unread = |&pid: &i64| {
+    let is_unread = |&pid: &PartitionNo| {
         partition::by_pid(tables, pid).is_some_and(|one| {
             matches!(Consumer { tables, queue, partition: &one, group }.position(), Position::Unread)
         })
     };
-    let before_start = survey.idle_newest_first((group.start_at, i64::MAX)).map(|summary| summary.pid);
-    let unread: Vec<i64> = before_start.filter(is_unread).collect();
+    let before_start = survey.idle_newest_first((group.start_at, PartitionNo::MAX)).map(|summary| summary.pid);
+    let unread: Vec<PartitionNo> = before_start.filter(is_unread).collect();
     survey.also_visit(unread);
     (keep_committed(tables, group, survey.active()), survey.idle_totals().partitions)
 }
 
 /// Returns the ids of the partitions whose creation has committed. Leads the group's pops to the others.
-fn keep_committed(tables: &Tables, group: &Subscription, partitions: impl Iterator<Item = Partition>) -> Vec<i64> {
-    let (committed, open): (Vec<i64>, Vec<i64>) =
+fn keep_committed(
+    tables: &Tables,
+    group: &Subscription,
+    partitions: impl Iterator<Item = Partition>,
+) -> Vec<PartitionNo> {
+    let (committed, open): (Vec<PartitionNo>, Vec<PartitionNo>) =
         partitions.map(|partition| partition.pid).partition(|&pid| partition::by_pid(tables, pid).is_some());
     open.into_iter().for_each(|pid| delivery_hints::add(tables, group, pid, clock::now()));
     committed
 }
 
 /// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
-pub(super) fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRange) -> i64 {
+pub(super) fn committed_after(tables: &Tables, pid: PartitionNo, target: Target, stored: &StoredRange) -> i64 {
     match target {
         Target::End => overlap::settled_tail(tables, pid).offset,
         Target::Time(time) => overlap::offset_before(tables, pid, time).max(stored.first - 1),

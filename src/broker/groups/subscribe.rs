@@ -16,6 +16,7 @@ use crate::tables::storage::overlap;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::names;
+use queen_core::types::PartitionNo;
 
 /// Maximum number of partitions that a pop reads to report how many messages a new group skips.
 const MAX_COUNTED_PARTITIONS: usize = 1000;
@@ -196,7 +197,7 @@ fn create_at_end(
     let asked_at = if let Start::NewSince(at) = new.start { Some(at) } else { None };
     let since = start::earlier_start(tables, queue, name).into_iter().chain(asked_at).min();
     let page = match new.registered {
-        true => partition::after(tables, queue.qid, 0, MAX_COUNTED_PARTITIONS),
+        true => partition::after(tables, queue.qid, PartitionNo::NONE, MAX_COUNTED_PARTITIONS),
         false => named.into_iter().cloned().collect(),
     };
     let skipped_in = |partition: &Partition| match since {

@@ -12,9 +12,9 @@ use crate::pg::rows::table::Tables;
 use crate::tables::common::group_rows::{GroupRows, Place};
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Pass, Shortcut, Stage};
-use crate::tables::storage::delivery_hint::BLOCKED;
+use crate::tables::storage::delivery_hint;
 use crate::tables::storage::{changed_partition, partition, partition_summary};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 
 /// Number of kept partitions of each kind that a pass visits despite a shortcut.
 const ALWAYS_TRIED: i64 = 100;
@@ -24,9 +24,9 @@ const SHORTCUT_PER_PARTITION: i64 = 300_000;
 const LONGEST_SHORTCUT: i64 = 3_600_000_000;
 
 pub enum Candidate<'a> {
-    Partition(i64),
+    Partition(PartitionNo),
     /// In this partition, the group may wait for the retry of a deleted message.
-    Pause(&'a Subscription, i64),
+    Pause(&'a Subscription, PartitionNo),
     /// The pass has only moved on. The caller can look at the clock.
     Nothing,
 }
@@ -36,7 +36,7 @@ pub struct Candidates<'a> {
     pub qid: QueueNo,
     pub groups: &'a [Subscription],
     /// The partitions behind this one have no summary.
-    pub summarized_upto: i64,
+    pub summarized_upto: PartitionNo,
     pub empty_partition: EmptyPartition,
     /// Earlier hints are not searched for pauses.
     pub hints_from: i64,
@@ -83,7 +83,7 @@ impl<'a> Candidates<'a> {
     fn next_stage(&mut self) -> Option<Candidate<'a>> {
         let deletes_unsettled = self.pass.limits.age.or(self.pass.limits.evict).is_some();
         match self.pass.stage {
-            Stage::Active if self.summarized_upto > 0 => self.begin(Stage::Empty, i64::MIN),
+            Stage::Active if self.summarized_upto > PartitionNo::NONE => self.begin(Stage::Empty, i64::MIN),
             Stage::Empty => self.begin(Stage::Old, i64::MIN + 1),
             Stage::Old => self.begin(Stage::DatedAhead, clock::now() + clock::MIN_STEP),
             Stage::DatedAhead if deletes_unsettled => self.begin(Stage::Pausing(GroupNo::NONE), self.hints_from),
@@ -96,7 +96,7 @@ impl<'a> Candidates<'a> {
         *self.pass = Pass { stage, after: Place::before(time), kept_in_stage: 0, ..*self.pass };
     }
 
-    fn next_changed(&self, after: i64) -> Option<i64> {
+    fn next_changed(&self, after: PartitionNo) -> Option<PartitionNo> {
         changed_partition::next(self.tables, self.qid, after).map(|changes| changes.pid)
     }
 
@@ -123,7 +123,7 @@ impl<'a> Candidates<'a> {
             }
         }
         self.pass.after = place;
-        let is_active = self.next_changed(place.pid - 1) == Some(place.pid);
+        let is_active = self.next_changed(place.pid.previous()) == Some(place.pid);
         Some(if is_active { Candidate::Nothing } else { Candidate::Partition(place.pid) })
     }
 
@@ -140,7 +140,8 @@ impl<'a> Candidates<'a> {
     fn next_pause(&mut self, gid: GroupNo) -> Option<Candidate<'a>> {
         let group = self.groups.iter().filter(|group| group.gid >= gid).min_by_key(|group| group.gid)?;
         let rows = if group.registered { GroupRows::Hints } else { GroupRows::Cursors };
-        let Some(place) = rows.next(self.tables, group.gid, self.pass.after).filter(|place| place.time < BLOCKED)
+        let Some(place) =
+            rows.next(self.tables, group.gid, self.pass.after).filter(|place| place.time <= delivery_hint::LATEST)
         else {
             self.begin(Stage::Pausing(group.gid.next()), self.hints_from);
             return Some(Candidate::Nothing);

@@ -22,6 +22,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use crate::tables::storage::{overlap, queue_summary, stored_time};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::PartitionNo;
 use std::cell::{LazyCell, OnceCell};
 
 /// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
@@ -45,11 +46,12 @@ pub fn apply(
     if bookmarks.pass.limits == Limits::default() {
         bookmarks.pass.limits = limits;
     }
-    let mut summarized_upto = queue_summary::find(tables, queue.qid).map_or(0, |(summary, _)| summary.upto_pid);
+    let mut summarized_upto =
+        queue_summary::find(tables, queue.qid).map_or(PartitionNo::NONE, |(summary, _)| summary.upto_pid);
     // With summaries, each deletion and each next push would need one more row, for which the reserve has no room.
-    if summarized_upto > 0 && reserve::is_disk_low() {
+    if summarized_upto > PartitionNo::NONE && reserve::is_disk_low() {
         queue_summary::forget(tables, queue.qid);
-        summarized_upto = 0;
+        summarized_upto = PartitionNo::NONE;
     }
     let groups = &subscription::of_queue(tables, queue.qid);
     let mut candidates = Candidates {

@@ -36,7 +36,7 @@ fn pass_for_group(tables: &Tables, queue: &Queue, group: &Subscription, until: i
     let Ok(()) = delivery_hint::each_due::<Infallible>(tables, group.gid, now, |due| {
         // The first hints may belong to a pop that will run into its timeout.
         if due.in_progress.is_none()
-            && let Some(partition) = &partition::by_pid(tables, due.hint.pid)
+            && let Some(partition) = &due.hint.target.partition().and_then(|pid| partition::by_pid(tables, pid))
         {
             match pass_in(&Consumer { tables, queue, partition, group }, &due.hint) {
                 true => has_time = clock::steady() < until,

@@ -12,7 +12,7 @@ use crate::tables::groups::subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Lap, LeftoverSearch};
 use crate::tables::outcomes::group_offsets;
 use crate::tables::storage::{partition, segment};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 /// Number of partitions in a slice.
 const SLICE: i64 = 64;
@@ -80,7 +80,7 @@ fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, u
             end = None;
             continue;
         };
-        if place.pid > 0 && !partition::is_known(tables, place.pid) {
+        if place.pid > PartitionNo::NONE && !partition::is_known(tables, place.pid) {
             deleted.rows += rows.delete_at(tables, gid, place);
         } else {
             deleted.rows += remove_outdated(tables, rows, gid, place.pid);
@@ -101,7 +101,7 @@ fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, u
 }
 
 /// Deletes what a group does not need any more in a partition that exists. Returns the number of deleted cursors.
-fn remove_outdated(tables: &Tables, rows: GroupRows, gid: GroupNo, pid: i64) -> i64 {
+fn remove_outdated(tables: &Tables, rows: GroupRows, gid: GroupNo, pid: PartitionNo) -> i64 {
     match rows {
         // Deliveries lead to the busy partitions, which should not wait for their turn among the idle ones.
         GroupRows::ParallelCursors | GroupRows::Deliveries => position::remove_outdated(tables, gid, pid),

@@ -35,7 +35,7 @@ use crate::tables::queues::{queue, queue_grant};
 use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -121,7 +121,7 @@ pub fn step_of(length: Duration) -> Duration {
         && (!tidies || tidy_until(&mut progress, scope, until));
     if has_passed_all {
         progress.turn_to(QueueNo::NONE);
-        progress.summarized = (QueueNo::NONE, 0);
+        progress.summarized = (QueueNo::NONE, PartitionNo::NONE);
         progress.held = std::mem::take(&mut progress.held_so_far);
     }
     if has_passed_all && scope == Scope::All {

@@ -18,7 +18,7 @@ use crate::tables::storage::partition_summary::{self, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::segment::{self, Size};
 use crate::tables::storage::{overlap, stored_time};
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 
 /// A round summarizes a partition this many microseconds after its last append.
 const QUIET_TIME: i64 = 15_000_000;
@@ -56,11 +56,11 @@ pub fn step(progress: &mut Progress, until: i64) -> bool {
         let mut stopped_at = None;
         if with_rows.contains(&qid) || has_many_partitions(&tables, qid) {
             let began = clock::steady();
-            stopped_at = visit(qid, if qid == from { after } else { 0 }, caller);
+            stopped_at = visit(qid, if qid == from { after } else { PartitionNo::NONE }, caller);
             // Like deleting, this follows the traffic, and a pause would only let the work grow.
             progress.deleting += clock::steady() - began;
         }
-        progress.summarized = stopped_at.map_or((qid.next(), 0), |pid| (qid, pid));
+        progress.summarized = stopped_at.map_or((qid.next(), PartitionNo::NONE), |pid| (qid, pid));
         if caller.must_stop() {
             return false;
         }
@@ -72,7 +72,7 @@ pub fn write_all(tables: &Tables, qids: impl Iterator<Item = QueueNo>) {
     let with_rows = queue_summary::queues_with_rows(tables);
     let dropped = with_rows.iter().copied().filter(|&qid| queue::name_of(tables, qid).is_none());
     for qid in qids.filter(|qid| with_rows.contains(qid) || has_many_partitions(tables, *qid)).chain(dropped) {
-        visit(qid, 0, Caller::Maintain);
+        visit(qid, PartitionNo::NONE, Caller::Maintain);
     }
 }
 
@@ -82,7 +82,7 @@ fn has_many_partitions(tables: &Tables, qid: QueueNo) -> bool {
 
 /// Returns the partition behind which the next step must go on, or `None` if the queue is finished. A failure only
 /// leaves partitions active.
-fn visit(qid: QueueNo, after: i64, caller: Caller) -> Option<i64> {
+fn visit(qid: QueueNo, after: PartitionNo, caller: Caller) -> Option<PartitionNo> {
     // Queries with an old snapshot would see these rows, but not all that they describe.
     if transaction::old_snapshot() || !reserve::has_room_to_spare() {
         return None;
@@ -93,7 +93,7 @@ fn visit(qid: QueueNo, after: i64, caller: Caller) -> Option<i64> {
     })
 }
 
-fn summarize_queue(tables: &Tables, qid: QueueNo, after: i64, caller: Caller) -> Result<Option<i64>> {
+fn summarize_queue(tables: &Tables, qid: QueueNo, after: PartitionNo, caller: Caller) -> Result<Option<PartitionNo>> {
     let (queue, now) = (queue::by_qid(tables, qid)?, clock::now());
     let stored = queue_summary::find(tables, qid);
     let usable = stored.map(|(sum, _)| sum).filter(|sum| queue.is_some() && sum.horizon <= now + MAX_HORIZON_LEAD);
@@ -105,7 +105,7 @@ fn summarize_queue(tables: &Tables, qid: QueueNo, after: i64, caller: Caller) ->
         return Ok(None);
     }
     if usable.is_none() && !queue_summary::delete_rows(tables, qid, || caller.must_stop()) {
-        return Ok(Some(0));
+        return Ok(Some(PartitionNo::NONE));
     }
     let Some(queue) = queue.filter(|_| usable.is_some() || has_many_partitions(tables, qid)) else { return Ok(None) };
 
@@ -133,7 +133,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    fn visit_changed(&mut self, mut after: i64) -> Option<i64> {
+    fn visit_changed(&mut self, mut after: PartitionNo) -> Option<PartitionNo> {
         while let Some(changes) = changed_partition::next(self.tables, self.qid, after) {
             after = changes.pid;
             // A partition above `upto_pid` is active without a row.
@@ -169,7 +169,7 @@ impl Pass<'_> {
     }
 
     /// Moves `upto_pid` on, up to the first partition that is too young to be quiet.
-    fn visit_new(&mut self) -> Option<i64> {
+    fn visit_new(&mut self) -> Option<PartitionNo> {
         let tables = self.tables;
         loop {
             let page = partition::after_with_uncommitted(tables, self.qid, self.sum.upto_pid, PAGE);

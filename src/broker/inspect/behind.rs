@@ -11,7 +11,7 @@ use crate::tables::queues::queue::Queue;
 use queen_core::delivery::behind::{SILENCE, Signs};
 use queen_core::options::QueueOptions;
 use queen_core::rate_limit::RateLimit;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 /// Maximum number of partitions that are searched for the open transaction of a consumer.
 const MAX_SEARCHED: usize = 1000;
@@ -34,7 +34,7 @@ pub struct Backlog {
     /// Due messages in partitions that have reached `partitionConcurrency`.
     in_full_partitions: i64,
     /// The partitions with pending messages. To this transaction, those of an open pop are still pending.
-    pids: Vec<i64>,
+    pids: Vec<PartitionNo>,
 }
 
 impl Backlog {
@@ -96,7 +96,7 @@ impl Backlog {
         if self.processing > 0 || now - consumer_times::latest(gid)? < SILENCE {
             return Some(true);
         }
-        let is_in_use = |&pid: &i64| {
+        let is_in_use = |&pid: &PartitionNo| {
             cursor::changed_by(tables, gid, pid).is_some() || !delivery::uncommitted(tables, gid, pid).is_empty()
         };
         Some(self.pids.iter().any(is_in_use))

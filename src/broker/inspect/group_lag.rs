@@ -9,6 +9,7 @@ use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
+use queen_core::types::PartitionNo;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
@@ -42,7 +43,7 @@ pub struct GroupLag {
     /// The partitions whose unprocessed messages have waited longest for the group. Among partitions without lag, this
     /// heap keeps those with the most recent pushes. When this heap exceeds [`WorstFilter::max`] partitions, the one
     /// with the least lag is removed.
-    worst: BinaryHeap<(i64, Reverse<Option<i64>>, i64, u128)>,
+    worst: BinaryHeap<(i64, Reverse<Option<i64>>, PartitionNo, u128)>,
 }
 
 impl GroupLag {
@@ -130,8 +131,8 @@ pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Re
 }
 
 /// Returns the idle partitions that [`GroupLag::worst`] may have to list.
-fn worst_idle(candidates: &Candidates<'_>, groups: &[Subscription], band: Option<usize>, now: i64) -> Vec<i64> {
-    let oldest = |times| candidates.oldest(times, |summary| -summary.newest_at);
+fn worst_idle(candidates: &Candidates<'_>, groups: &[Subscription], band: Option<usize>, now: i64) -> Vec<PartitionNo> {
+    let oldest = |times| candidates.oldest(times, |summary| Reverse(summary.newest_at));
     match band {
         None | Some(0) if idle::are_read_by(groups) => candidates.last_written(),
         _ if !groups.is_empty() => Vec::new(),

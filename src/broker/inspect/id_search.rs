@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::transaction_id;
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::transaction_hash;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -83,7 +83,7 @@ impl IdSearch<'_> {
 
     /// Begins with the newest partitions, because after a restore all are active, and the time may not suffice.
     fn search_active(&self, qid: QueueNo, survey: &Survey<'_>, matches: &mut Matches) -> Result<()> {
-        let mut searched_from = i64::MAX;
+        let mut searched_from = PartitionNo::MAX;
         while let Some(partition) =
             partition::before(self.tables, qid, searched_from).filter(|partition| survey.is_active(partition.pid))
         {
@@ -137,7 +137,7 @@ impl IdSearch<'_> {
         Ok(())
     }
 
-    fn search_pid(&self, pid: i64, matches: &mut Matches) -> Result<()> {
+    fn search_pid(&self, pid: PartitionNo, matches: &mut Matches) -> Result<()> {
         match partition::by_pid(self.tables, pid) {
             Some(partition) if self.qids.contains(&partition.qid) => self.search_partition(&partition, matches),
             _ => Ok(()),

@@ -6,7 +6,8 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::partition;
 use crate::tables::storage::partition_summary::Summary;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 
@@ -27,7 +28,7 @@ pub fn survey_work<'t>(tables: &'t Tables, qid: QueueNo, groups: &[Subscription]
     let are_hints_committed = groups.iter().filter(|group| group.registered).all(has_hints);
     let mut survey = Survey::of(tables, qid);
     if !are_hints_committed {
-        survey.also_visit_after(0);
+        survey.also_visit_after(PartitionNo::NONE);
     } else if survey.has_summaries() {
         groups.iter().for_each(|group| survey.also_visit_unsettled(group));
     }
@@ -42,7 +43,9 @@ pub fn are_read_by(groups: &[Subscription]) -> bool {
 
 /// Returns the idle partitions whose oldest message has one of these times, oldest first.
 pub fn with_oldest_in(survey: &Survey<'_>, times: RangeInclusive<i64>) -> impl Iterator<Item = Summary> {
-    survey.idle_oldest_first((*times.start(), 0)).take_while(move |summary| summary.oldest_at <= *times.end())
+    survey
+        .idle_oldest_first((*times.start(), PartitionNo::NONE))
+        .take_while(move |summary| summary.oldest_at <= *times.end())
 }
 
 /// Finds the idle partitions that can be among the first `max` of a sorted list. The list then reads them like active ones.
@@ -56,27 +59,32 @@ pub struct Candidates<'a> {
 
 impl Candidates<'_> {
     /// For a list by the last write, which ends with the empty partitions.
-    pub fn last_written(&self) -> Vec<i64> {
+    pub fn last_written(&self) -> Vec<PartitionNo> {
         self.by_name_or(|| {
-            let newest = self.survey.idle_newest_first((i64::MAX, i64::MAX)).take_while(|one| one.newest_at != NO_TIME);
-            let mut pids = self.first(newest.map(|one| (-one.newest_at, 0, one.pid)));
+            let newest =
+                self.survey.idle_newest_first((i64::MAX, PartitionNo::MAX)).take_while(|one| one.newest_at != NO_TIME);
+            let mut pids = self.first(newest.map(|one| (Reverse(one.newest_at), (), one.pid)));
             pids.extend(self.all_empty().take(self.max - pids.len()));
             pids
         })
     }
 
     /// For a list by the oldest message, and then by `tiebreak`.
-    pub fn oldest(&self, times: RangeInclusive<i64>, tiebreak: impl Fn(&Summary) -> i64) -> Vec<i64> {
+    pub fn oldest<T: Ord + Copy>(
+        &self,
+        times: RangeInclusive<i64>,
+        tiebreak: impl Fn(&Summary) -> T,
+    ) -> Vec<PartitionNo> {
         let place = |one: Summary| (one.oldest_at, tiebreak(&one), one.pid);
         self.by_name_or(|| self.first(with_oldest_in(self.survey, times).map(place)))
     }
 
     /// For a list of the partitions without messages.
-    pub fn empty(&self) -> Vec<i64> {
+    pub fn empty(&self) -> Vec<PartitionNo> {
         self.by_name_or(|| self.all_empty().take(self.max).collect())
     }
 
-    fn by_name_or(&self, by_time: impl FnOnce() -> Vec<i64>) -> Vec<i64> {
+    fn by_name_or(&self, by_time: impl FnOnce() -> Vec<PartitionNo>) -> Vec<PartitionNo> {
         if self.max == 0 || !self.survey.has_summaries() {
             return Vec::new();
         }
@@ -87,12 +95,15 @@ impl Candidates<'_> {
         if named.len() < FEW_NAMES { named } else { by_time() }
     }
 
-    fn all_empty(&self) -> impl Iterator<Item = i64> {
+    fn all_empty(&self) -> impl Iterator<Item = PartitionNo> {
         with_oldest_in(self.survey, NO_TIME..=NO_TIME).map(|one| one.pid).filter(|&pid| self.has_prefix(pid))
     }
 
-    /// Each of `places` is a rank, a tiebreak and a partition. They are sorted only by their rank.
-    fn first(&self, places: impl Iterator<Item = (i64, i64, i64)>) -> Vec<i64> {
+    /// Returns the partitions of the `max` lowest `places`, which come sorted only by their rank.
+    fn first<Rank: Ord + Copy, Tiebreak: Ord + Copy>(
+        &self,
+        places: impl Iterator<Item = (Rank, Tiebreak, PartitionNo)>,
+    ) -> Vec<PartitionNo> {
         let mut first = BinaryHeap::new();
         for place @ (rank, _, pid) in places {
             if first.len() == self.max && first.peek().is_some_and(|&(last_rank, _, _)| last_rank < rank) {
@@ -108,7 +119,7 @@ impl Candidates<'_> {
         first.into_iter().map(|(_, _, pid)| pid).collect()
     }
 
-    fn has_prefix(&self, pid: i64) -> bool {
+    fn has_prefix(&self, pid: PartitionNo) -> bool {
         interrupts::check();
         self.prefix.is_empty()
             || partition::by_pid(self.tables, pid).is_some_and(|partition| partition.name.starts_with(self.prefix))

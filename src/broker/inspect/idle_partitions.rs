@@ -2,13 +2,14 @@
 
 use crate::broker::storage::survey::Survey;
 use crate::tables::storage::partition_summary::Summary;
+use queen_core::types::PartitionNo;
 use std::collections::BTreeMap;
 
 /// Later than the last write and the pid of any partition.
-pub const LATEST: (i64, i64) = (i64::MAX, i64::MAX);
+pub const LATEST: (i64, PartitionNo) = (i64::MAX, PartitionNo::MAX);
 
 /// Returns those with messages whose `(newest_at, pid)` is below `before`, in descending order. Reads them lazily.
-pub fn newest_first(surveys: &[Survey<'_>], before: (i64, i64)) -> impl Iterator<Item = Summary> {
+pub fn newest_first(surveys: &[Survey<'_>], before: (i64, PartitionNo)) -> impl Iterator<Item = Summary> {
     let mut queues: Vec<_> = surveys.iter().map(|survey| survey.idle_newest_first(before)).collect();
     let mut next_of = move |queue: usize| {
         let summary = queues[queue].next().filter(|summary| summary.newest_at > i64::MIN)?;

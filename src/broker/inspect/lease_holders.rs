@@ -13,10 +13,10 @@ use std::collections::BTreeSet;
 fn leases(tables: &Tables, group: &Subscription) -> Vec<StoredLease> {
     let mut pids = busy_partitions(tables, group);
     // The group's first cursor in a partition may be uncommitted, and so may the group's registration with its hints.
-    let hinted = delivery_hint::partitions(tables, group.gid);
+    let hinted = delivery_hint::targets(tables, group.gid);
     let is_registered = subscription::by_gid(tables, group.gid).is_some_and(|committed| committed.registered);
     pids.extend(unhinted_partitions(tables, group.gid, is_registered, &hinted));
-    pids.extend(hinted);
+    pids.extend(hinted.partitions);
     let ordered = pids.into_iter().flat_map(|pid| stored_lease::of_cursor(tables, group.gid, pid));
     ordered.chain(stored_lease::of_deliveries(tables, group.gid)).collect()
 }

@@ -10,6 +10,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
@@ -152,7 +153,7 @@ impl<'t> PartitionList<'t> {
     ) -> Result<()> {
         // Of the partitions read so far, this heap keeps the first `max_rows` in the requested sort order. The
         // partition that sorts last is at the top of the heap, and is removed when the heap is full.
-        let mut first: BinaryHeap<(i64, i64)> = BinaryHeap::new();
+        let mut first = BinaryHeap::new();
         let survey = self.survey(sort, prefix, max_rows);
         for partition in survey.active() {
             interrupts::check();
@@ -162,10 +163,10 @@ impl<'t> PartitionList<'t> {
             let mut stored = StoredRange::read(self.tables, partition.pid);
             let key = match sort {
                 Sort::Lag => match self.progress(&partition, &stored)? {
-                    Some(progress) => stored.oldest_unsettled_at(self.tables, &progress),
+                    Some(progress) => stored.oldest_unsettled_at(self.tables, &progress).map(SortKey::OldestUnsettled),
                     None => None,
                 },
-                _ => Some(stored.last_write_at.map_or(i64::MAX, |time| -time)),
+                _ => Some(SortKey::LastWrite(Reverse(stored.last_write_at))),
             };
             if let Some(key) = key {
                 first.push((key, partition.pid));
@@ -230,4 +231,10 @@ impl<'t> PartitionList<'t> {
         });
         Ok(true)
     }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum SortKey {
+    OldestUnsettled(i64),
+    LastWrite(Reverse<Option<i64>>),
 }

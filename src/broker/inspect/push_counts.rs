@@ -6,6 +6,7 @@ use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::segment;
+use queen_core::types::PartitionNo;
 
 /// Maximum number of table rows to read when counting a partition's messages in one time interval. If the messages of a
 /// time interval fill more table rows than this limit, it is faster to compute their number from the offsets at the
@@ -22,10 +23,10 @@ pub fn count_between(tables: &Tables, queue: &Queue, times: &[i64]) -> Result<Ve
     for partition in survey.active() {
         count_partition(tables, partition.pid, times, &mut counts)?;
     }
-    for pid in survey.idle_spanning((end, 0)) {
+    for pid in survey.idle_spanning((end, PartitionNo::NONE)) {
         count_partition(tables, pid, times, &mut counts)?;
     }
-    for summary in survey.idle_newest_first((end, 0)).take_while(|summary| summary.newest_at >= start) {
+    for summary in survey.idle_newest_first((end, PartitionNo::NONE)).take_while(|summary| summary.newest_at >= start) {
         let interval = times.partition_point(|&time| time <= summary.newest_at) - 1;
         // A summary also counts the offsets of failed appends. With a segment for each offset, there are none.
         if summary.oldest_at >= times[interval] && summary.totals.messages == summary.totals.segments {
@@ -37,7 +38,7 @@ pub fn count_between(tables: &Tables, queue: &Queue, times: &[i64]) -> Result<Ve
     Ok(counts)
 }
 
-fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64]) -> Result<()> {
+fn count_partition(tables: &Tables, pid: PartitionNo, times: &[i64], counts: &mut [i64]) -> Result<()> {
     let (Some(&start), Some(&end)) = (times.first(), times.last()) else { return Ok(()) };
     let log_end = segment::tail(tables, pid, Visibility::CommittedNow).offset + 1;
     let mut next = segment::first_since(tables, pid, start);

@@ -12,7 +12,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::rc::Rc;
 
 /// Neighbouring messages with the same state.
@@ -36,7 +36,7 @@ impl Span {
     }
 
     pub fn waiting(first: i64, last: i64) -> Self {
-        Self { delivery: Delivery::new(GroupNo::NONE, 0, 0, first, last), state: LiveState::Waiting }
+        Self { delivery: Delivery::new(GroupNo::NONE, PartitionNo::NONE, 0, first, last), state: LiveState::Waiting }
     }
 
     pub fn has_started(&self) -> bool {

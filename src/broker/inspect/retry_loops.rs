@@ -15,6 +15,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::stall::{STALL_TIME, Streak, Turn};
+use queen_core::types::PartitionNo;
 
 /// Number of messages of a group that are watched at a time.
 const MAX_WATCHED: usize = 200;
@@ -44,7 +45,7 @@ pub struct Watch<'a> {
 
 impl Watch<'_> {
     /// Looks at a message again. Returns its partition and its longer streak, unless that has ended.
-    fn extend(self, (pid, offset): (i64, i64), streak: Streak) -> Option<(Partition, Streak)> {
+    fn extend(self, (pid, offset): (PartitionNo, i64), streak: Streak) -> Option<(Partition, Streak)> {
         let (Self { tables, queue, group }, now) = (self, clock::now());
         let partition = partition::by_pid(tables, pid).filter(|_| !group.paused)?;
         let consumer = Consumer { tables, queue, partition: &partition, group };
@@ -56,7 +57,11 @@ impl Watch<'_> {
     }
 
     /// Returns the streaks that go on, and as many new ones as have room. `candidates` has partitions, offsets and turns.
-    pub(super) fn next_streaks(self, before: Streaks, candidates: impl Iterator<Item = ((i64, i64), Turn)>) -> Streaks {
+    pub(super) fn next_streaks(
+        self,
+        before: Streaks,
+        candidates: impl Iterator<Item = ((PartitionNo, i64), Turn)>,
+    ) -> Streaks {
         let mut streaks: Streaks =
             before.into_iter().filter_map(|(place, streak)| Some((place, self.extend(place, streak)?.1))).collect();
         for (place, turn) in candidates {

@@ -17,6 +17,7 @@ use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME, Turn};
+use queen_core::types::PartitionNo;
 use std::collections::BTreeSet;
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
@@ -48,10 +49,10 @@ struct Survey {
     signs: Vec<(Cause, i64)>,
     has_progress: bool,
     /// The partitions and offsets of the old messages that may be in a loop.
-    turns: Vec<((i64, i64), Turn)>,
+    turns: Vec<((PartitionNo, i64), Turn)>,
 }
 
-fn survey(Watch { tables, queue, group }: Watch<'_>, pids: impl Iterator<Item = i64>) -> Survey {
+fn survey(Watch { tables, queue, group }: Watch<'_>, pids: impl Iterator<Item = PartitionNo>) -> Survey {
     let (now, mut survey) = (clock::now(), Survey::default());
     for partition in pids.take(MAX_SEARCHED).filter_map(|pid| partition::by_pid(tables, pid)) {
         let consumer = Consumer { tables, queue, partition: &partition, group };
@@ -87,7 +88,7 @@ impl Survey {
     }
 }
 
-fn searched_partitions(tables: &Tables, group: &Subscription) -> BTreeSet<i64> {
+fn searched_partitions(tables: &Tables, group: &Subscription) -> BTreeSet<PartitionNo> {
     if group.paused { BTreeSet::new() } else { busy_partitions(tables, group) }
 }
 

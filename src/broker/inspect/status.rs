@@ -9,7 +9,7 @@ use crate::tables::groups::subscription::{QUEUE_MODE, Subscription};
 use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ impl<'t> PartitionProgress<'t> {
         queue: &Queue,
         groups: &[Subscription],
         partition: &Partition,
-        stored: impl Fn((GroupNo, i64)) -> Vec<Delivery>,
+        stored: impl Fn((GroupNo, PartitionNo)) -> Vec<Delivery>,
     ) -> Self {
         let now = clock::now();
         let mut leased = Vec::new();

@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use queen_core::seen_transactions::SeenTransactions;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
@@ -66,9 +66,9 @@ struct Look<'a> {
     seen: SeenTransactions,
     max_rows: usize,
     found: i64,
-    held_from: BTreeMap<i64, i64>,
+    held_from: BTreeMap<PartitionNo, i64>,
     /// Time, pid, partition id, first and last offset of the newest segments. None is empty, so `max_rows` are enough.
-    newest: BTreeSet<(i64, i64, u128, i64, i64)>,
+    newest: BTreeSet<(i64, PartitionNo, u128, i64, i64)>,
 }
 
 impl Look<'_> {
@@ -125,7 +125,7 @@ struct NewSegments {
 /// consumer does.
 fn new_segments(
     tables: &Tables,
-    pid: i64,
+    pid: PartitionNo,
     before: Option<&TailPosition>,
     seen: &SeenTransactions,
     max_rows: usize,

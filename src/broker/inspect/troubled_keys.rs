@@ -13,6 +13,7 @@ use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::QueueOptions;
 use queen_core::priority;
+use queen_core::types::PartitionNo;
 use std::cmp::Reverse;
 
 /// Number of punctual keys that are searched for a completed message, those with the newest messages first.
@@ -27,11 +28,11 @@ pub struct Tally {
     pub messages: i64,
     pub since: Option<i64>,
     /// The messages, the time and the partition of the worst key.
-    worst: Option<(i64, Reverse<i64>, i64)>,
+    worst: Option<(i64, Reverse<i64>, PartitionNo)>,
 }
 
 impl Tally {
-    fn add(&mut self, pid: i64, messages: i64, since: i64) {
+    fn add(&mut self, pid: PartitionNo, messages: i64, since: i64) {
         self.keys += 1;
         self.messages += messages;
         self.since = Some(self.since.map_or(since, |other| other.min(since)));
@@ -39,7 +40,7 @@ impl Tally {
     }
 
     /// Returns the partition with the most messages, and among equals the one that has waited longest.
-    pub fn worst(&self) -> Option<i64> {
+    pub fn worst(&self) -> Option<PartitionNo> {
         self.worst.map(|(_, _, pid)| pid)
     }
 }
@@ -47,7 +48,7 @@ impl Tally {
 /// A key that is neither late nor blocked.
 #[derive(PartialEq)]
 struct Punctual {
-    pid: i64,
+    pid: PartitionNo,
     settled: i64,
     last_write_at: i64,
 }
@@ -79,7 +80,7 @@ pub struct TroubledKeys {
     /// Since when keys are late, or have been blocked for as long. A service that fails in every key stands, too.
     standing: Vec<i64>,
     /// The partitions of `standing`.
-    standing_pids: Vec<i64>,
+    standing_pids: Vec<PartitionNo>,
     punctual: Vec<Punctual>,
 }
 
@@ -119,7 +120,7 @@ impl TroubledKeys {
         self.unserved += i64::from(free_since.as_ref().is_some_and(is_late));
     }
 
-    fn note_standing(&mut self, pid: i64, since: i64) {
+    fn note_standing(&mut self, pid: PartitionNo, since: i64) {
         if self.standing.len() < MANY {
             self.standing.push(since);
             self.standing_pids.push(pid);
@@ -145,7 +146,7 @@ impl TroubledKeys {
         let may_be_few = self.late.keys > 0 && self.unserved == 0 && self.standing.len() < MANY;
         let Some(since) = self.standing.iter().copied().min().filter(|_| may_be_few) else { return };
         if group.registered {
-            let idle = survey.idle_newest_first((i64::MAX, i64::MAX)).take_while(|one| one.newest_at > since);
+            let idle = survey.idle_newest_first((i64::MAX, PartitionNo::MAX)).take_while(|one| one.newest_at > since);
             self.punctual.extend(idle.take(MAX_SEARCHED).map(|one| Punctual {
                 pid: one.pid,
                 settled: one.totals.appended - 1,
@@ -156,7 +157,7 @@ impl TroubledKeys {
         let newer = self.punctual.iter().take_while(|key| key.last_write_at > since);
         let flowing = newer.filter_map(|key| key.last_completed(tables, group)).collect();
         // The messages without a key belong to everybody.
-        let is_key = |&pid: &i64| {
+        let is_key = |&pid: &PartitionNo| {
             partition::by_pid(tables, pid)
                 .is_some_and(|one| one.name != DEFAULT_PARTITION && !priority::is_reserved(&one.name))
         };

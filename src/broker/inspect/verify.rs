@@ -16,6 +16,7 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::{overlap, partition};
+use queen_core::types::PartitionNo;
 
 pub struct Problem {
     pub partition_id: Option<u128>,
@@ -98,7 +99,7 @@ fn compare_tables(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
 /// Passes each problem to the callback `report`, with the offset of the first message in the affected segment.
 fn check_segments(
     tables: &Tables,
-    pid: i64,
+    pid: PartitionNo,
     opener: &Opener,
     report: &mut dyn FnMut(Option<i64>, String),
 ) -> Result<()> {

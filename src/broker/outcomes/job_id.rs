@@ -12,6 +12,7 @@ use crate::tables::outcomes::message_fate::{self, Event};
 use crate::tables::produce::job_alias;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment;
+use queen_core::types::PartitionNo;
 
 #[derive(Clone)]
 pub struct Job {
@@ -52,7 +53,7 @@ impl Job {
         let Some(queue) = queue::find(tables, self.tenant, &self.queue)? else { return Ok(None) };
         let name = self.one_group(tables)?;
         if !subscription::find(tables, queue.qid, &name)
-            .is_some_and(|ref group| Substitutes { tables, group, pid: 0 }.may_exist())
+            .is_some_and(|ref group| Substitutes { tables, group, pid: PartitionNo::NONE }.may_exist())
         {
             return Ok(None);
         }

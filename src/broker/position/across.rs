@@ -11,10 +11,10 @@ use crate::tables::position::cursor::{self, Cursor, LockedCursor};
 use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::position::parallel_cursor;
 use crate::tables::storage::segment;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 /// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
-pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, i64)> {
+pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, PartitionNo)> {
     let mut found = cursor::of_lease(tables, lease);
     found.extend(delivery::of_lease(tables, lease).into_iter().map(|one| (one.gid, one.pid)));
     found.sort_unstable_by_key(|&(gid, pid)| (pid, gid));
@@ -23,7 +23,7 @@ pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, i64)> {
 }
 
 /// Returns the group that has this lease, live or expired, on the partition.
-pub fn holder_of(tables: &Tables, pid: i64, lease: u128) -> Option<GroupNo> {
+pub fn holder_of(tables: &Tables, pid: PartitionNo, lease: u128) -> Option<GroupNo> {
     let has_lease =
         |gid| cursor::newest(tables, gid, pid).and_then(|cursor| cursor.lease).is_some_and(|l| l.id == lease);
     let ordered = cursor::of_lease(tables, lease).into_iter().find(|&(gid, of)| of == pid && has_lease(gid));
@@ -33,7 +33,7 @@ pub fn holder_of(tables: &Tables, pid: i64, lease: u128) -> Option<GroupNo> {
 
 /// Returns the partitions that a group has read, also in open transactions. Returns `None` if there are more than
 /// `limit`.
-pub fn partitions_of(tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<i64>> {
+pub fn partitions_of(tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<PartitionNo>> {
     let mut pids = cursor::few_of_group(tables, gid, limit)?;
     pids.extend(parallel_cursor::of_group(tables, gid));
     pids.sort_unstable();
@@ -50,9 +50,9 @@ pub fn partitions_of(tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<
 pub fn move_all(
     tables: &Tables,
     gid: GroupNo,
-    pids: &[i64],
-    target: &impl Fn(i64, &[Delivery]) -> i64,
-    moved: &mut impl FnMut(i64, i64, Option<(&Cursor, &Cursor)>),
+    pids: &[PartitionNo],
+    target: &impl Fn(PartitionNo, &[Delivery]) -> i64,
+    moved: &mut impl FnMut(PartitionNo, i64, Option<(&Cursor, &Cursor)>),
 ) {
     let mut parallel = Vec::new();
     for &pid in pids {
@@ -84,8 +84,8 @@ pub fn move_all(
 fn in_lock_order<'a>(
     tables: &Tables,
     groups: &'a [Subscription],
-    partitions: fn(&Tables, GroupNo) -> Vec<i64>,
-) -> Vec<(&'a str, i64, GroupNo)> {
+    partitions: fn(&Tables, GroupNo) -> Vec<PartitionNo>,
+) -> Vec<(&'a str, PartitionNo, GroupNo)> {
     let of_group = |group: &'a Subscription| {
         partitions(tables, group.gid).into_iter().map(|pid| (group.name.as_str(), pid, group.gid))
     };
@@ -107,7 +107,7 @@ pub fn lock_all(tables: &Tables, groups: &[Subscription]) {
 }
 
 /// Like [`lock_all`] for one partition. Returns the lock that keeps the group from beginning to read it.
-pub fn lock_one(tables: &Tables, group: &Subscription, pid: i64) -> Option<Guard> {
+pub fn lock_one(tables: &Tables, group: &Subscription, pid: PartitionNo) -> Option<Guard> {
     let cursor = cursor::lock_unless(tables, group.gid, pid, IfLocked::Wait, |_| false);
     if parallel_cursor::newest(tables, group.gid, pid).is_some() {
         parallel_cursor::lock_alone(tables, group.gid, pid);
@@ -147,7 +147,7 @@ pub fn remove_all(tables: &Tables, groups: &[Subscription]) -> i64 {
 
 /// Deletes a group's position in a partition that this transaction has removed. It never waits, and leaves the rows that
 /// another transaction uses to the search for leftovers.
-pub fn remove_with_partition(tables: &Tables, gid: GroupNo, pid: i64) {
+pub fn remove_with_partition(tables: &Tables, gid: GroupNo, pid: PartitionNo) {
     let place = Place { pid, ..Place::START };
     GroupRows::Cursors.delete_at(tables, gid, place);
     GroupRows::StartOffsets.delete_at(tables, gid, place);
@@ -163,7 +163,7 @@ pub fn remove_with_partition(tables: &Tables, gid: GroupNo, pid: i64) {
 }
 
 /// Deletes the cursors of a parallel partition that newer ones have replaced. Returns their number.
-pub fn remove_outdated(tables: &Tables, gid: GroupNo, pid: i64) -> i64 {
+pub fn remove_outdated(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> i64 {
     let may_have_some = parallel_cursor::has_several_rows(tables, gid, pid) || cursor::exists(tables, gid, pid);
     if may_have_some { parallel_cursor::remove_outdated(gid, pid) } else { 0 }
 }

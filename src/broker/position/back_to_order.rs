@@ -12,6 +12,7 @@ use crate::tables::groups::subscription::Subscription;
 use crate::tables::position::{cursor, delivery, parallel_cursor};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::{partition, segment};
+use queen_core::types::PartitionNo;
 
 /// Converts the position for a pop, if it is drained and has a new message. So a sweep writes nothing for an idle partition.
 pub(super) fn convert_for_pop(consumer: &Consumer<'_>, held: &HeldReceived<'_>) -> bool {
@@ -21,7 +22,7 @@ pub(super) fn convert_for_pop(consumer: &Consumer<'_>, held: &HeldReceived<'_>) 
 
 /// Converts those of the partitions that the group's options make ordered. Returns `false` at the first that is not drained.
 /// The caller has called [`super::parallel::exclude_first_pops`].
-pub fn convert_all(tables: &Tables, queue: &Queue, group: &Subscription, pids: Vec<i64>) -> bool {
+pub fn convert_all(tables: &Tables, queue: &Queue, group: &Subscription, pids: Vec<PartitionNo>) -> bool {
     pids.into_iter().filter(|&pid| parallel_cursor::newest(tables, group.gid, pid).is_some()).all(|pid| {
         interrupts::check();
         let Some(partition) = &partition::by_pid(tables, pid) else { return !partition::is_known(tables, pid) };

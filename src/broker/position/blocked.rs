@@ -14,7 +14,7 @@ use crate::tables::storage::{delivery_hint, segment};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::ops::RangeInclusive;
 
 /// What a dead letter means for the later messages of its key.
@@ -173,7 +173,7 @@ pub fn count_keys(tables: &Tables, gid: GroupNo) -> usize {
         .count()
 }
 
-pub fn lock_if_blocked(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Cursor> {
+pub fn lock_if_blocked(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Cursor> {
     match cursor::lock_unless(tables, gid, pid, IfLocked::Wait, |cursor| !has_open_dead_letter(tables, cursor)) {
         LockedCursor::Held(cursor) => Some(*cursor),
         LockedCursor::Missing(_) | LockedCursor::Busy => None,

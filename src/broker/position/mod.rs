@@ -36,7 +36,7 @@ use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::{ConcurrencyLimits, QueueOptions};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::rc::Rc;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
@@ -61,14 +61,14 @@ pub struct ConsumerRows {
 
 impl ConsumerRows {
     /// Returns `None` if the group or the partition does not exist, or belongs to another tenant.
-    pub fn find(tables: &Tables, tenant: u128, gid: GroupNo, pid: i64) -> Result<Option<Self>> {
+    pub fn find(tables: &Tables, tenant: u128, gid: GroupNo, pid: PartitionNo) -> Result<Option<Self>> {
         let Some(partition) = partition::by_pid(tables, pid) else { return Ok(None) };
         let queue = queue::by_qid(tables, partition.qid)?.filter(|queue| queue.tenant == tenant);
         Ok(queue.zip(subscription::by_gid(tables, gid)).map(|(queue, group)| Self { queue, partition, group }))
     }
 
     /// Like [`Self::find`], for the ids to which a client's lease has led. Refuses a service that may not consume there.
-    pub fn of_lease(tables: &Tables, tenant: u128, gid: GroupNo, pid: i64) -> Result<Option<Self>> {
+    pub fn of_lease(tables: &Tables, tenant: u128, gid: GroupNo, pid: PartitionNo) -> Result<Option<Self>> {
         let found = Self::find(tables, tenant, gid, pid);
         if let Ok(Some(rows)) = &found {
             rights::require_for_lease(&rows.queue.name, &rows.group.name)?;
@@ -123,7 +123,7 @@ pub enum Redeliveries {
 }
 
 impl<'a> Consumer<'a> {
-    pub fn ids(&self) -> (GroupNo, i64) {
+    pub fn ids(&self) -> (GroupNo, PartitionNo) {
         (self.group.gid, self.partition.pid)
     }
 
@@ -149,7 +149,7 @@ impl<'a> Consumer<'a> {
 
     /// Returns the limits on leases that can stop this partition while others go on. Each comes with the partition in
     /// which it counts, or `None` for all.
-    pub fn limits(&self) -> impl Iterator<Item = (Option<i64>, i32)> {
+    pub fn limits(&self) -> impl Iterator<Item = (Option<PartitionNo>, i32)> {
         let ConcurrencyLimits { shared, partition, .. } = self.options().concurrency_limits();
         let own = (partition > 0 && partition != shared).then_some((Some(self.partition.pid), partition));
         own.into_iter().chain((shared > 0 && self.may_share()).then_some((None, shared)))
@@ -328,6 +328,6 @@ impl<'a> Consumer<'a> {
 }
 
 /// Returns the partitions in which a group has a cursor of either kind, committed or not. Some may come twice.
-pub fn partitions_with_cursor(tables: &Tables, gid: GroupNo) -> Vec<i64> {
+pub fn partitions_with_cursor(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
     [parallel_cursor::of_group(tables, gid), cursor::of_group(tables, gid)].concat()
 }

@@ -19,7 +19,7 @@ use crate::tables::storage::partition;
 use crate::tables::storage::segment;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
 const IN_USE_RECHECK: i64 = 50_000;
@@ -197,7 +197,7 @@ pub fn has_begun(tables: &Tables, gid: GroupNo) -> bool {
 }
 
 /// Returns the partitions that the group has read in parallel, also in open transactions.
-pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<i64> {
+pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
     parallel_cursor::of_group(tables, gid)
 }
 

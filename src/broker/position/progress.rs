@@ -26,6 +26,7 @@ use crate::tables::storage::segment;
 pub use due::Due;
 pub use neighbours::each_of_neighbours;
 use queen_core::delivery::ack::Lease;
+use queen_core::types::PartitionNo;
 
 pub struct Progress {
     /// The last offset that the group has received or skipped.
@@ -185,7 +186,7 @@ impl<'a> Readers<'a> {
 
 /// The offsets of a partition's stored messages. Times are microseconds since 2000-01-01 UTC.
 pub struct StoredRange {
-    pub pid: i64,
+    pub pid: PartitionNo,
     /// Offset of the first message that retention has not deleted.
     pub first: i64,
     /// Offset of the last message that was ever stored, or -1 if the partition has never had a message.
@@ -197,7 +198,7 @@ pub struct StoredRange {
 }
 
 impl StoredRange {
-    pub fn read(tables: &Tables, pid: i64) -> StoredRange {
+    pub fn read(tables: &Tables, pid: PartitionNo) -> StoredRange {
         let tail = segment::tail(tables, pid, Visibility::CommittedNow);
         let first = segment::trimmed(tables, pid) + 1;
         StoredRange { pid, first, last: tail.offset, last_write_at: tail.written_at, cached_time: None }

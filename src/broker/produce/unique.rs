@@ -19,6 +19,7 @@ use crate::tables::storage::{segment, transaction_id};
 use queen_core::headers;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
+use queen_core::types::PartitionNo;
 use std::cell::LazyCell;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -206,7 +207,7 @@ pub fn waiting_twin(
 }
 
 /// Returns the payload of a message. Without its key, it stays encrypted.
-pub fn stored_payload(tables: &Tables, pid: i64, offset: i64) -> Result<Option<String>> {
+pub fn stored_payload(tables: &Tables, pid: PartitionNo, offset: i64) -> Result<Option<String>> {
     let Some(stored) = segment::holding(tables, pid, offset) else { return Ok(None) };
     let frame = stored.frame(offset)?;
     let frame = frame.as_frame();

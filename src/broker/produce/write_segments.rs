@@ -23,18 +23,19 @@ use crate::tables::storage::{stored_time, transaction_id};
 use foldhash::{HashMap, HashSet};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{NewFrame, encode, transaction_hash};
+use queen_core::types::PartitionNo;
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
 
 thread_local! {
     /// The first offset that this transaction has appended to each partition, for queues without a deduplication
     /// window.
-    static FIRST_OFFSETS: RefCell<HashMap<i64, i64>> = RefCell::default();
+    static FIRST_OFFSETS: RefCell<HashMap<PartitionNo, i64>> = RefCell::default();
 }
 
 /// Returns the offset of the first message that this transaction has appended to the partition. On the transaction's
 /// first append to a partition, records `offset` as its first offset there, and returns `None`.
-fn first_offset(pid: i64, offset: i64) -> Option<i64> {
+fn first_offset(pid: PartitionNo, offset: i64) -> Option<i64> {
     FIRST_OFFSETS.with_borrow_mut(|first| match first.entry(pid) {
         Entry::Occupied(first) => Some(*first.get()),
         Entry::Vacant(none) => {

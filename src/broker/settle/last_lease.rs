@@ -2,7 +2,7 @@
 //! acknowledgment usually finds its lease's partitions in the session's memory, without searching the tables.
 
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ const MAX_LEASES: usize = 256;
 pub enum LeasedFrom {
     OneOrdered {
         gid: GroupNo,
-        pid: i64,
+        pid: PartitionNo,
     },
     /// The pop has stored this one row of `delivery`, which may have changed since.
     OneDelivery {

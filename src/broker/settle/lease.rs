@@ -18,10 +18,10 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 /// Returns the consumer group that holds the given lease on the partition.
-pub fn group_of(tables: &Tables, pid: i64, lease: u128) -> Option<Subscription> {
+pub fn group_of(tables: &Tables, pid: PartitionNo, lease: u128) -> Option<Subscription> {
     subscription::by_gid(tables, position::holder_of(tables, pid, lease)?)
 }
 
@@ -132,7 +132,7 @@ fn with_cursor<T>(
     tables: &Tables,
     tenant: u128,
     lease: u128,
-    (gid, pid): (GroupNo, i64),
+    (gid, pid): (GroupNo, PartitionNo),
     change: impl FnOnce(&Consumer<'_>, &Cursor) -> T,
 ) -> Result<Option<T>> {
     let Some(rows) = ConsumerRows::of_lease(tables, tenant, gid, pid)? else { return Ok(None) };
@@ -179,7 +179,7 @@ pub fn release(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
 
 /// A range of offsets in one partition whose lease was extended.
 pub struct Renewed {
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub first: i64,
     pub last: i64,
     pub expires_at: i64,

@@ -14,7 +14,7 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::position::{cursor, delivery};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -35,7 +35,7 @@ struct Group {
 
 impl Group {
     /// Returns `None` if the group's queue has no such partition.
-    fn in_partition<T>(&self, tables: &Tables, pid: i64, work: impl FnOnce(&Consumer<'_>) -> T) -> Option<T> {
+    fn in_partition<T>(&self, tables: &Tables, pid: PartitionNo, work: impl FnOnce(&Consumer<'_>) -> T) -> Option<T> {
         let partition = partition::by_pid(tables, pid).filter(|partition| partition.qid == self.queue.qid)?;
         Some(work(&Consumer { tables, queue: &self.queue, partition: &partition, group: &self.row }))
     }

@@ -51,7 +51,7 @@ impl Refusal<'_> {
             wait,
             clock::now() - noted.first_at,
             self.job_type.is_some_and(is_known),
-            consumer.partition.pid + offset,
+            refusal::number_of(consumer.partition.pid, offset),
         )
     }
 }

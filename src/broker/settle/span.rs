@@ -8,6 +8,7 @@ use crate::tables::storage::{overlap, segment};
 use queen_core::delivery::lease_keys::Key;
 use queen_core::id;
 use queen_core::segment::{OwnedFrame, transaction_hash};
+use queen_core::types::PartitionNo;
 use std::cell::OnceCell;
 
 /// The stored messages of a lease. They are decompressed only for a chosen key or a dead letter, and then stay in the cache,
@@ -73,7 +74,7 @@ fn offsets_of<K: Ord + Copy>(sorted: &[(K, i64)], key: K) -> impl Iterator<Item 
 }
 
 /// Reads the segments that contain a partition's messages at the offsets `committed + 1..=end`.
-pub fn span_segments(tables: &Tables, pid: i64, committed: i64, end: i64) -> Result<Vec<ClaimedSegment>> {
+pub fn span_segments(tables: &Tables, pid: PartitionNo, committed: i64, end: i64) -> Result<Vec<ClaimedSegment>> {
     let mut stored: Vec<ClaimedSegment> = Vec::new();
     if end > committed {
         // Skip the first messages of the lease if retention has deleted them.

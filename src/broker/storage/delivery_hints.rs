@@ -32,10 +32,10 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::queues::queue::{self, Queue};
-use crate::tables::storage::delivery_hint::{self, DueHint, Hint, PARKED};
+use crate::tables::storage::delivery_hint::{self, Due, DueHint, Hint};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::{segment, stored_time};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
@@ -108,7 +108,7 @@ pub fn add_for_append(tables: &Tables, queue: &Queue, partition: &Partition, gro
 }
 
 /// Makes pops visit the partition at `time`.
-pub fn add(tables: &Tables, group: &Subscription, pid: i64, time: i64) {
+pub fn add(tables: &Tables, group: &Subscription, pid: PartitionNo, time: i64) {
     // A group may have been registered since the caller read it, and its sweep may have missed the caller's rows.
     if group.registered || subscription::may_be_registered(tables, group.gid) {
         delivery_hint::insert(tables, group.gid, time, pid);
@@ -124,7 +124,12 @@ pub fn replace_cursor(consumer: &Consumer<'_>, before: &Cursor, after: &Cursor) 
 }
 
 /// Calls [`position::move_all`], and updates the hints.
-pub fn move_group(tables: &Tables, group: &Subscription, pids: &[i64], target: impl Fn(i64, &[Delivery]) -> i64) {
+pub fn move_group(
+    tables: &Tables,
+    group: &Subscription,
+    pids: &[PartitionNo],
+    target: impl Fn(PartitionNo, &[Delivery]) -> i64,
+) {
     position::move_all(tables, group.gid, pids, &target, &mut |pid, upto, cursors| match cursors {
         Some((before, after)) if group.registered => move_to_cursor(tables, group, before.hinted_at(), after),
         _ if segment::tail(tables, pid, Visibility::IncludingUncommitted).offset > upto => {
@@ -265,8 +270,8 @@ pub fn postpone(tables: &Tables, gid: GroupNo, hint: &Hint, time: i64) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
         // Delete any identical row before the insert, to avoid a duplicate.
-        delivery_hint::delete_exact(tables, gid, time, hint.pid);
-        delivery_hint::insert(tables, gid, time, hint.pid);
+        delivery_hint::delete_exact(tables, gid, time, hint.target);
+        delivery_hint::insert(tables, gid, time, hint.target);
     }
     taken
 }
@@ -344,7 +349,7 @@ pub fn put_last(tables: &Tables, gid: GroupNo, hints: &[Hint]) {
         return;
     };
     if hints.iter().filter(|hint| delivery_hint::delete(tables, hint)).count() > 0 {
-        delivery_hint::insert(tables, gid, clock::now(), first.pid);
+        delivery_hint::insert(tables, gid, clock::now(), first.target);
     }
 }
 
@@ -352,14 +357,14 @@ pub fn put_last(tables: &Tables, gid: GroupNo, hints: &[Hint]) {
 /// each of which may have had its own. Returns `false` if there are no others.
 pub fn merge_due(tables: &Tables, gid: GroupNo, due: &DueHint, messages: usize) -> bool {
     let mut next = delivery_hint::between(tables, gid, (due.hint.due_at, due.visited_until), None, 64 + 2 * messages);
-    next.retain(|&(hint, is_changing)| hint.pid == due.hint.pid && !is_changing);
+    next.retain(|&(hint, is_changing)| hint.target == due.hint.target && !is_changing);
     if next.len() < 2 {
         return false;
     }
     for (hint, _) in &next {
         delivery_hint::delete(tables, hint);
     }
-    delivery_hint::insert(tables, gid, clock::now(), due.hint.pid);
+    delivery_hint::insert(tables, gid, clock::now(), due.hint.target);
     true
 }
 
@@ -376,7 +381,7 @@ pub fn may_pile_up(consumer: &Consumer<'_>) -> bool {
 pub fn remove_repeated(tables: &Tables, gid: GroupNo, due: &DueHint) {
     for (hint, is_changing) in delivery_hint::between(tables, gid, (due.hint.due_at + 1, due.visited_until), None, 256)
     {
-        if hint.pid == due.hint.pid && !is_changing {
+        if hint.target == due.hint.target && !is_changing {
             delivery_hint::delete(tables, &hint);
         }
     }
@@ -391,8 +396,8 @@ pub fn partition_limit(consumer: &Consumer<'_>) -> Option<Full> {
 /// Hides a partition that is at its limit until a lease ends. Returns `false` if the followed hint has to stay.
 pub fn park(consumer: &Consumer<'_>, hint: &Hint) -> bool {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    if delivery_hint::find(tables, gid, PARKED, pid).is_none() {
-        delivery_hint::insert(tables, gid, PARKED, pid);
+    if delivery_hint::find(tables, gid, Due::Parked, pid).is_none() {
+        delivery_hint::insert(tables, gid, Due::Parked, pid);
     }
     // Count again: either a concurrent acknowledgment sees the parked hint, or this sees the acknowledgment.
     let Some(Full { until: Some(end) }) = partition_limit(consumer) else { return false };
@@ -404,13 +409,13 @@ pub fn park(consumer: &Consumer<'_>, hint: &Hint) -> bool {
 pub fn unpark(consumer: &Consumer<'_>) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let only = (consumer.options().concurrency_limits().shared == 0).then_some(pid);
-    let mut parked = delivery_hint::between(tables, gid, (PARKED, PARKED), only, usize::MAX);
+    let mut parked = delivery_hint::parked(tables, gid, only);
     for (hint, _) in parked.iter().filter(|(_, is_changing)| !is_changing) {
         delivery_hint::delete(tables, hint);
     }
-    parked.dedup_by_key(|(hint, _)| hint.pid);
+    parked.dedup_by_key(|(hint, _)| hint.target);
     for (hint, _) in parked {
-        delivery_hint::insert(tables, gid, clock::now(), hint.pid);
+        delivery_hint::insert(tables, gid, clock::now(), hint.target);
     }
 }
 

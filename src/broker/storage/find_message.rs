@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{segment, stored_time, transaction_id};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 
 /// The offset, the id and the storage time of a message that was found by its transaction id.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ pub struct Found {
 }
 
 /// Returns the partition's messages that have the given transaction id, in order of offsets.
-pub fn find(tables: &Tables, pid: i64, wanted: &str) -> Result<Vec<Found>> {
+pub fn find(tables: &Tables, pid: PartitionNo, wanted: &str) -> Result<Vec<Found>> {
     search(tables, pid, wanted, |frame| frame.transaction_id_text() == wanted)
 }
 
@@ -47,13 +47,13 @@ pub fn in_queue(tables: &Tables, qid: QueueNo, message_id: u128) -> Result<Optio
 }
 
 /// Returns the partition's messages that have the given transaction id or message id, in order of offsets.
-pub fn find_by_any_id(tables: &Tables, pid: i64, wanted: &str) -> Result<Vec<Found>> {
+pub fn find_by_any_id(tables: &Tables, pid: PartitionNo, wanted: &str) -> Result<Vec<Found>> {
     let message_id = id::parse_canonical(wanted);
     search(tables, pid, wanted, |frame| Some(frame.id) == message_id || frame.transaction_id_text() == wanted)
 }
 
 /// Returns the messages with the given transaction id or message id that pass the filter `matches`, sorted by offset.
-fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) -> bool) -> Result<Vec<Found>> {
+fn search(tables: &Tables, pid: PartitionNo, wanted: &str, matches: impl Fn(&Frame<'_>) -> bool) -> Result<Vec<Found>> {
     let mut offsets = transaction_id::candidates(tables, pid, transaction_hash(wanted));
     if let Some(message_id) = id::parse_canonical(wanted)
         && let Some(time) = id::unix_micros(message_id)
@@ -80,12 +80,12 @@ fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) 
 
 /// Returns the stored message that a new push with this transaction id (deduplication key) would duplicate. Ignores
 /// messages that were stored before the time `since`.
-pub fn duplicate(tables: &Tables, pid: i64, wanted: &str, since: i64) -> Result<Option<Found>> {
+pub fn duplicate(tables: &Tables, pid: PartitionNo, wanted: &str, since: i64) -> Result<Option<Found>> {
     let is_recent = |found: &Found| stored_time::of(tables, pid, found.offset, found.created_at, clock::now()) >= since;
     Ok(find(tables, pid, wanted)?.into_iter().find(is_recent))
 }
 
 /// Returns the offset of the last settled message whose unique key was used again, so that [`find`] misses it.
-pub fn former_owner(tables: &Tables, pid: i64, key: &str) -> Option<i64> {
+pub fn former_owner(tables: &Tables, pid: PartitionNo, key: &str) -> Option<i64> {
     transaction_id::last_given_up(tables, pid, transaction_hash(key))
 }

@@ -11,6 +11,7 @@ use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::transaction_id;
 use queen_core::id;
 use queen_core::segment::{Segment, transaction_hash};
+use queen_core::types::PartitionNo;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
@@ -45,7 +46,7 @@ fn blocks(messages: &[(i64, u128)]) -> impl Iterator<Item = &[(i64, u128)]> {
 }
 
 /// Inserts the rows for a new segment, whose messages have these `ids`.
-pub fn insert(tables: &Tables, pid: i64, base: i64, ids: impl Iterator<Item = u128>, created_at: i64) {
+pub fn insert(tables: &Tables, pid: PartitionNo, base: i64, ids: impl Iterator<Item = u128>, created_at: i64) {
     for block in blocks(&late(base, ids, created_at)) {
         match *block {
             [(offset, id)] => transaction_id::insert(tables, pid, own_hash(id), offset),
@@ -68,7 +69,7 @@ pub fn delete(tables: &Tables, stored: &Stored, parsed: &Segment<'_>) {
 }
 
 /// Returns the offset of a message that shares its row. A row of its own is found like that of a transaction id.
-pub fn find_in_block(tables: &Tables, pid: i64, message_id: u128) -> Result<Option<i64>> {
+pub fn find_in_block(tables: &Tables, pid: PartitionNo, message_id: u128) -> Result<Option<i64>> {
     for offset in transaction_id::candidates(tables, pid, block_hash(message_id)) {
         let Some(stored) = segment::holding(tables, pid, offset) else { continue };
         let parsed = stored.parse()?;

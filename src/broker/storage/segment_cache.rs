@@ -6,6 +6,7 @@ use crate::error::Result;
 use crate::tables::storage::segment::{Head, Stored};
 use queen_core::delivery::lease_keys::{Key, LeaseKeys};
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, transaction_hash};
+use queen_core::types::PartitionNo;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -18,7 +19,7 @@ const MAX_SEGMENTS: usize = 256;
 pub type Frames = Rc<Vec<OwnedFrame>>;
 
 struct CachedSegment {
-    pid: i64,
+    pid: PartitionNo,
     base: i64,
     created_at: i64,
     bytes: usize,
@@ -90,7 +91,7 @@ impl ClaimedSegment {
     }
 
     /// Adds the transaction ids at the offsets `first..=last` to `keys`, and stops at the first offset that repeats one.
-    pub fn first_repeat(&self, pid: i64, first: i64, last: i64, keys: &mut LeaseKeys) -> Result<Option<i64>> {
+    pub fn first_repeat(&self, pid: PartitionNo, first: i64, last: i64, keys: &mut LeaseKeys) -> Result<Option<i64>> {
         Ok(self.keys(first, last)?.find(|&(_, key)| !keys.add(pid, key)).map(|(offset, _)| offset))
     }
 
@@ -155,7 +156,7 @@ pub fn size(frame: &Frame<'_>) -> usize {
 }
 
 /// Returns a segment from the cache. If the segment is not cached, calls `load` to read it.
-pub fn load(pid: i64, head: Head, load: impl FnOnce() -> Stored) -> ClaimedSegment {
+pub fn load(pid: PartitionNo, head: Head, load: impl FnOnce() -> Stored) -> ClaimedSegment {
     let known = CACHE.with_borrow(|kept| {
         kept.iter()
             .rfind(|k| k.pid == pid && k.base == head.base && k.created_at == head.created_at)
@@ -166,7 +167,7 @@ pub fn load(pid: i64, head: Head, load: impl FnOnce() -> Stored) -> ClaimedSegme
 }
 
 /// Returns the message at `offset`, or `None` if its segment is not in the cache.
-pub fn cached_message(pid: i64, base: i64, created_at: i64, offset: i64) -> Option<OwnedFrame> {
+pub fn cached_message(pid: PartitionNo, base: i64, created_at: i64, offset: i64) -> Option<OwnedFrame> {
     CACHE.with_borrow(|kept| {
         let known = kept.iter().find(|k| k.pid == pid && k.base == base && k.created_at == created_at)?;
         known.frames.get(usize::try_from(offset - base).ok()?).cloned()
@@ -175,7 +176,7 @@ pub fn cached_message(pid: i64, base: i64, created_at: i64, offset: i64) -> Opti
 
 /// Returns the first offset of the cached segment that contains `offset`. The segment may not exist any more, because
 /// retention may have deleted it since it was cached.
-pub fn base_of(pid: i64, offset: i64) -> Option<i64> {
+pub fn base_of(pid: PartitionNo, offset: i64) -> Option<i64> {
     CACHE.with_borrow(|kept| {
         kept.iter()
             .rfind(|k| k.pid == pid && (k.base..k.base + k.frames.len() as i64).contains(&offset))

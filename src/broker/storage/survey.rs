@@ -10,7 +10,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::partition_summary::{self, Order, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::{changed_partition, delivery_hint};
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::collections::BTreeSet;
 
 /// Many callers want only the first few summaries, so pages begin small.
@@ -20,8 +20,8 @@ const LARGEST_PAGE: usize = 256;
 const MAX_GAP: i64 = 4;
 
 /// Divides sorted partitions into those that one index scan reads.
-fn neighbours(pids: &[i64]) -> impl Iterator<Item = &[i64]> {
-    pids.chunk_by(|one, next| next - one <= MAX_GAP).flat_map(|run| run.chunks(LARGEST_PAGE))
+fn neighbours(pids: &[PartitionNo]) -> impl Iterator<Item = &[PartitionNo]> {
+    pids.chunk_by(|one, next| next.distance_from(*one) <= MAX_GAP).flat_map(|run| run.chunks(LARGEST_PAGE))
 }
 
 /// All summaries come from one snapshot, so each partition counts once, whatever housekeeping does meanwhile.
@@ -31,11 +31,11 @@ pub struct Survey<'t> {
     snapshot: LatestSnapshot,
     summary: QueueSummary,
     /// All later partitions are active.
-    idle_upto: i64,
+    idle_upto: PartitionNo,
     /// The other active partitions. Some may be removed.
-    listed: BTreeSet<i64>,
+    listed: BTreeSet<PartitionNo>,
     /// Those of them whose summaries are outdated.
-    changed: BTreeSet<i64>,
+    changed: BTreeSet<PartitionNo>,
     visibility: Visibility,
 }
 
@@ -44,8 +44,11 @@ impl<'t> Survey<'t> {
         let snapshot = LatestSnapshot::take();
         let summary = queue_summary::in_snapshot(tables, &snapshot, qid).unwrap_or_default();
         let idle_upto = summary.upto_pid;
-        let listed =
-            if idle_upto > 0 { changed_partition::in_snapshot(tables, &snapshot, qid) } else { BTreeSet::new() };
+        let listed = if idle_upto > PartitionNo::NONE {
+            changed_partition::in_snapshot(tables, &snapshot, qid)
+        } else {
+            BTreeSet::new()
+        };
         Survey {
             tables,
             qid,
@@ -69,19 +72,20 @@ impl<'t> Survey<'t> {
 
     /// Returns `false` if all partitions are active.
     pub fn has_summaries(&self) -> bool {
-        self.idle_upto > 0
+        self.idle_upto > PartitionNo::NONE
     }
 
-    pub fn also_visit(&mut self, pids: impl IntoIterator<Item = i64>) {
-        let mut more: BTreeSet<i64> = pids.into_iter().filter(|pid| (1..=self.idle_upto).contains(pid)).collect();
+    pub fn also_visit(&mut self, pids: impl IntoIterator<Item = PartitionNo>) {
+        let mut more: BTreeSet<PartitionNo> =
+            pids.into_iter().filter(|&pid| pid > PartitionNo::NONE && pid <= self.idle_upto).collect();
         if more.len() > self.listed.len() {
             std::mem::swap(&mut more, &mut self.listed);
         }
         self.listed.extend(more);
     }
 
-    pub fn also_visit_after(&mut self, pid: i64) {
-        self.idle_upto = self.idle_upto.min(pid.max(0));
+    pub fn also_visit_after(&mut self, pid: PartitionNo) {
+        self.idle_upto = self.idle_upto.min(pid.max(PartitionNo::NONE));
     }
 
     /// Adds each idle partition to which the transaction `xid`, or one with a higher id, may have appended.
@@ -91,7 +95,7 @@ impl<'t> Survey<'t> {
         }
         let most = self.longest_list();
         let pids = partition_summary::written_after(self.tables, &self.snapshot, self.qid, xid, most + 1);
-        if pids.len() > most { self.also_visit_after(0) } else { self.also_visit(pids) }
+        if pids.len() > most { self.also_visit_after(PartitionNo::NONE) } else { self.also_visit(pids) }
     }
 
     fn longest_list(&self) -> usize {
@@ -102,9 +106,10 @@ impl<'t> Survey<'t> {
 
     pub fn also_visit_written_since(&mut self, time: i64) {
         let most = self.longest_list();
-        let written = self.idle_newest_first((i64::MAX, i64::MAX)).take_while(|summary| summary.newest_at >= time);
-        let pids: Vec<i64> = written.map(|summary| summary.pid).take(most + 1).collect();
-        if pids.len() > most { self.also_visit_after(0) } else { self.also_visit(pids) }
+        let written =
+            self.idle_newest_first((i64::MAX, PartitionNo::MAX)).take_while(|summary| summary.newest_at >= time);
+        let pids: Vec<PartitionNo> = written.map(|summary| summary.pid).take(most + 1).collect();
+        if pids.len() > most { self.also_visit_after(PartitionNo::NONE) } else { self.also_visit(pids) }
     }
 
     /// Adds each partition in which the group may have unsettled messages.
@@ -114,32 +119,34 @@ impl<'t> Survey<'t> {
         }
         let (tables, gid) = (self.tables, group.gid);
         if group.registered {
-            let hinted = delivery_hint::partitions(tables, gid);
-            hinted.iter().map_while(|&pid| delivery_hint::swept_after(pid)).for_each(|pid| self.also_visit_after(pid));
-            self.also_visit(hinted);
+            let hinted = delivery_hint::targets(tables, gid);
+            if let Some(after) = hinted.sweep_after {
+                self.also_visit_after(after);
+            }
+            self.also_visit(hinted.partitions);
             self.also_visit(delivery::partitions(tables, gid));
         } else {
             self.also_visit(position::partitions_with_cursor(tables, gid));
         }
     }
 
-    pub fn is_active(&self, pid: i64) -> bool {
+    pub fn is_active(&self, pid: PartitionNo) -> bool {
         pid > self.idle_upto || self.listed.contains(&pid)
     }
 
     /// Returns the active partitions in the order of their ids.
     pub fn active(&self) -> impl Iterator<Item = Partition> + use<'t> {
-        self.active_after(0)
+        self.active_after(PartitionNo::NONE)
     }
 
-    pub fn active_after(&self, after: i64) -> impl Iterator<Item = Partition> + use<'t> {
+    pub fn active_after(&self, after: PartitionNo) -> impl Iterator<Item = Partition> + use<'t> {
         let Survey { tables, qid, idle_upto, visibility, .. } = *self;
-        let listed: Vec<i64> = self.listed.range(..=idle_upto).copied().filter(|&pid| pid > after).collect();
+        let listed: Vec<PartitionNo> = self.listed.range(..=idle_upto).copied().filter(|&pid| pid > after).collect();
         let listed = listed.into_iter().filter_map(move |pid| partition::by_pid_as(tables, pid, visibility));
         listed.chain(partition::in_pages(tables, qid, after.max(idle_upto), visibility))
     }
 
-    fn listed_pids(&self) -> Vec<i64> {
+    fn listed_pids(&self) -> Vec<PartitionNo> {
         self.listed.range(..=self.idle_upto).copied().collect()
     }
 
@@ -151,7 +158,7 @@ impl<'t> Survey<'t> {
         let listed = neighbours(&listed).map(|pids| partition::among(tables, qid, pids, visibility));
         let mut rest = partition::in_pages(tables, qid, idle_upto, visibility);
         let rest = std::iter::repeat_with(|| Vec::from_iter(rest.by_ref().take(LARGEST_PAGE)));
-        let is_valid = |pid: &i64| *pid <= self.summary.upto_pid && !self.changed.contains(pid);
+        let is_valid = |pid: &PartitionNo| *pid <= self.summary.upto_pid && !self.changed.contains(pid);
         for page in listed.chain(rest.take_while(|page| !page.is_empty())) {
             let mut summarized = page.iter().map(|partition| partition.pid).filter(is_valid);
             let mut summaries = Vec::with_capacity(page.len());
@@ -173,7 +180,7 @@ impl<'t> Survey<'t> {
         let sum = |first, last| partition_summary::sum(self.tables, &self.snapshot, self.qid, first, last);
         let mut totals = self.summary.totals;
         if self.idle_upto < self.summary.upto_pid {
-            totals -= sum(self.idle_upto + 1, self.summary.upto_pid);
+            totals -= sum(self.idle_upto.next(), self.summary.upto_pid);
         }
         for pids in neighbours(&self.listed_pids()) {
             partition_summary::each_between(
@@ -192,17 +199,17 @@ impl<'t> Survey<'t> {
     }
 
     /// Returns the idle partitions whose `oldest_at` and `pid` follow `after`. Those without messages come first.
-    pub fn idle_oldest_first(&self, after: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {
+    pub fn idle_oldest_first(&self, after: (i64, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
         self.idle(Order::OldestFirst, after)
     }
 
     /// Returns the idle partitions whose `newest_at` and `pid` precede `before`. Those without messages come last.
-    pub fn idle_newest_first(&self, before: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {
+    pub fn idle_newest_first(&self, before: (i64, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
         self.idle(Order::NewestFirst, before)
     }
 
     /// Returns the idle partitions that have messages before `bound`, but that [`Self::idle_newest_first`] leaves out.
-    pub fn idle_spanning(&self, bound: (i64, i64)) -> Vec<i64> {
+    pub fn idle_spanning(&self, bound: (i64, PartitionNo)) -> Vec<PartitionNo> {
         if !self.has_summaries() || bound.0 > self.summary.horizon {
             return Vec::new();
         }
@@ -211,7 +218,7 @@ impl<'t> Survey<'t> {
         pids
     }
 
-    fn idle(&self, order: Order, start: (i64, i64)) -> impl Iterator<Item = Summary> + '_ {
+    fn idle(&self, order: Order, start: (i64, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
         let (mut next, mut limit) = (self.has_summaries().then_some(start), FIRST_PAGE);
         let pages = std::iter::from_fn(move || {
             let page = partition_summary::page(self.tables, &self.snapshot, self.qid, order, next?, limit);

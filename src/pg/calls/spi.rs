@@ -69,6 +69,10 @@ pub fn int8(number: impl Bigint) -> DatumWithOid<'static> {
     number.to_bigint().into()
 }
 
+pub fn int8s(numbers: &[impl Bigint]) -> DatumWithOid<'static> {
+    numbers.iter().map(|number| number.to_bigint()).collect::<Vec<_>>().into()
+}
+
 pub fn uuid(id: u128) -> Uuid {
     Uuid::from_bytes(id.to_be_bytes())
 }

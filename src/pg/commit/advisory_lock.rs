@@ -6,7 +6,7 @@ use crate::pg::process::database;
 use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::IfLocked;
 use pgrx::pg_sys;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 
 /// The value of the field `locktag_field4` in all advisory locks of this extension. PostgreSQL's functions such as
 /// `pg_advisory_lock` set `locktag_field4` to 1 or 2, so their locks never conflict with those of this extension.
@@ -24,11 +24,11 @@ pub enum Resource {
     /// inserted.
     PartitionKey(QueueNo),
     /// The right to create a cursor: the position of a consumer group (first field) in a partition (second field).
-    Cursor(GroupNo, i64),
+    Cursor(GroupNo, PartitionNo),
     /// Protects the cursor of a consumer group (first field) in a partition (second field) that is consumed in
     /// parallel. A pop releases its lock on the group's cursor as soon as it has leased its messages. Commits that hold
     /// pops back share it.
-    ParallelCursor(GroupNo, i64),
+    ParallelCursor(GroupNo, PartitionNo),
     /// The right to move or delete the [cursors](Self::ParallelCursor) of one consumer group in all partitions that are
     /// consumed in parallel. A transaction that seeks or drops a consumer group locks all of the group's cursors
     /// exclusively until it ends, and a pop takes the same lock in shared mode while it leases messages. One lock
@@ -71,9 +71,9 @@ pub enum Resource {
     /// that loads a table calls [`exclude_sharers`].
     Restore,
     /// The mark of a transaction that has had the turn of this partition: see [`turn`](crate::pg::commit::turn).
-    Appending(i64),
+    Appending(PartitionNo),
     /// The right to make the next shared append in a partition whose appends overlap. Nobody queues for it.
-    Sharing(i64),
+    Sharing(PartitionNo),
     /// The right to insert the mark of `process_once` that has this hash, held only until its row is inserted.
     ProcessedMark(u64),
 }
@@ -95,7 +95,7 @@ fn key(what: &Resource) -> u64 {
     match *what {
         Resource::Queue(hash) => mix(0, hash),
         Resource::Partitions(qid) => mix(1, qid.raw() as u64),
-        Resource::Cursor(gid, pid) => mix(2, (gid.raw() as u64).rotate_left(36) ^ pid as u64),
+        Resource::Cursor(gid, pid) => mix(2, (gid.raw() as u64).rotate_left(36) ^ pid.raw() as u64),
         Resource::Groups(qid) => mix(3, qid.raw() as u64),
         Resource::Housekeeping => mix(4, 0),
         Resource::Tally => mix(4, 1),
@@ -106,15 +106,15 @@ fn key(what: &Resource) -> u64 {
         Resource::SchedulesAlone(tenant) => of_tenant(tenant, 0xfc),
         Resource::BackToOrder(gid) => mix(4, (gid.raw() as u64) << 8 | 0xfb),
         Resource::Restore => mix(4, 3),
-        Resource::Appending(pid) => mix(11, pid as u64),
-        Resource::Sharing(pid) => mix(13, pid as u64),
+        Resource::Appending(pid) => mix(11, pid.raw() as u64),
+        Resource::Sharing(pid) => mix(13, pid.raw() as u64),
         Resource::ProcessedMark(hash) => mix(14, hash),
         Resource::Group(qid, name) => mix(5, (qid.raw() as u64).rotate_left(36) ^ name),
         Resource::IdleCursors(qid, name) => mix(5, (qid.raw() as u64).rotate_left(36) ^ !name),
         Resource::GroupInUse(gid) => mix(15, gid.raw() as u64),
         Resource::Count(gid) => mix(6, gid.raw() as u64),
         Resource::PartitionKey(qid) => mix(7, qid.raw() as u64),
-        Resource::ParallelCursor(gid, pid) => mix(8, (gid.raw() as u64).rotate_left(36) ^ pid as u64),
+        Resource::ParallelCursor(gid, pid) => mix(8, (gid.raw() as u64).rotate_left(36) ^ pid.raw() as u64),
         Resource::ParallelOption(qid) => mix(12, qid.raw() as u64),
         Resource::Concurrency(gid) => mix(10, gid.raw() as u64),
         Resource::MoveParallelCursor(gid) => mix(9, gid.raw() as u64),

@@ -32,6 +32,7 @@ use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::bell::{self, Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::Lock;
 use pgrx::pg_sys;
+use queen_core::types::PartitionNo;
 use std::cell::{Cell, UnsafeCell};
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
@@ -92,7 +93,7 @@ pub(in crate::pg) static SLOTS: Shared<Slot> = Shared::new(c"queen shared append
 /// Returns a 61-bit hash of a partition's id, leaving the lowest 3 bits zero for the state of a push, such as
 /// `WAITING`. Two partitions can have the same hash, so a waiting push also writes its partition's full id to shared
 /// memory.
-fn tag(pid: i64) -> u64 {
+fn tag(pid: PartitionNo) -> u64 {
     area::hash(pid) & !STATE
 }
 
@@ -147,7 +148,13 @@ impl Drop for PublishedOffer<'_> {
 
 /// Leaves this session's messages in shared memory, so that the next session to lock the partition can store them, and
 /// waits for the result. `try_lock` tries to lock the partition, but does not wait for the lock.
-pub fn offer(pid: i64, messages: &Messages, wait: &Wait, bell: Bell, mut try_lock: impl FnMut() -> Lock) -> Offer {
+pub fn offer(
+    pid: PartitionNo,
+    messages: &Messages,
+    wait: &Wait,
+    bell: Bell,
+    mut try_lock: impl FnMut() -> Lock,
+) -> Offer {
     let Some(waiting) = WAITING_OFFERS.get(0) else { return Offer::Withdrawn(Lock::Busy) };
     let (n, tag) = (my_slot(), tag(pid));
     // The slot may still have what an earlier process has abandoned.
@@ -157,7 +164,7 @@ pub fn offer(pid: i64, messages: &Messages, wait: &Wait, bell: Bell, mut try_loc
     let slot = &SLOTS.all()[n];
     // SAFETY: this backend has not published its `Slot` in shared memory yet, so no other backend reads or writes it.
     unsafe { *slot.messages.get() = *messages };
-    slot.pid.store(pid, SeqCst);
+    slot.pid.store(pid.raw(), SeqCst);
     slot.database.store(database::current().to_u32(), SeqCst);
     slot.level.store(level(), SeqCst);
     head.store(tag | WAITING, SeqCst);
@@ -214,7 +221,7 @@ pub fn any() -> bool {
 
 /// Takes the offers for a partition that this transaction holds, just before its commit. Those that `accepts` refuses go
 /// back to their sessions.
-pub fn take(pid: i64, mut accepts: impl FnMut(&Messages) -> bool) -> Vec<Taken> {
+pub fn take(pid: PartitionNo, mut accepts: impl FnMut(&Messages) -> bool) -> Vec<Taken> {
     let (tag, mut taken) = (tag(pid), Vec::new());
     for (n, (head, slot)) in HEADS.all().iter().zip(SLOTS.all()).enumerate() {
         if head.load(SeqCst) != tag | WAITING
@@ -230,7 +237,7 @@ pub fn take(pid: i64, mut accepts: impl FnMut(&Messages) -> bool) -> Vec<Taken> 
         // SAFETY: a session fills its slot before it sets `WAITING`, and leaves it alone while it is `TAKEN`.
         let messages = unsafe { &*slot.messages.get() };
         // Until it was taken, the slot could get another offer.
-        let fits = slot.pid.load(SeqCst) == pid
+        let fits = slot.pid.load(SeqCst) == pid.raw()
             && slot.database.load(SeqCst) == database::current().to_u32()
             && slot.level.load(SeqCst) <= level();
         if fits && accepts(messages) {

@@ -11,6 +11,7 @@ use crate::pg::process::{report, xact};
 use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::{IfLocked, Lock, Tid, block_of};
 use pgrx::pg_sys;
+use queen_core::types::PartitionNo;
 use std::cell::RefCell;
 
 /// Further partitions of a transaction get row locks, which need no room in PostgreSQL's lock table.
@@ -18,7 +19,7 @@ const MAX_TURNS: usize = 8;
 const EXCLUSIVE: pg_sys::LOCKMODE = pg_sys::ExclusiveLock as pg_sys::LOCKMODE;
 
 struct Turn {
-    pid: i64,
+    pid: PartitionNo,
     tag: pg_sys::LOCKTAG,
     /// The nesting level of the (sub)transaction that owns the locks.
     level: i32,
@@ -36,13 +37,13 @@ thread_local! {
 }
 
 /// Returns whether this transaction has the partition's turn.
-pub fn has(pid: i64) -> bool {
+pub fn has(pid: PartitionNo) -> bool {
     STATE.with_borrow(|state| state.turns.iter().any(|turn| turn.pid == pid))
 }
 
 /// Takes the turn and a mark of the partition whose row is at `tid` in the open `table`. Returns `None` if the caller must lock the row
 /// instead, which also tells whether it is gone.
-pub(in crate::pg) fn take(table: pg_sys::Relation, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+pub(in crate::pg) fn take(table: pg_sys::Relation, tid: Tid, pid: PartitionNo, if_locked: IfLocked) -> Option<Lock> {
     if STATE.with_borrow(|state| state.turns.len()) >= MAX_TURNS {
         return None;
     }
@@ -72,7 +73,7 @@ pub(in crate::pg) fn take(table: pg_sys::Relation, tid: Tid, pid: i64, if_locked
 
 /// Takes a mark once nobody has locked the row. Whoever locks it waits for all marks afterwards, so one of the two sees
 /// the other.
-fn mark(table: pg_sys::Relation, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+fn mark(table: pg_sys::Relation, tid: Tid, pid: PartitionNo, if_locked: IfLocked) -> Option<Lock> {
     loop {
         if !advisory_lock::share(Resource::Appending(pid), if_locked) {
             return Some(Lock::Busy);
@@ -92,12 +93,12 @@ fn mark(table: pg_sys::Relation, tid: Tid, pid: i64, if_locked: IfLocked) -> Opt
 
 /// Returns whether all other transactions that have had the partition's turn have ended, or waits for that. The caller
 /// has locked the partition's row, so no further one gets a mark.
-pub fn have_ended(pid: i64, if_locked: IfLocked) -> bool {
+pub fn have_ended(pid: PartitionNo, if_locked: IfLocked) -> bool {
     advisory_lock::Guard::exclusive(Resource::Appending(pid), if_locked).is_some()
 }
 
 /// Remembers the transactions that have appended to the partition and have not ended. The caller has the turn.
-pub fn note_predecessors(pid: i64) {
+pub fn note_predecessors(pid: PartitionNo) {
     let mut count = 0;
     // SAFETY: `GetLockConflicts` allocates its result, which has `count` elements.
     unsafe {
@@ -237,13 +238,13 @@ fn acquire(tag: &pg_sys::LOCKTAG, if_locked: IfLocked) -> bool {
 }
 
 /// Even a caller that would skip the partition listens for a moment, because a turn is mostly passed on at once.
-fn acquire_patiently(tag: &pg_sys::LOCKTAG, pid: i64, if_locked: IfLocked) -> bool {
+fn acquire_patiently(tag: &pg_sys::LOCKTAG, pid: PartitionNo, if_locked: IfLocked) -> bool {
     let wait = Wait::begin();
     wait.listen(Bell::Turn(pid), SILENCE_MS, || acquire(tag, IfLocked::Skip).then_some(())).is_some()
         || wait.queue(|| acquire(tag, if_locked))
 }
 
-fn release(tag: &pg_sys::LOCKTAG, pid: i64) {
+fn release(tag: &pg_sys::LOCKTAG, pid: PartitionNo) {
     // SAFETY: PostgreSQL only warns if the lock is not held.
     unsafe { pg_sys::LockRelease(tag, EXCLUSIVE, false) };
     Bell::Turn(pid).ring();
@@ -270,7 +271,7 @@ enum RowState {
 }
 
 /// Looks at the row at `tid`, whose first column must be `key`, without locking it.
-fn row_state(table: pg_sys::Relation, tid: Tid, key: i64) -> RowState {
+fn row_state(table: pg_sys::Relation, tid: Tid, key: PartitionNo) -> RowState {
     // SAFETY: the page is pinned and locked while the row is read, and its line pointer is checked first. The table of
     // partitions is never truncated by VACUUM, and begins with a bigint.
     unsafe {
@@ -282,7 +283,7 @@ fn row_state(table: pg_sys::Relation, tid: Tid, key: i64) -> RowState {
             && let item = pg_sys::PageGetItemId(page, tid.ip_posid)
             && (*item).lp_flags() == pg_sys::LP_NORMAL
             && let header = pg_sys::PageGetItem(page, item).cast::<pg_sys::HeapTupleHeaderData>()
-            && header.cast::<u8>().add(usize::from((*header).t_hoff)).cast::<i64>().read_unaligned() == key
+            && header.cast::<u8>().add(usize::from((*header).t_hoff)).cast::<i64>().read_unaligned() == key.raw()
         {
             let (t_len, oid) = ((*item).lp_len(), (*table).rd_id);
             let mut tuple = pg_sys::HeapTupleData { t_len, t_self: tid, t_tableOid: oid, t_data: header };

@@ -13,6 +13,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::{RowBuffer, Value};
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
 use pgrx::pg_sys::{self, Datum};
+use queen_core::types::PartitionNo;
 use std::cell::{OnceCell, RefCell};
 
 /// An open table, whose indexes are opened when a caller needs them. Dropping this value closes the table and its
@@ -230,17 +231,17 @@ impl Table {
     }
 
     /// Calls [`turn::take`] for a row of the table of partitions.
-    pub fn take_turn(&self, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+    pub fn take_turn(&self, tid: Tid, pid: PartitionNo, if_locked: IfLocked) -> Option<Lock> {
         turn::take(self.rel, tid, pid, if_locked)
     }
 
     /// Locks a row by a TID that was read in an earlier transaction. Another row may have reused the TID, so the result
     /// is [`Lock::Gone`] unless the row's first column, which must be a bigint, equals the argument `key`.
-    pub fn lock_key(&self, tid: Tid, key: i64, strength: Strength, if_locked: IfLocked) -> Lock {
+    pub fn lock_key(&self, tid: Tid, key: PartitionNo, strength: Strength, if_locked: IfLocked) -> Lock {
         self.lock_row(tid, Some(key), strength, if_locked)
     }
 
-    fn lock_row(&self, tid: Tid, key: Option<i64>, strength: Strength, if_locked: IfLocked) -> Lock {
+    fn lock_row(&self, tid: Tid, key: Option<PartitionNo>, strength: Strength, if_locked: IfLocked) -> Lock {
         let mode = match strength {
             Strength::Change => pg_sys::LockTupleMode::LockTupleNoKeyExclusive,
             Strength::Keep => pg_sys::LockTupleMode::LockTupleKeyShare,
@@ -274,7 +275,7 @@ impl Table {
                 || key.is_none_or(|key| {
                     // Read the first column, which starts where the row's header ends.
                     let data = tuple.t_data.cast::<u8>().add(usize::from((*tuple.t_data).t_hoff));
-                    data.cast::<i64>().read_unaligned() == key
+                    data.cast::<i64>().read_unaligned() == key.raw()
                 });
             pg_sys::ReleaseBuffer(buffer);
             match result {

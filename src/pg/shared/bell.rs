@@ -8,6 +8,7 @@
 use crate::pg::process::latch::{self, backends, my_slot, set_latch, wait_latch};
 use crate::pg::process::{clock, interrupts, lock_timeout};
 use crate::pg::shared::area::{self, Shared};
+use queen_core::types::PartitionNo;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
@@ -51,9 +52,9 @@ pub enum Bell {
     /// An advisory lock with this key.
     Lock(u64),
     /// The lock on the row of this partition.
-    Row(i64),
+    Row(PartitionNo),
     /// The turn of this partition.
-    Turn(i64),
+    Turn(PartitionNo),
     /// The end of the transaction of the backend with this number. It wakes all waiters.
     End(i32),
 }
@@ -62,8 +63,8 @@ impl Bell {
     fn hash(self) -> u64 {
         let id = match self {
             Self::Lock(key) => key as i64,
-            Self::Row(pid) => pid << 2 | 1,
-            Self::Turn(pid) => pid << 2 | 2,
+            Self::Row(pid) => pid.raw() << 2 | 1,
+            Self::Turn(pid) => pid.raw() << 2 | 2,
             Self::End(backend) => i64::from(backend) << 2 | 3,
         };
         area::hash(id) | 1

@@ -2,6 +2,7 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
+use queen_core::types::PartitionNo;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 
 const SECOND: i64 = 1_000_000;
@@ -40,16 +41,16 @@ impl Streak {
 }
 
 /// Records a wait that has just ended. Of the partitions that share a slot, the first keeps it while its streak lasts.
-pub fn note(pid: i64, micros: i64) {
+pub fn note(pid: PartitionNo, micros: i64) {
     let (Some(streak), now) = (STREAKS.by_hash(area::hash(pid)), clock::steady()) else { return };
     if now - streak.last_at.load(Relaxed) > MAX_GAP || (streak.length() >= MIN_LENGTH && !streak.is_dense()) {
         streak.database.store(database::current().to_u32(), Relaxed);
-        streak.pid.store(pid, Relaxed);
+        streak.pid.store(pid.raw(), Relaxed);
         streak.first_at.store(now - micros, Relaxed);
         streak.waits.store(0, Relaxed);
         streak.waited.store(0, Relaxed);
     }
-    if streak.is_of_this_database() && streak.pid.load(Relaxed) == pid {
+    if streak.is_of_this_database() && streak.pid.load(Relaxed) == pid.raw() {
         streak.last_at.store(now, Relaxed);
         streak.waits.fetch_add(1, Relaxed);
         // Old waits must not keep a streak dense for long.
@@ -58,7 +59,7 @@ pub fn note(pid: i64, micros: i64) {
 }
 
 /// Returns each reported partition of this database, with the number of its waits and the time of the first.
-pub fn lasting() -> impl Iterator<Item = (i64, i64, i64)> {
+pub fn lasting() -> impl Iterator<Item = (PartitionNo, i64, i64)> {
     let is_reported = |streak: &&Streak| {
         streak.is_of_this_database()
             && streak.length() >= MIN_LENGTH
@@ -66,7 +67,8 @@ pub fn lasting() -> impl Iterator<Item = (i64, i64, i64)> {
             && streak.is_dense()
             && clock::steady() - streak.last_at.load(Relaxed) < SHOWN_FOR
     };
-    let describe =
-        |one: &Streak| (one.pid.load(Relaxed), one.waits.load(Relaxed), one.first_at.load(Relaxed) + clock::lead());
+    let describe = |one: &Streak| {
+        (PartitionNo::new(one.pid.load(Relaxed)), one.waits.load(Relaxed), one.first_at.load(Relaxed) + clock::lead())
+    };
     STREAKS.all().iter().filter(is_reported).map(describe)
 }

@@ -6,14 +6,14 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::{Bigint, Value};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use serde::{Deserialize, Serialize};
 use std::cell::Ref;
 
 const GID: Column<GroupNo> = Column::at(0);
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 const HINT_DUE_AT: Column<i64> = Column::at(1);
-const HINT_PID: Column<i64> = Column::at(2);
+const HINT_PID: Column<PartitionNo> = Column::at(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum GroupRows {
@@ -31,7 +31,7 @@ pub enum GroupRows {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
     pub time: i64,
-    pub pid: i64,
+    pub pid: PartitionNo,
 }
 
 impl Place {
@@ -39,7 +39,7 @@ impl Place {
 
     /// The place before the first partition with this time.
     pub const fn before(time: i64) -> Place {
-        Place { time, pid: 0 }
+        Place { time, pid: PartitionNo::NONE }
     }
 
     /// Returns the next place in the index `index`, which has the columns `owner`, `time` and `pid`.
@@ -48,14 +48,14 @@ impl Place {
         table: &Table,
         index: usize,
         owner: impl Bigint,
-        (time, pid): (Column<i64>, Column<i64>),
+        (time, pid): (Column<i64>, Column<PartitionNo>),
     ) -> Option<Place> {
         let first = |keys: &[Key<'_>]| {
             let mut scan = table.scan(index, keys, Visibility::CommittedNow);
             scan.forward().map(|row| Place { time: row.get(time), pid: row.get(pid) })
         };
         let owner = eq(1, owner);
-        first(&[owner, eq(2, Value::Time(self.time)), cmp(3, Compare::Greater, Value::Int8(self.pid))])
+        first(&[owner, eq(2, Value::Time(self.time)), cmp(3, Compare::Greater, self.pid)])
             .or_else(|| first(&[owner, cmp(2, Compare::Greater, Value::Time(self.time))]))
     }
 }
@@ -104,7 +104,7 @@ impl GroupRows {
         if self == Self::Hints {
             return after.next_in(&table, 0, gid, (HINT_DUE_AT, HINT_PID));
         }
-        let keys = [eq(1, gid), cmp(2, Compare::Greater, Value::Int8(after.pid))];
+        let keys = [eq(1, gid), cmp(2, Compare::Greater, after.pid)];
         table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| Place { pid: row.get(PID), ..after })
     }
 
@@ -117,17 +117,18 @@ impl GroupRows {
     }
 
     /// Returns the `pid` of each of the group's rows, or `None` if there are more than `limit`.
-    pub fn few_partitions(self, tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<i64>> {
+    pub fn few_partitions(self, tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<PartitionNo>> {
         let table = self.table(tables);
         let column = if self == Self::Hints { HINT_PID } else { PID };
         let mut scan = table.scan(0, &[eq(1, gid)], Visibility::LatestSnapshot);
-        let pids: Vec<i64> = std::iter::from_fn(|| scan.forward().map(|row| row.get(column))).take(limit + 1).collect();
+        let pids: Vec<PartitionNo> =
+            std::iter::from_fn(|| scan.forward().map(|row| row.get(column))).take(limit + 1).collect();
         (pids.len() <= limit).then_some(pids)
     }
 
     /// Returns the number of deleted rows.
     pub fn delete_at(self, tables: &Tables, gid: GroupNo, place: Place) -> i64 {
-        let (group, pid) = (eq(1, gid), Value::Int8(place.pid));
+        let (group, pid) = (eq(1, gid), place.pid);
         match self {
             Self::Hints => self.delete(tables, &[group, eq(2, Value::Time(place.time)), eq(3, pid)], i64::MAX),
             _ => self.delete(tables, &[group, eq(2, pid)], i64::MAX),

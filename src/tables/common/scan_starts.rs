@@ -3,7 +3,7 @@
 use crate::pg::process::clock;
 use foldhash::HashMap;
 use queen_core::scan_start::ScanStart;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::cell::RefCell;
 
 /// Maximum time, in microseconds, by which the `due_at` of a new row may lie in the past when other sessions can first
@@ -15,8 +15,8 @@ pub const MAX_REMEMBERED: usize = 10_000;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scanned {
     Hints { gid: GroupNo },
-    HintsOfPartition { gid: GroupNo, pid: i64 },
-    Deliveries { gid: GroupNo, pid: i64 },
+    HintsOfPartition { gid: GroupNo, pid: PartitionNo },
+    Deliveries { gid: GroupNo, pid: PartitionNo },
 }
 
 thread_local! {

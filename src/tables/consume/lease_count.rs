@@ -12,7 +12,7 @@ use crate::tables::common::scan_starts::MAX_REMEMBERED;
 use crate::tables::position::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use queen_core::id::{lease_id, unix_micros};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -37,7 +37,7 @@ pub enum Purpose {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Leases {
     pub gid: GroupNo,
-    pub pid: Option<i64>,
+    pub pid: Option<PartitionNo>,
     pub purpose: Purpose,
 }
 
@@ -51,7 +51,7 @@ pub struct Full {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
     lease: u128,
-    pid: i64,
+    pid: PartitionNo,
     first: i64,
     last: i64,
     /// The end of the lease, or `None` if an open transaction has written or deleted the row.
@@ -76,7 +76,7 @@ pub fn may_grow(lease: u128) -> bool {
 
 /// Lease ids begin with the time of their pop.
 fn first_lease_at(time: i64) -> u128 {
-    lease_id(clock::to_unix(time), GroupNo::NONE, 0)
+    lease_id(clock::to_unix(time), GroupNo::NONE, PartitionNo::NONE)
 }
 
 impl Leases {
@@ -137,7 +137,7 @@ impl Leases {
                 (Some((from, upto)), pid) => {
                     let from = cmp(1, Compare::GreaterOrEqual, Value::Uuid(from));
                     let mut keys = vec![from, cmp(1, Compare::LessOrEqual, Value::Uuid(upto)), eq(2, gid)];
-                    keys.extend(pid.map(|pid| eq(3, Value::Int8(pid))));
+                    keys.extend(pid.map(|pid| eq(3, pid)));
                     Some(table.scan(BY_LEASE, &keys, visibility))
                 }
                 (None, Some(pid)) => Some(table.scan(BY_PARTITION, &delivery::leases_in(self.gid, pid), visibility)),
@@ -147,8 +147,7 @@ impl Leases {
                 let Some(found) = delivery::read(&mut scan) else { break };
                 let Delivery { lease: Some(lease), pid, first, last, due_at, is_own, .. } = found else {
                     // A partition's leases come first in the index, so go on with the next partition.
-                    next =
-                        Some(scan.then(BY_PARTITION, &[eq(1, gid), cmp(2, Compare::Greater, Value::Int8(found.pid))]));
+                    next = Some(scan.then(BY_PARTITION, &[eq(1, gid), cmp(2, Compare::Greater, found.pid)]));
                     continue;
                 };
                 let is_open = visibility == unseen || is_own || scan.in_progress().is_some();
@@ -178,7 +177,7 @@ fn run_length(rows: &[Row]) -> usize {
 fn distinct_messages(rows: &[Row]) -> i64 {
     let mut ranges: Vec<_> = rows.iter().map(|row| (row.pid, row.first, row.last)).collect();
     ranges.sort_unstable();
-    let (mut messages, mut counted) = (0, (i64::MIN, i64::MIN));
+    let (mut messages, mut counted) = (0, (PartitionNo::MIN, i64::MIN));
     for (pid, first, last) in ranges {
         let upto = if pid == counted.0 { counted.1.max(first - 1) } else { first - 1 };
         messages += (last - upto).max(0);

@@ -7,7 +7,7 @@ use crate::pg::rows::invalidation::queue_generation;
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::partition;
 use queen_core::priority::{LOW_PARTITION, URGENT_PARTITION};
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ const MAX_QUEUES: usize = 20_000;
 /// The `pid` of each. The partition may be uncommitted, rolled back or dropped.
 #[derive(Clone, Copy)]
 pub struct Reserved {
-    pub urgent: Option<i64>,
-    pub low: Option<i64>,
+    pub urgent: Option<PartitionNo>,
+    pub low: Option<PartitionNo>,
 }
 
 thread_local! {

@@ -9,26 +9,31 @@ use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::substitute::Substitutes;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::storage::segment;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::ops::RangeInclusive;
 
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 const AT_OFFSET: Column<i64> = Column::at(2);
 const CONSUMER_GROUP: Column<&str> = Column::at(3);
 
 /// Takes queue, partition, offset and group of messages that this transaction has appended.
-pub fn insert(tables: &Tables, replays: &[(QueueNo, i64, i64, &str)]) {
+pub fn insert(tables: &Tables, replays: &[(QueueNo, PartitionNo, i64, &str)]) {
     for &(qid, pid, offset, group) in replays {
-        tables.group_replay().borrow().insert(&[qid.into(), Value::Int8(pid), Value::Int8(offset), Value::Text(group)]);
+        tables.group_replay().borrow().insert(&[qid.into(), pid.into(), Value::Int8(offset), Value::Text(group)]);
         // An announcement clears the caches of all sessions. It is needless if an earlier row has outlasted the insert.
-        if partitions_between(tables, qid, &(0..=i64::MAX), 2).len() < 2 {
+        if partitions_between(tables, qid, &(PartitionNo::NONE..=PartitionNo::MAX), 2).len() < 2 {
             rare_feature::announce();
         }
     }
 }
 
 /// Returns the partition of each of the first `limit` marks in these partitions.
-pub fn partitions_between(tables: &Tables, qid: QueueNo, pids: &RangeInclusive<i64>, limit: usize) -> Vec<i64> {
+pub fn partitions_between(
+    tables: &Tables,
+    qid: QueueNo,
+    pids: &RangeInclusive<PartitionNo>,
+    limit: usize,
+) -> Vec<PartitionNo> {
     let table = tables.group_replay().borrow();
     let [from, upto] = within(2, pids);
     let mut scan = table.scan(0, &[eq(1, qid), from, upto], Visibility::CommittedNow);
@@ -36,7 +41,7 @@ pub fn partitions_between(tables: &Tables, qid: QueueNo, pids: &RangeInclusive<i
 }
 
 /// Returns partition and offset of the replays for a group's name.
-pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
+pub fn of_group(tables: &Tables, group: &Subscription) -> Vec<(PartitionNo, i64)> {
     let table = tables.group_replay().borrow();
     let mut scan = table.scan(0, &[eq(1, group.qid)], Visibility::CommittedNow);
     std::iter::from_fn(|| {
@@ -76,7 +81,7 @@ pub fn may_be_in(tables: &Tables, qid: QueueNo) -> bool {
 pub struct Foreign<'a> {
     pub tables: &'a Tables,
     pub group: &'a Subscription,
-    pub pid: i64,
+    pub pid: PartitionNo,
 }
 
 impl Foreign<'_> {
@@ -104,7 +109,7 @@ impl Foreign<'_> {
         let table = self.tables.group_replay().borrow();
         let keys = [
             eq(1, self.group.qid),
-            eq(2, Value::Int8(self.pid)),
+            eq(2, self.pid),
             cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start())),
             cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
         ];

@@ -10,10 +10,10 @@ use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::dead_letter_state;
 use crate::tables::groups::subscription::Subscription;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::ops::RangeInclusive;
 
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 const PLACE: Column<i64> = Column::at(2);
 const REPLAY_AT: Column<Option<i64>> = Column::at(3);
 const DLQ_ID: Column<Option<u128>> = Column::at(4);
@@ -98,14 +98,19 @@ fn has_any(tables: &Tables, group: &Subscription, visibility: Visibility) -> boo
 }
 
 /// Returns the rows under a group's name, each with its partition. The group need not exist.
-pub fn of_group(tables: &Tables, qid: QueueNo, group: &str) -> Vec<(i64, Substitute)> {
+pub fn of_group(tables: &Tables, qid: QueueNo, group: &str) -> Vec<(PartitionNo, Substitute)> {
     let table = tables.substitute().borrow();
     let mut scan = table.scan(BY_PLACE, &group_keys(qid, group), Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| (row.get(PID), from_row(&row)))).collect()
 }
 
 /// Returns the partition of each of the group's first `limit` rows in these partitions.
-pub fn partitions_between(tables: &Tables, group: &Subscription, pids: &RangeInclusive<i64>, limit: usize) -> Vec<i64> {
+pub fn partitions_between(
+    tables: &Tables,
+    group: &Subscription,
+    pids: &RangeInclusive<PartitionNo>,
+    limit: usize,
+) -> Vec<PartitionNo> {
     let table = tables.substitute().borrow();
     let keys = [group_keys(group.qid, &group.name), within(3, pids)];
     let mut scan = table.scan(BY_PLACE, keys.as_flattened(), Visibility::LatestSnapshot);
@@ -117,7 +122,7 @@ pub fn partitions_between(tables: &Tables, group: &Subscription, pids: &RangeInc
 pub struct Substitutes<'a> {
     pub tables: &'a Tables,
     pub group: &'a Subscription,
-    pub pid: i64,
+    pub pid: PartitionNo,
 }
 
 impl<'a> Substitutes<'a> {
@@ -135,7 +140,7 @@ impl<'a> Substitutes<'a> {
     fn keys(self, offsets: RangeInclusive<i64>) -> [Key<'a>; 5] {
         let [queue, group] = group_keys(self.group.qid, &self.group.name);
         let from = cmp(4, Compare::GreaterOrEqual, Value::Int8(*offsets.start()));
-        [queue, group, eq(3, Value::Int8(self.pid)), from, cmp(4, Compare::LessOrEqual, Value::Int8(*offsets.end()))]
+        [queue, group, eq(3, self.pid), from, cmp(4, Compare::LessOrEqual, Value::Int8(*offsets.end()))]
     }
 
     fn read(self, index: usize, offsets: RangeInclusive<i64>, limit: usize) -> Vec<Substitute> {
@@ -209,7 +214,7 @@ impl<'a> Substitutes<'a> {
     pub fn insert(self, substitute: Substitute) {
         self.tables.substitute().borrow().insert(&[
             self.group.qid.into(),
-            Value::Int8(self.pid),
+            self.pid.into(),
             Value::Int8(substitute.place),
             Value::opt_int8(substitute.replay_at),
             Value::opt_uuid(substitute.dlq_id),
@@ -245,7 +250,7 @@ impl<'a> Substitutes<'a> {
 /// Deletes the rows whose original and replay are both gone, now that retention deletes these offsets. An untaken row stays
 /// until the next time, because a pop could not take it while this transaction may still roll back. A reservation stays
 /// while its dead letter is open.
-pub fn remove_expired(tables: &Tables, qid: QueueNo, pid: i64, deleted: RangeInclusive<i64>) {
+pub fn remove_expired(tables: &Tables, qid: QueueNo, pid: PartitionNo, deleted: RangeInclusive<i64>) {
     let (first, last) = deleted.into_inner();
     remove_if(tables, (qid, pid), last, |one| {
         let is_gone = one.replay_at.unwrap_or(one.place) <= if one.is_taken { last } else { first - 1 };
@@ -253,12 +258,17 @@ pub fn remove_expired(tables: &Tables, qid: QueueNo, pid: i64, deleted: RangeInc
     });
 }
 
-pub fn remove_of_partition(tables: &Tables, qid: QueueNo, pid: i64) {
+pub fn remove_of_partition(tables: &Tables, qid: QueueNo, pid: PartitionNo) {
     remove_if(tables, (qid, pid), i64::MAX, |_| true);
 }
 
 /// Visits the places up to `last_place` under each name, also those of dropped groups.
-fn remove_if(tables: &Tables, (qid, pid): (QueueNo, i64), last_place: i64, is_unused: impl Fn(&Substitute) -> bool) {
+fn remove_if(
+    tables: &Tables,
+    (qid, pid): (QueueNo, PartitionNo),
+    last_place: i64,
+    is_unused: impl Fn(&Substitute) -> bool,
+) {
     let table = tables.substitute().borrow();
     let name_after = |name: &str| {
         let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Text(name))];
@@ -266,7 +276,7 @@ fn remove_if(tables: &Tables, (qid, pid): (QueueNo, i64), last_place: i64, is_un
     };
     for name in std::iter::successors(name_after(""), |name| name_after(name)) {
         let [queue, group] = group_keys(qid, &name);
-        let keys = [queue, group, eq(3, Value::Int8(pid)), cmp(4, Compare::LessOrEqual, Value::Int8(last_place))];
+        let keys = [queue, group, eq(3, pid), cmp(4, Compare::LessOrEqual, Value::Int8(last_place))];
         let mut scan = table.scan(BY_PLACE, &keys, Visibility::CommittedNow);
         while let Some(one) = scan.forward().map(|row| from_row(&row)) {
             if let Some(tid) = one.tid.filter(|_| is_unused(&one)) {

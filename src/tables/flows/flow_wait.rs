@@ -9,9 +9,10 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::flows::watched_job::{self, SCHEDULES};
+use queen_core::types::PartitionNo;
 use std::collections::BTreeSet;
 
-const PID: Column<i64> = Column::at(0);
+const PID: Column<PartitionNo> = Column::at(0);
 const AT_OFFSET: Column<i64> = Column::at(1);
 const FLOW_ID: Column<u128> = Column::at(2);
 const CONSUMER_GROUP: Column<&str> = Column::at(3);
@@ -22,17 +23,17 @@ pub const ALL_FLOWS: u128 = u128::MAX;
 /// A partition and a group, which is empty for all. The default has the flows that are woken.
 #[derive(Clone, Default)]
 pub struct Line {
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub group: String,
 }
 
 impl Line {
     fn keys(&self) -> [Key<'_>; 2] {
-        [eq(1, Value::Int8(self.pid)), eq(2, Value::Text(&self.group))]
+        [eq(1, self.pid), eq(2, Value::Text(&self.group))]
     }
 
     fn insert(&self, tables: &Tables, offset: i64, flow_id: u128) {
-        let row = [Value::Int8(self.pid), Value::Int8(offset), Value::Uuid(flow_id), Value::Text(&self.group)];
+        let row = [self.pid.into(), Value::Int8(offset), Value::Uuid(flow_id), Value::Text(&self.group)];
         tables.flow_wait().borrow().insert(&row);
     }
 
@@ -54,7 +55,7 @@ impl Line {
     }
 
     pub fn next(&self, tables: &Tables) -> Option<Line> {
-        let (table, pid) = (tables.flow_wait().borrow(), Value::Int8(self.pid));
+        let (table, pid) = (tables.flow_wait().borrow(), self.pid);
         let first = |keys: &[Key<'_>]| {
             table
                 .scan(0, keys, Visibility::CommittedNow)

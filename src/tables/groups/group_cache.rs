@@ -7,7 +7,7 @@ use crate::pg::shared::group_changes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::queue_summary;
 use foldhash::HashMap;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -26,7 +26,7 @@ pub struct Groups {
     /// Whether it is certain that no other transaction was changing one of them.
     is_lasting: bool,
     /// By group and partition: the count of moves during an append that has found the group behind, and that append's end.
-    behind: RefCell<HashMap<(GroupNo, i64), (u64, i64)>>,
+    behind: RefCell<HashMap<(GroupNo, PartitionNo), (u64, i64)>>,
 }
 
 thread_local! {
@@ -67,7 +67,7 @@ impl Groups {
     /// reached that end yet. So a later append needs `look` only if one has moved since, and perhaps far enough.
     pub fn may_have_reached(
         &self,
-        (gid, pid): (GroupNo, i64),
+        (gid, pid): (GroupNo, PartitionNo),
         tail: i64,
         end: i64,
         look: impl FnOnce() -> bool,

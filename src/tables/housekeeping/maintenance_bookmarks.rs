@@ -1,7 +1,7 @@
 //! The column `bookmarks` of `queen.maintenance_progress`: where the searches of housekeeping go on. Losing it only repeats work.
 
 use crate::tables::common::group_rows::{GroupRows, Place};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub struct Lap {
 pub struct GroupCheck {
     pub is_done: bool,
     pub gid: GroupNo,
-    pub pid: i64,
+    pub pid: PartitionNo,
     /// Since when messages have waited in the partitions up to there.
     pub waiting_since: Option<i64>,
 }

@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, read_int8, read_time};
 use crate::tables::housekeeping::maintenance_bookmarks::Bookmarks;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
@@ -13,7 +13,7 @@ pub struct Held {
     pub gid: GroupNo,
     pub absent_group: Option<String>,
     /// The group's first unsettled message, in one of the partitions.
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub offset: i64,
     pub messages: i64,
     #[serde(default)]
@@ -63,7 +63,7 @@ pub struct Progress {
     pub qid: QueueNo,
     pub bookmarks: Bookmarks,
     /// The queue and partition with which the summaries go on, after retention.
-    pub summarized: (QueueNo, i64),
+    pub summarized: (QueueNo, PartitionNo),
     pub due_at: i64,
     /// Time that maintenance has spent so far on its current round through all queues.
     pub spent: i64,
@@ -93,7 +93,7 @@ impl Progress {
             let list =
                 |n: usize| row[n].value().map(|text| serde_json::from_str(text.unwrap_or("")).unwrap_or_default());
             let mut bookmarks: Bookmarks = serde_json::from_str(row[15].value()?.unwrap_or("")).unwrap_or_default();
-            bookmarks.pass.after.pid = row[2].value()?.unwrap_or_default();
+            bookmarks.pass.after.pid = spi::read_int8(&row[2])?.unwrap_or_default();
             Ok(Progress {
                 qid: read_int8(&row[1])?.unwrap_or_default(),
                 bookmarks,
@@ -107,7 +107,7 @@ impl Progress {
                 tidied_parts: row[10].value()?.unwrap_or_default(),
                 held_so_far: list(11)?,
                 held: list(12)?,
-                summarized: (read_int8(&row[13])?.unwrap_or_default(), row[14].value()?.unwrap_or_default()),
+                summarized: (read_int8(&row[13])?.unwrap_or_default(), spi::read_int8(&row[14])?.unwrap_or_default()),
             })
         });
         progress.into_iter().next().unwrap_or_else(|| pgrx::error!("queen.maintenance_progress has no row"))
@@ -126,7 +126,7 @@ impl Progress {
                 held_so_far = $11, held = $12, summarized_qid = $13, summarized_pid = $14, bookmarks = $15";
         let args = [
             spi::int8(self.qid),
-            self.bookmarks.pass.after.pid.into(),
+            spi::int8(self.bookmarks.pass.after.pid),
             spi::time(self.due_at),
             self.spent.into(),
             self.last_spent.into(),
@@ -138,7 +138,7 @@ impl Progress {
             serde_json::json!(self.held_so_far).to_string().into(),
             serde_json::json!(self.held).to_string().into(),
             spi::int8(self.summarized.0),
-            self.summarized.1.into(),
+            spi::int8(self.summarized.1),
             serde_json::json!(self.bookmarks).to_string().into(),
         ];
         spi::execute("writing the progress of maintenance", statement, &args);
@@ -157,7 +157,7 @@ pub fn write_findings(held: &[Held], bookmarks: &Bookmarks) {
 pub struct HintCheck {
     pub qid: QueueNo,
     pub gid: GroupNo,
-    pub pid: i64,
+    pub pid: PartitionNo,
 }
 
 impl HintCheck {
@@ -177,7 +177,7 @@ impl HintCheck {
     pub fn write(&self, lost: i64) {
         let statement = "UPDATE queen.maintenance_progress \
             SET checked_qid = $1, checked_gid = $2, checked_pid = $3, lost_hints = lost_hints + $4";
-        let args = [spi::int8(self.qid), spi::int8(self.gid), self.pid.into(), lost.into()];
+        let args = [spi::int8(self.qid), spi::int8(self.gid), spi::int8(self.pid), lost.into()];
         spi::execute("writing the progress of maintenance", statement, &args);
     }
 }

@@ -8,13 +8,13 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
 use crate::tables::groups::ignored_event;
 use crate::tables::outcomes::job_value::AT_OFFSET;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::ops::RangeInclusive;
 
-pub(in crate::tables) fn delete(table: &Table, gid: GroupNo, pid: i64, offsets: RangeInclusive<i64>) {
+pub(in crate::tables) fn delete(table: &Table, gid: GroupNo, pid: PartitionNo, offsets: RangeInclusive<i64>) {
     let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start()));
     let upto = cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end()));
-    delete_matching(table, &[eq(1, gid), eq(2, Value::Int8(pid)), from, upto]);
+    delete_matching(table, &[eq(1, gid), eq(2, pid), from, upto]);
 }
 
 /// A row that is locked is being deleted by another transaction.
@@ -55,9 +55,9 @@ fn forget(tables: &Tables, keys: &[Key<'_>], kept: &[i64]) {
     delete_matching(&tables.refused_job().borrow(), keys);
 }
 
-pub(in crate::tables) fn forget_after(tables: &Tables, gid: GroupNo, pid: i64, offset: i64, kept: &[i64]) {
+pub(in crate::tables) fn forget_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64, kept: &[i64]) {
     let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(offset + 1));
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), from];
+    let keys = [eq(1, gid), eq(2, pid), from];
     let marks: Vec<_> = kept.iter().map(|&one| (one, ignored_event::contains(tables, (gid, pid), one))).collect();
     ignored_event::keep_before(tables, (gid, pid), offset + 1, || forget(tables, &keys, kept));
     ignored_event::set(tables, (gid, pid), marks);
@@ -67,7 +67,7 @@ pub fn forget_of_group(tables: &Tables, gid: GroupNo) {
     forget(tables, &[eq(1, gid)], &[]);
 }
 
-pub fn delete_range(tables: &Tables, gid: GroupNo, pid: i64, offsets: RangeInclusive<i64>) {
+pub fn delete_range(tables: &Tables, gid: GroupNo, pid: PartitionNo, offsets: RangeInclusive<i64>) {
     delete(&tables.outcome().borrow(), gid, pid, offsets.clone());
     delete(&tables.ignored_event().borrow(), gid, pid, offsets.clone());
     delete(&tables.job_value().borrow(), gid, pid, offsets);

@@ -9,7 +9,7 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
 pub fn is_dead_letter(
@@ -157,7 +157,7 @@ pub fn replayed_from(tenant: u128, message_id: u128) -> Option<u128> {
 }
 
 /// Returns the last failure of a message that is retried.
-pub fn failed_attempt((gid, pid): (GroupNo, i64), offset: i64, failures: i32) -> Option<LastFailure> {
+pub fn failed_attempt((gid, pid): (GroupNo, PartitionNo), offset: i64, failures: i32) -> Option<LastFailure> {
     let statement = "SELECT error, traceback FROM queen.failed_attempt \
           WHERE (gid, pid, at_offset, failures) = ($1::bigint, $2::bigint, $3::bigint, $4::bigint) ORDER BY failed_at DESC";
     let args = [gid.to_string(), pid.to_string(), offset.to_string(), failures.to_string()];

@@ -11,7 +11,7 @@ use crate::pg::values::row::Row;
 use crate::tables::outcomes::group_offsets;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::ops::RangeInclusive;
 
 const FIRST_OFFSET: Column<i64> = Column::at(3);
@@ -20,16 +20,24 @@ const OUTCOME: Column<&str> = Column::at(5);
 const ACTOR: Column<Option<&str>> = Column::at(6);
 
 /// The `pid` of the rows that remember a group's former start.
-const NO_PARTITION: i64 = 0;
+const NO_PARTITION: PartitionNo = PartitionNo::NONE;
 
 /// Marks the offsets `first..=last`, which the caller settles in this transaction.
-pub fn record(tables: &Tables, gid: GroupNo, pid: i64, first: i64, last: i64, outcome: Outcome, actor: Option<&str>) {
+pub fn record(
+    tables: &Tables,
+    gid: GroupNo,
+    pid: PartitionNo,
+    first: i64,
+    last: i64,
+    outcome: Outcome,
+    actor: Option<&str>,
+) {
     insert(tables, (gid, pid), first..=last, clock::now(), outcome, actor);
 }
 
 fn insert(
     tables: &Tables,
-    (gid, pid): (GroupNo, i64),
+    (gid, pid): (GroupNo, PartitionNo),
     offsets: RangeInclusive<i64>,
     at: i64,
     outcome: Outcome,
@@ -49,9 +57,9 @@ fn insert(
 }
 
 /// Returns the first offset of the range that contains `offset`, and its ending.
-pub fn holding(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<(i64, Ending)> {
+pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<(i64, Ending)> {
     let table = tables.outcome().borrow();
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
     let read = |row: Row<'_>| {
         let (outcome, by) = (Outcome::from_stored(row.get(OUTCOME)), row.get(ACTOR).map(str::to_owned));
         (row.get(FIRST_OFFSET), Ending { outcome, by, at: Some(row.get(AT)) })
@@ -59,14 +67,14 @@ pub fn holding(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<(
     table.scan(0, &keys, Visibility::LatestSnapshot).forward().map(read).filter(|&(first, _)| first <= offset)
 }
 
-pub fn find(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<Ending> {
+pub fn find(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<Ending> {
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
 }
 
 /// Returns the outcome of a message if this transaction has recorded it.
-pub fn find_own(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<Outcome> {
+pub fn find_own(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<Outcome> {
     let table = tables.outcome().borrow();
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, Value::Int8(offset))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let outcome =
         scan.forward().filter(|row| row.get(FIRST_OFFSET) <= offset).map(|row| Outcome::from_stored(row.get(OUTCOME)));
@@ -75,7 +83,7 @@ pub fn find_own(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<
 
 /// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again. It does not
 /// get the replays at the offsets `kept`.
-pub fn forget_after(tables: &Tables, gid: GroupNo, pid: i64, offset: i64, kept: &[i64]) {
+pub fn forget_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64, kept: &[i64]) {
     let divided = holding(tables, gid, pid, offset + 1).filter(|&(first, _)| first <= offset);
     let of_kept = kept.iter().filter_map(|&one| Some((one, one, find(tables, gid, pid, one)?)));
     let remaining: Vec<_> = of_kept.chain(divided.map(|(first, ending)| (first, offset, ending))).collect();

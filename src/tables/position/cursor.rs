@@ -17,14 +17,14 @@ use crate::tables::storage::delivery_hint;
 use pgrx::pg_sys::{INT8OID, UUIDOID};
 use queen_core::delivery::ack::{DeliveryCounts, Lease};
 use queen_core::id::cursor_of_lease;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
 const GID: Column<GroupNo> = Column::at(0);
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 const SEQ: Column<i64> = Column::at(2);
 const COMMITTED: Column<i64> = Column::at(3);
 const RETRIES: Column<i32> = Column::at(4);
@@ -41,7 +41,7 @@ const INDEXED_LEASE_ID: Column<Option<u128>> = Column::at(12);
 #[derive(Clone, Debug)]
 pub struct Cursor {
     pub gid: GroupNo,
-    pub pid: i64,
+    pub pid: PartitionNo,
     /// A number that grows with each new row of the same cursor. If a cursor has several rows, the one with the highest
     /// `seq` is current.
     seq: i64,
@@ -74,7 +74,7 @@ pub struct Cursor {
 
 impl Cursor {
     /// Creates the cursor of a consumer group whose first message will be the one at offset `committed + 1`.
-    pub fn initial(gid: GroupNo, pid: i64, committed: i64) -> Cursor {
+    pub fn initial(gid: GroupNo, pid: PartitionNo, committed: i64) -> Cursor {
         Cursor {
             gid,
             pid,
@@ -242,7 +242,7 @@ pub enum LockedCursor {
 pub fn lock_unless(
     tables: &Tables,
     gid: GroupNo,
-    pid: i64,
+    pid: PartitionNo,
     if_locked: IfLocked,
     is_busy: impl Fn(&Cursor) -> bool,
 ) -> LockedCursor {
@@ -283,9 +283,9 @@ pub fn lock_unless(
 }
 
 thread_local! {
-    static LAST_SEQ: NewestRowCache<(GroupNo, i64)> = const { NewestRowCache::new() };
+    static LAST_SEQ: NewestRowCache<(GroupNo, PartitionNo)> = const { NewestRowCache::new() };
     /// The leases that this transaction has created or changed, as (group id, partition id, lease id).
-    static OWN_LEASES: RefCell<HashSet<(GroupNo, i64, u128)>> = RefCell::default();
+    static OWN_LEASES: RefCell<HashSet<(GroupNo, PartitionNo, u128)>> = RefCell::default();
 }
 
 /// When a transaction ends, forgets which leases it has created or changed.
@@ -302,8 +302,8 @@ pub fn forget_places() {
     LAST_SEQ.with(NewestRowCache::clear);
 }
 
-fn scan_from(table: &Table, gid: GroupNo, pid: i64, from: i64, visibility: Visibility) -> Scan<'_> {
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(from))];
+fn scan_from(table: &Table, gid: GroupNo, pid: PartitionNo, from: i64, visibility: Visibility) -> Scan<'_> {
+    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, Value::Int8(from))];
     table.scan(0, &keys, visibility)
 }
 
@@ -312,7 +312,7 @@ fn scan_from(table: &Table, gid: GroupNo, pid: i64, from: i64, visibility: Visib
 fn from_newest<T>(
     table: &Table,
     gid: GroupNo,
-    pid: i64,
+    pid: PartitionNo,
     mut read: impl FnMut(&mut Scan<'_>, Cursor) -> T,
 ) -> Option<T> {
     let cached = LAST_SEQ.with(|cache| cache.get((gid, pid)));
@@ -330,12 +330,12 @@ fn from_newest<T>(
 }
 
 /// Returns the other transaction that has an uncommitted change to the group's cursor in the partition.
-pub fn changed_by(tables: &Tables, gid: GroupNo, pid: i64) -> Option<InProgress> {
+pub fn changed_by(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<InProgress> {
     from_newest(&tables.cursor().borrow(), gid, pid, |scan, _| scan.in_progress())?
 }
 
 /// Returns the last committed state of a consumer group's cursor in a partition, without locking the cursor.
-pub fn newest(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Cursor> {
+pub fn newest(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Cursor> {
     let table = tables.cursor().borrow();
     let committed = from_newest(&table, gid, pid, |scan, newest| {
         let mut committed = Some(newest);
@@ -352,13 +352,9 @@ pub fn newest(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Cursor> {
 
 /// Calls `visit` with the group's committed rows in these partitions, the newest of each last. It may miss one that is being
 /// changed.
-pub fn each_between(tables: &Tables, gid: GroupNo, pids: RangeInclusive<i64>, mut visit: impl FnMut(Cursor)) {
+pub fn each_between(tables: &Tables, gid: GroupNo, pids: RangeInclusive<PartitionNo>, mut visit: impl FnMut(Cursor)) {
     let table = tables.cursor().borrow();
-    let keys = [
-        eq(1, gid),
-        cmp(2, Compare::GreaterOrEqual, Value::Int8(*pids.start())),
-        cmp(2, Compare::LessOrEqual, Value::Int8(*pids.end())),
-    ];
+    let keys = [eq(1, gid), cmp(2, Compare::GreaterOrEqual, *pids.start()), cmp(2, Compare::LessOrEqual, *pids.end())];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     while let Some(row) = scan.forward() {
         visit(from_row(&table, &row));
@@ -366,18 +362,18 @@ pub fn each_between(tables: &Tables, gid: GroupNo, pids: RangeInclusive<i64>, mu
 }
 
 /// Returns whether the group has a cursor in the partition, or another transaction is creating it.
-pub fn is_known(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
+pub fn is_known(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |_, _| ()).is_some()
 }
 
 /// Like [`is_known`], with one index scan, which may miss a cursor that is being updated.
-pub fn exists(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
+pub fn exists(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
     scan_from(&tables.cursor().borrow(), gid, pid, 0, Visibility::IncludingUncommitted).backward().is_some()
 }
 
 /// Returns the highest offset that another transaction has leased to the group in the partition. If another transaction
 /// is changing the group's cursor but no lease is visible, counts the group's next message as leased.
-pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: i64, now: i64) -> Option<i64> {
+pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: i64) -> Option<i64> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
     let lease = newest.live_lease(now).filter(|_| !newest.is_own_lease());
@@ -388,7 +384,7 @@ pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: i64, now: i64) -> Option<
 
 /// Returns whether the group has finished with all messages up to the offset `tail`, or will have if a running
 /// transaction commits. Returns `None` if the group has no cursor in the partition.
-pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: i64, tail: i64) -> Option<bool> {
+pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: PartitionNo, tail: i64) -> Option<bool> {
     let drained = |cursor: &Cursor| cursor.lease.is_none() && cursor.committed >= tail;
     let table = tables.cursor().borrow();
     from_newest(&table, gid, pid, |scan, newest| {
@@ -442,7 +438,7 @@ fn write(tables: &Tables, cursor: &Cursor) {
     let row = |seq| {
         [
             cursor.gid.into(),
-            Value::Int8(cursor.pid),
+            cursor.pid.into(),
             Value::Int8(seq),
             Value::Int8(cursor.committed),
             Value::Int4(cursor.retries),
@@ -483,7 +479,7 @@ fn with_block<'r, 'v>(table: &Table, cursor: &Cursor, row: &'r [Value<'v>]) -> C
 
 /// Returns the group id and partition id of each cursor in which `lease` might be stored, in the order in which to lock
 /// them. The caller must lock each returned cursor and check that the cursor's row still contains this lease id.
-pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, i64)> {
+pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, PartitionNo)> {
     let mut found = pairs(tables, 1, Value::Uuid(lease), |row| row.get(LEASE_ID) == Some(lease));
     found.push(cursor_of_lease(lease));
     found.sort_unstable_by_key(|&(gid, pid)| (pid, gid));
@@ -492,17 +488,17 @@ pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, i64)> {
 }
 
 /// Returns the partitions in which a group has a cursor, including cursors whose creation or deletion is uncommitted.
-pub fn of_group(tables: &Tables, gid: GroupNo) -> Vec<i64> {
-    let mut found: Vec<i64> = pairs(tables, 0, gid.into(), |_| true).into_iter().map(|(_, pid)| pid).collect();
+pub fn of_group(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
+    let mut found: Vec<PartitionNo> = pairs(tables, 0, gid.into(), |_| true).into_iter().map(|(_, pid)| pid).collect();
     found.sort_unstable();
     found.dedup();
     found
 }
 
 /// Like [`of_group`], for the partitions behind `after`. The result is not sorted, and has duplicates.
-pub fn of_group_after(tables: &Tables, gid: GroupNo, after: i64) -> Vec<i64> {
+pub fn of_group_after(tables: &Tables, gid: GroupNo, after: PartitionNo) -> Vec<PartitionNo> {
     let table = tables.cursor().borrow();
-    let keys = [eq(1, gid), cmp(2, Compare::Greater, Value::Int8(after))];
+    let keys = [eq(1, gid), cmp(2, Compare::Greater, after)];
     let mut found = Vec::new();
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &keys, visibility);
@@ -512,7 +508,7 @@ pub fn of_group_after(tables: &Tables, gid: GroupNo, after: i64) -> Vec<i64> {
 }
 
 /// Returns the partitions in which a group has a cursor, or `None` if there are more than `limit`.
-pub fn few_of_group(tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<i64>> {
+pub fn few_of_group(tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<PartitionNo>> {
     let table = tables.cursor().borrow();
     let mut scan = table.scan(0, &[eq(1, gid)], Visibility::CommittedNow);
     let mut found = Vec::new();
@@ -529,7 +525,12 @@ pub fn few_of_group(tables: &Tables, gid: GroupNo, limit: usize) -> Option<Vec<i
 
 /// Looks up `key` in an index of the table `cursor`, and returns group and partition id of each wanted row,
 /// committed or not.
-fn pairs(tables: &Tables, index: usize, key: Value<'_>, is_wanted: impl Fn(&Row<'_>) -> bool) -> Vec<(GroupNo, i64)> {
+fn pairs(
+    tables: &Tables,
+    index: usize,
+    key: Value<'_>,
+    is_wanted: impl Fn(&Row<'_>) -> bool,
+) -> Vec<(GroupNo, PartitionNo)> {
     let table = tables.cursor().borrow();
     let mut found = Vec::new();
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
@@ -552,7 +553,12 @@ pub fn remove(tables: &Tables, cursor: &Cursor) {
 }
 
 /// Returns whether the group has a cursor in one of these partitions.
-pub fn any_between(tables: &Tables, snapshot: &LatestSnapshot, gid: GroupNo, pids: &RangeInclusive<i64>) -> bool {
+pub fn any_between(
+    tables: &Tables,
+    snapshot: &LatestSnapshot,
+    gid: GroupNo,
+    pids: &RangeInclusive<PartitionNo>,
+) -> bool {
     let [from, upto] = within(2, pids);
     tables.cursor().borrow().scan_in(0, &[eq(1, gid), from, upto], snapshot).backward().is_some()
 }

@@ -10,11 +10,11 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use queen_core::id::lease_id;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::collections::HashSet;
 
 const GID: Column<GroupNo> = Column::at(0);
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 pub(in crate::tables) const DUE_AT: Column<i64> = Column::at(2);
 const FIRST_OFFSET: Column<i64> = Column::at(3);
 const LAST_OFFSET: Column<i64> = Column::at(4);
@@ -36,7 +36,7 @@ const RESTING: Value<'_> = Value::Bool(true);
 #[derive(Clone, Copy)]
 pub struct Delivery {
     pub gid: GroupNo,
-    pub pid: i64,
+    pub pid: PartitionNo,
     /// Time from which the messages can be delivered again: the end of their lease, or of the pause before the next
     /// attempt.
     pub due_at: i64,
@@ -63,7 +63,7 @@ pub struct Delivery {
 
 impl Delivery {
     /// Creates a `Delivery` for messages that have no lease, and become available at `due_at`.
-    pub fn new(gid: GroupNo, pid: i64, due_at: i64, first: i64, last: i64) -> Delivery {
+    pub fn new(gid: GroupNo, pid: PartitionNo, due_at: i64, first: i64, last: i64) -> Delivery {
         Delivery {
             gid,
             pid,
@@ -103,8 +103,8 @@ impl Delivery {
 }
 
 /// Returns the keys of a partition's leases, expired or not.
-pub(in crate::tables) fn leases_in(gid: GroupNo, pid: i64) -> [Key<'static>; 3] {
-    [eq(1, gid), eq(2, Value::Int8(pid)), eq(3, LEASED)]
+pub(in crate::tables) fn leases_in(gid: GroupNo, pid: PartitionNo) -> [Key<'static>; 3] {
+    [eq(1, gid), eq(2, pid), eq(3, LEASED)]
 }
 
 pub(in crate::tables) fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
@@ -160,7 +160,7 @@ pub fn show_until_commit(tables: &Tables, delivery: &Delivery) {
 fn insert_row(table: &Table, delivery: &Delivery, due_at: i64) -> Tid {
     table.insert_next_state(&[
         delivery.gid.into(),
-        Value::Int8(delivery.pid),
+        delivery.pid.into(),
         Value::Time(due_at),
         Value::Int8(delivery.first),
         Value::Int8(delivery.last),
@@ -202,7 +202,7 @@ pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
 }
 
 /// Returns partition and first offset of the lease's rows that other open transactions are changing.
-pub fn being_changed(tables: &Tables, lease: u128) -> HashSet<(i64, i64)> {
+pub fn being_changed(tables: &Tables, lease: u128) -> HashSet<(PartitionNo, i64)> {
     let table = tables.delivery().borrow();
     let mut scan = table.scan(BY_LEASE, &[eq(1, Value::Uuid(lease))], Visibility::IncludingUncommitted);
     let mut found = HashSet::new();
@@ -215,7 +215,7 @@ pub fn being_changed(tables: &Tables, lease: u128) -> HashSet<(i64, i64)> {
 /// Returns whether a pop, committed or not, has leased one of these messages again since their lease has expired.
 pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
     // Lease ids begin with the time of their pop, so the scan can skip all leases that began before the expiry.
-    let from = lease_id(clock::to_unix(expired.due_at), GroupNo::NONE, 0);
+    let from = lease_id(clock::to_unix(expired.due_at), GroupNo::NONE, PartitionNo::NONE);
     let table = tables.delivery().borrow();
     let mut scan =
         table.scan(BY_LEASE, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], Visibility::IncludingUncommitted);
@@ -227,20 +227,20 @@ pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
 }
 
 /// Returns a consumer group's deliveries in one partition, in the order in which transactions must lock them.
-pub fn of_partition(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<Delivery> {
-    all(tables, BY_PARTITION, &[eq(1, gid), eq(2, Value::Int8(pid))])
+pub fn of_partition(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Vec<Delivery> {
+    all(tables, BY_PARTITION, &[eq(1, gid), eq(2, pid)])
 }
 
 /// Returns whether the group has a committed delivery in the partition, even one that an open transaction is deleting.
-pub fn exists(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid))];
+pub fn exists(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
+    let keys = [eq(1, gid), eq(2, pid)];
     tables.delivery().borrow().scan(BY_PARTITION, &keys, Visibility::LatestSnapshot).forward().is_some()
 }
 
 /// Like [`exists`], for a delivery that no other transaction is changing.
-pub fn exists_untouched(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
+pub fn exists_untouched(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
     let table = tables.delivery().borrow();
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid))];
+    let keys = [eq(1, gid), eq(2, pid)];
     let mut scan = table.scan(BY_PARTITION, &keys, Visibility::IncludingUncommitted);
     while scan.forward().is_some() {
         if scan.in_progress().is_none() {
@@ -251,10 +251,10 @@ pub fn exists_untouched(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
 }
 
 /// Returns the committed delivery that contains the offset.
-pub fn holding(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<Delivery> {
+pub fn holding(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64) -> Option<Delivery> {
     let table = tables.delivery().borrow();
     let upto = cmp(4, Compare::LessOrEqual, Value::Int8(offset));
-    let resting = [eq(1, Value::Null), eq(2, gid), eq(3, Value::Int8(pid)), upto];
+    let resting = [eq(1, Value::Null), eq(2, gid), eq(3, pid), upto];
     let mut scan = table.scan(BY_LEASE, &resting, Visibility::LatestSnapshot);
     // Deliveries do not overlap, so only the last one that begins by the offset can contain it.
     let nearest = scan.backward().map(|row| from_row(&row)).filter(|one| one.contains(offset));
@@ -267,7 +267,7 @@ pub fn holding(tables: &Tables, gid: GroupNo, pid: i64, offset: i64) -> Option<D
 /// Like [`holding`] for several offsets, but adds all leases of the partition, and may repeat a delivery.
 pub fn leased_and_holding(
     tables: &Tables,
-    (gid, pid): (GroupNo, i64),
+    (gid, pid): (GroupNo, PartitionNo),
     offsets: impl Iterator<Item = i64>,
 ) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
@@ -275,22 +275,22 @@ pub fn leased_and_holding(
     let mut found: Vec<Delivery> = std::iter::from_fn(|| read(&mut scan)).collect();
     for offset in offsets {
         let upto = cmp(4, Compare::LessOrEqual, Value::Int8(offset));
-        scan = scan.then(BY_LEASE, &[eq(1, Value::Null), eq(2, gid), eq(3, Value::Int8(pid)), upto]);
+        scan = scan.then(BY_LEASE, &[eq(1, Value::Null), eq(2, gid), eq(3, pid), upto]);
         found.extend(scan.backward().map(|row| from_row(&row)).filter(|one| one.contains(offset)));
     }
     found
 }
 
 /// Returns a group's committed deliveries with a live lease, in the order in which transactions must lock them.
-pub fn leased(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<Delivery> {
+pub fn leased(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Vec<Delivery> {
     let now = clock::now();
     all(tables, BY_PARTITION, &leases_in(gid, pid)).into_iter().filter(|one| one.is_leased(now)).collect()
 }
 
 /// Returns the deliveries that other open transactions have written.
-pub fn uncommitted(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<Delivery> {
+pub fn uncommitted(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
-    let mut scan = table.scan(BY_PARTITION, &[eq(1, gid), eq(2, Value::Int8(pid))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(BY_PARTITION, &[eq(1, gid), eq(2, pid)], Visibility::IncludingUncommitted);
     let mut found = Vec::new();
     while let Some(delivery) = read(&mut scan) {
         found.extend(matches!(scan.in_progress(), Some(InProgress::Insert(_))).then_some(delivery));
@@ -300,18 +300,18 @@ pub fn uncommitted(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<Delivery> {
 
 /// Returns the earliest time at which a message of the partition can be redelivered to the group. Ignores leases that
 /// the current transaction has created, because they cannot expire before it ends.
-pub fn earliest(tables: &Tables, gid: GroupNo, pid: i64) -> Option<i64> {
+pub fn earliest(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<i64> {
     let table = tables.delivery().borrow();
     let mut scan = table.scan(BY_PARTITION, &leases_in(gid, pid), Visibility::LatestSnapshot);
     let lease = std::iter::from_fn(|| read(&mut scan)).find(|one| !one.is_own);
-    let mut scan = scan.then(BY_PARTITION, &[eq(1, gid), eq(2, Value::Int8(pid)), eq(3, RESTING)]);
+    let mut scan = scan.then(BY_PARTITION, &[eq(1, gid), eq(2, pid), eq(3, RESTING)]);
     lease.into_iter().chain(read(&mut scan)).map(|one| one.due_at).min()
 }
 
 /// Returns the lowest offset among a group's messages whose lease or retry pause ends after `time`.
-pub fn first_due_after(tables: &Tables, gid: GroupNo, pid: i64, time: i64) -> Option<i64> {
+pub fn first_due_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, time: i64) -> Option<i64> {
     let table = tables.delivery().borrow();
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), cmp(4, Compare::Greater, Value::Time(time))];
+    let keys = [eq(1, gid), eq(2, pid), cmp(4, Compare::Greater, Value::Time(time))];
     let first = |visibility| {
         let mut scan = table.scan(BY_PARTITION, &keys, visibility);
         std::iter::from_fn(|| read(&mut scan)).map(|delivery| delivery.first).min()
@@ -340,7 +340,7 @@ pub struct Due {
 
 /// Returns at most `limit` rows of the table `delivery` whose messages the group may get again from this partition,
 /// with the longest overdue first.
-pub fn due(tables: &Tables, gid: GroupNo, pid: i64, now: i64, limit: usize) -> Due {
+pub fn due(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: i64, limit: usize) -> Due {
     let mut bounded = BoundedScan::begin(Scanned::Deliveries { gid, pid });
     let table = tables.delivery().borrow();
     let (from, mut due) = (bounded.from(), Due::default());
@@ -348,7 +348,7 @@ pub fn due(tables: &Tables, gid: GroupNo, pid: i64, now: i64, limit: usize) -> D
     for kind in [LEASED, RESTING] {
         let keys = [
             eq(1, gid),
-            eq(2, Value::Int8(pid)),
+            eq(2, pid),
             eq(3, kind),
             cmp(4, Compare::GreaterOrEqual, Value::Time(from)),
             cmp(4, Compare::LessOrEqual, Value::Time(now)),
@@ -376,7 +376,7 @@ pub fn due(tables: &Tables, gid: GroupNo, pid: i64, now: i64, limit: usize) -> D
 }
 
 /// Locks the rows that [`remove_all`] deletes, in its order.
-pub fn lock_all(tables: &Tables, gid: GroupNo, pid: i64) {
+pub fn lock_all(tables: &Tables, gid: GroupNo, pid: PartitionNo) {
     while !of_partition(tables, gid, pid).iter().all(|one| lock(tables, one, IfLocked::Wait) == Lock::Held) {
         interrupts::check();
     }
@@ -384,7 +384,7 @@ pub fn lock_all(tables: &Tables, gid: GroupNo, pid: i64) {
 
 /// Deletes the rows that track a group's unfinished messages in one partition, after waiting for transactions that are
 /// changing them. Returns the deleted rows.
-pub fn remove_all(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<Delivery> {
+pub fn remove_all(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Vec<Delivery> {
     let mut removed = Vec::new();
     loop {
         let found = of_partition(tables, gid, pid);
@@ -404,20 +404,20 @@ pub fn remove_all(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<Delivery> {
 }
 
 /// Returns the partitions in which a group has committed deliveries, with one lookup for each.
-pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<i64> {
+pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
     let table = tables.delivery().borrow();
-    let next = |&after: &i64| {
-        let keys = [eq(1, gid), cmp(2, Compare::Greater, Value::Int8(after))];
+    let next = |&after: &PartitionNo| {
+        let keys = [eq(1, gid), cmp(2, Compare::Greater, after)];
         table.scan(BY_PARTITION, &keys, Visibility::LatestSnapshot).forward().map(|row| row.get(PID))
     };
-    std::iter::successors(next(&i64::MIN), next).collect()
+    std::iter::successors(next(&PartitionNo::MIN), next).collect()
 }
 
 /// Returns a group's leases in a partition, expired or not. Adds its other deliveries that are due at or after `from`, in
 /// the order of their times, as long as `is_wanted` accepts them.
 pub fn leased_and_next(
     tables: &Tables,
-    (gid, pid): (GroupNo, i64),
+    (gid, pid): (GroupNo, PartitionNo),
     from: i64,
     is_wanted: impl FnMut(&Delivery) -> bool,
 ) -> Vec<Delivery> {
@@ -425,7 +425,7 @@ pub fn leased_and_next(
     let mut scan = table.scan(BY_PARTITION, &leases_in(gid, pid), Visibility::LatestSnapshot);
     let mut found: Vec<Delivery> = std::iter::from_fn(|| read(&mut scan)).collect();
     let since = cmp(4, Compare::GreaterOrEqual, Value::Time(from));
-    let mut scan = scan.then(BY_PARTITION, &[eq(1, gid), eq(2, Value::Int8(pid)), eq(3, RESTING), since]);
+    let mut scan = scan.then(BY_PARTITION, &[eq(1, gid), eq(2, pid), eq(3, RESTING), since]);
     found.extend(std::iter::from_fn(|| read(&mut scan)).take_while(is_wanted));
     found
 }

@@ -12,16 +12,16 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::delivery::parallel::{Received, Writer};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::ops::RangeInclusive;
 
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 const SEQ: Column<i64> = Column::at(2);
 const UPTO: Column<i64> = Column::at(3);
 const TAKEN: Column<Option<&[u8]>> = Column::at(4);
 
 thread_local! {
-    static LAST_ROW: NewestRowCache<(GroupNo, i64)> = const { NewestRowCache::new() };
+    static LAST_ROW: NewestRowCache<(GroupNo, PartitionNo)> = const { NewestRowCache::new() };
 }
 
 pub struct Newest {
@@ -48,14 +48,20 @@ fn from_row(row: &Row<'_>) -> (Received, Tid, Origin) {
     (Received { row: row.get(SEQ), upto: row.get(UPTO), taken }, row.tid, row.origin)
 }
 
-fn scan_from(table: &Table, gid: GroupNo, pid: i64, from: i64, visibility: Visibility) -> Scan<'_> {
-    let keys = [eq(1, gid), eq(2, Value::Int8(pid)), cmp(3, Compare::GreaterOrEqual, Value::Int8(from))];
+fn scan_from(table: &Table, gid: GroupNo, pid: PartitionNo, from: i64, visibility: Visibility) -> Scan<'_> {
+    let keys = [eq(1, gid), eq(2, pid), cmp(3, Compare::GreaterOrEqual, Value::Int8(from))];
     table.scan(0, &keys, visibility)
 }
 
 /// Calls `visit` with each stored version of the consumer group's cursor in the partition, committed or not, newest
 /// first, until `visit` returns `false`. `last_try` is for a second scan, in case a pop has just replaced the cursor.
-fn each(tables: &Tables, gid: GroupNo, pid: i64, last_try: Option<Visibility>, mut visit: impl FnMut(Newest) -> bool) {
+fn each(
+    tables: &Tables,
+    gid: GroupNo,
+    pid: PartitionNo,
+    last_try: Option<Visibility>,
+    mut visit: impl FnMut(Newest) -> bool,
+) {
     let table = tables.parallel_cursor().borrow();
     let cached = LAST_ROW.with(|cache| cache.get((gid, pid)));
     let starts = cached.into_iter().chain([0]).map(|from| (from, Visibility::IncludingUncommitted));
@@ -80,7 +86,7 @@ fn each(tables: &Tables, gid: GroupNo, pid: i64, last_try: Option<Visibility>, m
 
 /// Returns the newest version of the consumer group's cursor, or `None` if the group has not yet read this partition as
 /// a parallel partition (one that its consumers may share).
-pub fn newest(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Newest> {
+pub fn newest(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Newest> {
     let mut newest = None;
     each(tables, gid, pid, Some(Visibility::LatestSnapshot), |row| {
         newest = Some(row);
@@ -91,7 +97,7 @@ pub fn newest(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Newest> {
 
 /// Returns whether the group has a cursor in the partition, committed or not. Needs only one index scan, but may miss a
 /// cursor that a pop is replacing. A push can accept that, because such a pop sees the push's messages.
-pub fn exists(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
+pub fn exists(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
     scan_from(&tables.parallel_cursor().borrow(), gid, pid, 0, Visibility::IncludingUncommitted).backward().is_some()
 }
 
@@ -107,7 +113,12 @@ pub struct Listed {
 const MAX_STEP: i64 = 16;
 
 /// Returns a lookup for the rows that `newest` lists. It finds nothing for a pop that was rolled back.
-pub fn listed(tables: &Tables, gid: GroupNo, pid: i64, newest: &Newest) -> impl Fn(i64) -> Option<Listed> + use<> {
+pub fn listed(
+    tables: &Tables,
+    gid: GroupNo,
+    pid: PartitionNo,
+    newest: &Newest,
+) -> impl Fn(i64) -> Option<Listed> + use<> {
     let (own_row, own) = (newest.received.row, Listed { writer: newest.writer, other: newest.other, tid: newest.tid });
     let mut rows: Vec<i64> =
         newest.received.taken.iter().map(|taken| taken.row).filter(|&row| row != own_row).collect();
@@ -116,7 +127,7 @@ pub fn listed(tables: &Tables, gid: GroupNo, pid: i64, newest: &Newest) -> impl 
     for near in rows.chunk_by(|a, b| b - a <= MAX_STEP) {
         let keys = [
             eq(1, gid),
-            eq(2, Value::Int8(pid)),
+            eq(2, pid),
             cmp(3, Compare::GreaterOrEqual, Value::Int8(near[0])),
             cmp(3, Compare::LessOrEqual, Value::Int8(near[near.len() - 1])),
         ];
@@ -132,7 +143,7 @@ pub fn listed(tables: &Tables, gid: GroupNo, pid: i64, newest: &Newest) -> impl 
 }
 
 /// Returns the newest version that is committed, or that this transaction has written.
-pub fn committed(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Received> {
+pub fn committed(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Received> {
     let table = tables.parallel_cursor().borrow();
     let cached = LAST_ROW.with(|cache| cache.get((gid, pid)));
     let newest_from =
@@ -141,7 +152,7 @@ pub fn committed(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Received> {
 }
 
 /// Removes the ranges of committed pops from a result of [`committed`]. May return a newer version.
-pub fn without_committed_pops(tables: &Tables, gid: GroupNo, pid: i64, mut received: Received) -> Received {
+pub fn without_committed_pops(tables: &Tables, gid: GroupNo, pid: PartitionNo, mut received: Received) -> Received {
     let mut rows = vec![received.row];
     if let Some(oldest) = received.taken.iter().map(|taken| taken.row).min().filter(|&oldest| oldest < received.row) {
         // Read all rows with one snapshot, because the next pop deletes those of committed pops.
@@ -158,7 +169,7 @@ pub fn without_committed_pops(tables: &Tables, gid: GroupNo, pid: i64, mut recei
 
 /// Returns whether the group has received all messages up to the offset `tail`, or will have received them if running
 /// transactions commit. Returns `None` if it finds no cursor, and may miss one as [`exists`] does.
-pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: i64, tail: i64) -> Option<bool> {
+pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: PartitionNo, tail: i64) -> Option<bool> {
     let mut drained = None;
     each(tables, gid, pid, None, |row| {
         // If the newest row has no successor, the group goes on with an ordered cursor, which may be anywhere.
@@ -171,12 +182,12 @@ pub fn may_be_drained(tables: &Tables, gid: GroupNo, pid: i64, tail: i64) -> Opt
 
 /// Inserts a new version of the consumer group's cursor, and deletes the old versions listed in `replaced`. The caller
 /// holds a lock that keeps other sessions from writing this group's cursor in this partition.
-pub fn write(tables: &Tables, gid: GroupNo, pid: i64, next: &Received, replaced: &[Tid]) {
+pub fn write(tables: &Tables, gid: GroupNo, pid: PartitionNo, next: &Received, replaced: &[Tid]) {
     let table = tables.parallel_cursor().borrow();
     let taken = next.taken_to_bytes();
     let row = [
         gid.into(),
-        Value::Int8(pid),
+        pid.into(),
         Value::Int8(next.row),
         Value::Int8(next.upto),
         if taken.is_empty() { Value::Null } else { Value::Bytes(&taken) },
@@ -196,7 +207,7 @@ pub fn forget_places() {
     LAST_ROW.with(NewestRowCache::clear);
 }
 
-pub fn has_several_rows(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
+pub fn has_several_rows(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
     let table = tables.parallel_cursor().borrow();
     let mut scan = scan_from(&table, gid, pid, 0, Visibility::CommittedNow);
     scan.forward().is_some() && scan.forward().is_some()
@@ -204,7 +215,7 @@ pub fn has_several_rows(tables: &Tables, gid: GroupNo, pid: i64) -> bool {
 
 /// Deletes the cursors that newer ones have replaced. They reappear if the pop that deleted them rolls back after
 /// another pop has built on it. Does not wait for locked rows, because a consumer's transaction may stay open for long.
-pub fn remove_outdated(gid: GroupNo, pid: i64) -> i64 {
+pub fn remove_outdated(gid: GroupNo, pid: PartitionNo) -> i64 {
     let parallel = "DELETE FROM queen.parallel_cursor WHERE ctid = ANY (ARRAY( \
            SELECT c.ctid FROM queen.parallel_cursor c WHERE c.gid = $1 AND c.pid = $2 AND c.seq < \
              (SELECT n.oldest FROM queen.parallel_cursor n WHERE n.gid = $1 AND n.pid = $2 \
@@ -217,20 +228,20 @@ pub fn remove_outdated(gid: GroupNo, pid: i64) -> i64 {
               FOR UPDATE SKIP LOCKED))";
     [parallel, ordered]
         .into_iter()
-        .map(|statement| spi::execute("removing outdated cursors", statement, &[spi::int8(gid), pid.into()]))
+        .map(|statement| spi::execute("removing outdated cursors", statement, &[spi::int8(gid), spi::int8(pid)]))
         .sum()
 }
 
 /// Moves a group's cursor, so that the group continues to read the partition after the offset `upto`. The caller must
 /// have blocked the group's pops with [`lock_alone`].
-pub fn replace_all(tables: &Tables, gid: GroupNo, pid: i64, upto: i64) {
+pub fn replace_all(tables: &Tables, gid: GroupNo, pid: PartitionNo, upto: i64) {
     let last = newest(tables, gid, pid).map_or(0, |newest| newest.received.row);
     remove(tables, gid, pid);
     write(tables, gid, pid, &Received { row: last + 1, upto, taken: Vec::new() }, &[]);
 }
 
 /// Deletes a group's cursor in the partition. The caller must have blocked the group's pops with [`lock_alone`].
-pub fn remove(tables: &Tables, gid: GroupNo, pid: i64) {
+pub fn remove(tables: &Tables, gid: GroupNo, pid: PartitionNo) {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
     {
@@ -248,7 +259,7 @@ pub fn remove(tables: &Tables, gid: GroupNo, pid: i64) {
 }
 
 /// Locks all rows of a cursor without waiting. Returns `None` unless each is committed and free.
-pub fn lock_committed(tables: &Tables, gid: GroupNo, pid: i64) -> Option<Vec<Tid>> {
+pub fn lock_committed(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Vec<Tid>> {
     let table = tables.parallel_cursor().borrow();
     let mut scan = scan_from(&table, gid, pid, 0, Visibility::IncludingUncommitted);
     let mut rows = Vec::new();
@@ -270,14 +281,14 @@ pub fn delete_locked(tables: &Tables, rows: &[Tid]) {
 
 /// Blocks this group's pops in other transactions, in all partitions that are consumed in parallel, until this
 /// transaction ends. Waits for all other open transactions in which the group has popped from this partition.
-pub fn lock_alone(tables: &Tables, gid: GroupNo, pid: i64) {
+pub fn lock_alone(tables: &Tables, gid: GroupNo, pid: PartitionNo) {
     lock(Resource::MoveParallelCursor(gid), IfLocked::Wait);
     while let Some(other) = in_progress(tables, gid, pid) {
         other.wait();
     }
 }
 
-fn in_progress(tables: &Tables, gid: GroupNo, pid: i64) -> Option<InProgress> {
+fn in_progress(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<InProgress> {
     let table = tables.parallel_cursor().borrow();
     let mut scan = scan_from(&table, gid, pid, 0, Visibility::IncludingUncommitted);
     while scan.forward().is_some() {
@@ -289,7 +300,7 @@ fn in_progress(tables: &Tables, gid: GroupNo, pid: i64) -> Option<InProgress> {
 }
 
 /// Returns the partitions for which a group has a row in the table `parallel_cursor`, committed or not.
-pub fn of_group(tables: &Tables, gid: GroupNo) -> Vec<i64> {
+pub fn of_group(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
     // Scan the group's cursors with two visibility modes, because `IncludingUncommitted` may miss a row that a pop is
@@ -304,11 +315,11 @@ pub fn of_group(tables: &Tables, gid: GroupNo) -> Vec<i64> {
 }
 
 /// Like [`of_group`], for a caller that may need only the first few.
-pub fn each_of_group(tables: &Tables, gid: GroupNo) -> impl Iterator<Item = i64> {
-    let mut after = 0;
+pub fn each_of_group(tables: &Tables, gid: GroupNo) -> impl Iterator<Item = PartitionNo> {
+    let mut after = PartitionNo::NONE;
     std::iter::from_fn(move || {
         let table = tables.parallel_cursor().borrow();
-        let keys = [eq(1, gid), cmp(2, Compare::Greater, Value::Int8(after))];
+        let keys = [eq(1, gid), cmp(2, Compare::Greater, after)];
         let first = |visibility| table.scan(0, &keys, visibility).forward().map(|row| row.get(PID));
         after = [Visibility::IncludingUncommitted, Visibility::LatestSnapshot].into_iter().filter_map(first).min()?;
         Some(after)
@@ -316,7 +327,12 @@ pub fn each_of_group(tables: &Tables, gid: GroupNo) -> impl Iterator<Item = i64>
 }
 
 /// Returns whether the group has a cursor in one of these partitions.
-pub fn any_between(tables: &Tables, snapshot: &LatestSnapshot, gid: GroupNo, pids: &RangeInclusive<i64>) -> bool {
+pub fn any_between(
+    tables: &Tables,
+    snapshot: &LatestSnapshot,
+    gid: GroupNo,
+    pids: &RangeInclusive<PartitionNo>,
+) -> bool {
     let [from, upto] = within(2, pids);
     tables.parallel_cursor().borrow().scan_in(0, &[eq(1, gid), from, upto], snapshot).backward().is_some()
 }

@@ -4,9 +4,8 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{InProgress, Key, Visibility, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
-use crate::pg::values::datum::Value;
 use crate::tables::position::{cursor, delivery};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 pub struct StoredLease {
     pub id: u128,
@@ -15,8 +14,8 @@ pub struct StoredLease {
     pub writer: Option<u32>,
 }
 
-pub fn of_cursor(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<StoredLease> {
-    find(&tables.cursor().borrow(), &[eq(1, gid), eq(2, Value::Int8(pid))], cursor::EXPIRES_AT)
+pub fn of_cursor(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Vec<StoredLease> {
+    find(&tables.cursor().borrow(), &[eq(1, gid), eq(2, pid)], cursor::EXPIRES_AT)
 }
 
 pub fn of_deliveries(tables: &Tables, gid: GroupNo) -> Vec<StoredLease> {

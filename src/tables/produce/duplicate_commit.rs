@@ -7,25 +7,32 @@ use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
+use queen_core::types::PartitionNo;
 
 const AT_OFFSET: Column<i64> = Column::at(1);
 
 const DROPPED: Value<'_> = Value::Bool(false);
 const WANTED: Value<'_> = Value::Bool(true);
 
-fn keys(pid: i64, offset: i64, kind: Value<'static>) -> [Key<'static>; 3] {
-    [eq(1, Value::Int8(pid)), eq(2, Value::Int8(offset)), eq(3, kind)]
+fn keys(pid: PartitionNo, offset: i64, kind: Value<'static>) -> [Key<'static>; 3] {
+    [eq(1, pid), eq(2, Value::Int8(offset)), eq(3, kind)]
 }
 
-pub fn insert(tables: &Tables, pid: i64, offset: i64) {
-    tables.duplicate_commit().borrow().insert(&[Value::Int8(pid), Value::Int8(offset), DROPPED]);
+pub fn insert(tables: &Tables, pid: PartitionNo, offset: i64) {
+    tables.duplicate_commit().borrow().insert(&[pid.into(), Value::Int8(offset), DROPPED]);
 }
 
 /// Returns the first offset in `first..=last` with a duplicate that the caller does not see.
-pub fn first_unseen(tables: &Tables, pid: i64, first: i64, last: i64, caller: StatementSnapshot) -> Option<i64> {
+pub fn first_unseen(
+    tables: &Tables,
+    pid: PartitionNo,
+    first: i64,
+    last: i64,
+    caller: StatementSnapshot,
+) -> Option<i64> {
     let table = tables.duplicate_commit().borrow();
     let keys = [
-        eq(1, Value::Int8(pid)),
+        eq(1, pid),
         cmp(2, Compare::GreaterOrEqual, Value::Int8(first)),
         cmp(2, Compare::LessOrEqual, Value::Int8(last)),
         eq(3, DROPPED),
@@ -36,11 +43,11 @@ pub fn first_unseen(tables: &Tables, pid: i64, first: i64, last: i64, caller: St
 }
 
 /// Makes the message count as started. A steady stream of duplicates would otherwise keep every pop from taking it.
-pub fn want(tables: &Tables, pid: i64, offset: i64) {
-    tables.duplicate_commit().borrow().insert(&[Value::Int8(pid), Value::Int8(offset), WANTED]);
+pub fn want(tables: &Tables, pid: PartitionNo, offset: i64) {
+    tables.duplicate_commit().borrow().insert(&[pid.into(), Value::Int8(offset), WANTED]);
 }
 
-pub fn is_wanted(tables: &Tables, pid: i64, offset: i64) -> bool {
+pub fn is_wanted(tables: &Tables, pid: PartitionNo, offset: i64) -> bool {
     let table = tables.duplicate_commit().borrow();
     table.scan(0, &keys(pid, offset, WANTED), Visibility::IncludingUncommitted).forward().is_some()
 }

@@ -7,7 +7,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 const FAILED_AT: Column<i64> = Column::at(3);
 const JOB: Column<Option<&str>> = Column::at(5);
@@ -16,7 +16,7 @@ const TRACEBACK: Column<Option<&str>> = Column::at(7);
 
 pub struct FailedAttempt {
     pub gid: GroupNo,
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub offset: i64,
     pub failed_at: i64,
     /// How often the message has failed, including this attempt.
@@ -34,7 +34,7 @@ pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<
 /// Returns the last failure of a message that has failed so often since that time. Older rows are from before a seek.
 pub fn find(
     tables: &Tables,
-    (gid, pid): (GroupNo, i64),
+    (gid, pid): (GroupNo, PartitionNo),
     offset: i64,
     failures: i64,
     since: i64,

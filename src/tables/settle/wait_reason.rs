@@ -7,7 +7,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 const REASON: Column<Option<&str>> = Column::at(4);
 
@@ -21,7 +21,7 @@ pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<
 }
 
 /// Stores a reason in place of the one before it. Never waits.
-pub fn replace(tables: &Tables, (gid, pid): (GroupNo, i64), offset: i64, due_at: i64, reason: &str) {
+pub fn replace(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, due_at: i64, reason: &str) {
     let table = tables.wait_reason().borrow();
 
     // From the end, the scan meets no dead rows of earlier pauses.

@@ -8,14 +8,14 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::storage::queue_summary;
 use crate::tables::storage::segment::Size;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::collections::BTreeSet;
 
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 const DELETED_SEGMENTS: Column<i64> = Column::at(2);
 const DELETED_BYTES: Column<i64> = Column::at(3);
 
-pub fn insert(tables: &Tables, qid: QueueNo, pid: i64, deleted: Size) {
+pub fn insert(tables: &Tables, qid: QueueNo, pid: PartitionNo, deleted: Size) {
     tables.changed_partition().borrow().insert(&[
         qid.into(),
         pid.into(),
@@ -25,36 +25,36 @@ pub fn insert(tables: &Tables, qid: QueueNo, pid: i64, deleted: Size) {
 }
 
 /// Must follow each deletion of segments or of a partition. The caller holds housekeeping's lock.
-pub fn note_deletion(tables: &Tables, qid: QueueNo, pid: i64, deleted: Size) {
+pub fn note_deletion(tables: &Tables, qid: QueueNo, pid: PartitionNo, deleted: Size) {
     if queue_summary::find(tables, qid).is_some_and(|(summary, _)| pid <= summary.upto_pid) {
         insert(tables, qid, pid, deleted);
     }
 }
 
-fn pids(mut scan: Scan<'_>) -> BTreeSet<i64> {
+fn pids(mut scan: Scan<'_>) -> BTreeSet<PartitionNo> {
     std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).collect()
 }
 
-pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo) -> BTreeSet<i64> {
+pub fn in_snapshot(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo) -> BTreeSet<PartitionNo> {
     pids(tables.changed_partition().borrow().scan_in(0, &[eq(1, qid)], snapshot))
 }
 
-pub fn with_uncommitted(tables: &Tables, qid: QueueNo) -> BTreeSet<i64> {
+pub fn with_uncommitted(tables: &Tables, qid: QueueNo) -> BTreeSet<PartitionNo> {
     pids(tables.changed_partition().borrow().scan(0, &[eq(1, qid)], Visibility::IncludingUncommitted))
 }
 
 /// The committed rows of one partition.
 pub struct Changes {
     qid: QueueNo,
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub deleted: Size,
     rows: Vec<Tid>,
 }
 
 /// Returns the changes of the first partition above `after` that has some.
-pub fn next(tables: &Tables, qid: QueueNo, after: i64) -> Option<Changes> {
+pub fn next(tables: &Tables, qid: QueueNo, after: PartitionNo) -> Option<Changes> {
     let table = tables.changed_partition().borrow();
-    let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Int8(after))];
+    let keys = [eq(1, qid), cmp(2, Compare::Greater, after)];
     let (mut scan, mut found) = (table.scan(0, &keys, Visibility::CommittedNow), None);
     while let Some(row) = scan.forward() {
         let pid = row.get(PID);

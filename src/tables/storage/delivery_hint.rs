@@ -4,20 +4,20 @@
 
 use crate::pg::calls::spi;
 use crate::pg::process::clock;
-use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Visibility, cmp, eq};
+use crate::pg::rows::index_scan::{Compare, InProgress, LatestSnapshot, Scan, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::shared::hint_times;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 
 const GID: Column<GroupNo> = Column::at(0);
 const DUE_AT: Column<i64> = Column::at(1);
-const PID: Column<i64> = Column::at(2);
+const PID: Column<PartitionNo> = Column::at(2);
 
 /// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
 const SLOW_SCAN: i64 = 500;
@@ -27,15 +27,97 @@ const LOOKUP_TIME: i64 = 5;
 /// slow.
 const SHORT_RANGE: i64 = 1_000_000;
 
-/// The time (`infinity`) of a hint that waits for an acknowledgment, because its partition is at its limit.
-pub const PARKED: i64 = i64::MAX;
-/// The time (9999-12-31 00:00 UTC) of the hint of a blocked key. It leads counts there, and no pop.
-pub const BLOCKED: i64 = 252_455_529_600_000_000;
+/// From when on pops follow a hint.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Due {
+    At(i64),
+    /// Not before an acknowledgment has made room in the partition, which has reached its limit of leases.
+    Parked,
+    /// Never, because a dead letter blocks the key. The hint lets queries find the key when they count messages.
+    Blocked,
+}
 
-/// The `pid` of a review: a visit to each partition that has a hint. As a sweep, it would begin behind all partitions.
-pub const REVIEW: i64 = i64::MIN + 1;
-/// The `pid` of a review that begins only when no transaction is changing the queue's options.
-pub const REVIEW_AFTER_CHANGE: i64 = i64::MIN;
+const PARKED: i64 = i64::MAX;
+/// 9999-12-31 00:00 UTC.
+const BLOCKED: i64 = 252_455_529_600_000_000;
+/// The latest time of [`Due::At`].
+pub const LATEST: i64 = BLOCKED - 1;
+
+impl Due {
+    /// Returns the value of the column `due_at`.
+    #[inline]
+    fn stored(self) -> i64 {
+        match self {
+            Self::At(time) => time,
+            Self::Parked => PARKED,
+            Self::Blocked => BLOCKED,
+        }
+    }
+}
+
+impl From<i64> for Due {
+    #[inline]
+    fn from(time: i64) -> Self {
+        Self::At(time)
+    }
+}
+
+/// The partitions to which a hint leads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    Partition(PartitionNo),
+    /// All partitions of the queue with a higher number.
+    SweepAfter(PartitionNo),
+    /// Each partition that has a hint already, whose time may be too late.
+    Review,
+    /// A review that begins only when no transaction is changing the queue's options.
+    ReviewAfterChange,
+}
+
+const REVIEW: i64 = i64::MIN + 1;
+const REVIEW_AFTER_CHANGE: i64 = i64::MIN;
+
+impl Target {
+    /// Decodes the column `pid`, in which all but a partition are negative.
+    #[inline]
+    pub fn from_stored(pid: PartitionNo) -> Self {
+        match pid.raw() {
+            0.. => Self::Partition(pid),
+            REVIEW => Self::Review,
+            REVIEW_AFTER_CHANGE => Self::ReviewAfterChange,
+            sweep => Self::SweepAfter(PartitionNo::new(-1 - sweep)),
+        }
+    }
+
+    #[inline]
+    fn stored(self) -> PartitionNo {
+        match self {
+            Self::Partition(pid) => pid,
+            Self::SweepAfter(after) => PartitionNo::new(-1 - after.raw()),
+            Self::Review => PartitionNo::new(REVIEW),
+            Self::ReviewAfterChange => PartitionNo::new(REVIEW_AFTER_CHANGE),
+        }
+    }
+
+    pub fn partition(self) -> Option<PartitionNo> {
+        if let Self::Partition(pid) = self { Some(pid) } else { None }
+    }
+
+    pub fn sweep_after(self) -> Option<PartitionNo> {
+        if let Self::SweepAfter(after) = self { Some(after) } else { None }
+    }
+
+    pub fn is_review(self) -> bool {
+        matches!(self, Self::Review | Self::ReviewAfterChange)
+    }
+}
+
+impl From<PartitionNo> for Target {
+    #[inline]
+    fn from(pid: PartitionNo) -> Self {
+        Self::Partition(pid)
+    }
+}
 
 thread_local! {
     /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
@@ -51,55 +133,39 @@ thread_local! {
 
 const RECENT_SLOTS: usize = 512;
 
-fn slot_of(pid: i64) -> usize {
-    pid as usize % RECENT_SLOTS
+fn slot_of(pid: PartitionNo) -> usize {
+    pid.raw() as usize % RECENT_SLOTS
 }
 
 fn remember(hint: Hint) {
-    RECENT.with_borrow_mut(|recent| recent[slot_of(hint.pid)] = Some(hint));
+    RECENT.with_borrow_mut(|recent| recent[slot_of(hint.target.stored())] = Some(hint));
 }
 
-/// A row that tells a consumer group that the partition `pid` may have messages for it from the time `due_at` on.
+/// A row that tells a consumer group where it may find messages.
 #[derive(Clone, Copy)]
 pub struct Hint {
     pub tid: Tid,
+    /// Later than [`LATEST`] if the hint is parked or blocked.
     pub due_at: i64,
-    /// The id of the partition that may have messages, or a negative number if pops must search many partitions (see
-    /// [`Hint::sweep_after`]).
-    pub pid: i64,
+    pub target: Target,
 }
 
 fn from_row(row: Row<'_>) -> Hint {
-    Hint { tid: row.tid, due_at: row.get(DUE_AT), pid: row.get(PID) }
+    Hint { tid: row.tid, due_at: row.get(DUE_AT), target: Target::from_stored(row.get(PID)) }
 }
 
 impl Hint {
-    pub fn is_review(&self) -> bool {
-        self.pid <= REVIEW
-    }
-
     pub fn is_same_row(&self, other: &Hint) -> bool {
         block_of(self.tid) == block_of(other.tid) && self.tid.ip_posid == other.tid.ip_posid
     }
-
-    /// If this hint tells pops to check all partitions with an id above N for messages, returns N.
-    pub fn sweep_after(&self) -> Option<i64> {
-        swept_after(self.pid)
-    }
 }
 
-/// Like [`Hint::sweep_after`], for the `pid` of a hint.
-pub fn swept_after(pid: i64) -> Option<i64> {
-    (pid < 0).then(|| -1 - pid)
-}
-
-/// Writes a delivery hint, a row that makes the group's pops read the partition from the time `due_at` on.
-pub fn insert(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) {
+pub fn insert(tables: &Tables, gid: GroupNo, due: impl Into<Due>, target: impl Into<Target>) {
     let table = tables.ready().borrow();
-    let mut due_at = due_at;
+    let (mut due_at, target) = (due.into().stored(), target.into());
     loop {
-        let tid = table.insert(&[gid.into(), Value::Time(due_at), Value::Int8(pid)]);
-        remember(Hint { tid, due_at, pid });
+        let tid = table.insert(&[gid.into(), Value::Time(due_at), target.stored().into()]);
+        remember(Hint { tid, due_at, target });
         // If the new delivery hint's `due_at` is already well in the past, insert the hint again with the current time,
         // because the index scans of other backends start at a recent `due_at` and may miss the first row.
         let now = clock::now();
@@ -111,18 +177,13 @@ pub fn insert(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) {
     hint_times::set(gid);
 }
 
-/// Makes the group's pops look for messages in all partitions with an id greater than the argument `after`.
-pub fn insert_sweep(tables: &Tables, gid: GroupNo, after: i64) {
-    insert(tables, gid, clock::now(), -1 - after);
-}
-
-/// Returns the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
-/// transaction is changing it.
-pub fn find(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) -> Option<Hint> {
-    let keys = [eq(1, gid), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
+/// Returns `None` also if another transaction is changing the hint.
+pub fn find(tables: &Tables, gid: GroupNo, due: impl Into<Due>, pid: PartitionNo) -> Option<Hint> {
+    let (due_at, target) = (due.into().stored(), Target::Partition(pid));
+    let keys = [eq(1, gid), eq(2, Value::Time(due_at)), eq(3, pid)];
     let table = tables.ready().borrow();
     if let Some(hint) = RECENT.with_borrow(|recent| recent[slot_of(pid)])
-        && (hint.due_at, hint.pid) == (due_at, pid)
+        && (hint.due_at, hint.target) == (due_at, target)
         && table.has_untouched_row(hint.tid, |row| (row.get(GID), row.get(DUE_AT), row.get(PID)) == (gid, due_at, pid))
     {
         return Some(hint);
@@ -130,17 +191,16 @@ pub fn find(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) -> Option<Hint
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     while let Some(tid) = scan.forward().map(|row| row.tid) {
         if scan.in_progress().is_none() {
-            return Some(Hint { tid, due_at, pid });
+            return Some(Hint { tid, due_at, target });
         }
     }
     None
 }
 
-/// Deletes the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
-/// transaction is changing it.
-pub fn delete_exact(tables: &Tables, gid: GroupNo, due_at: i64, pid: i64) {
+/// Deletes the hints with these values, except those that another transaction is changing.
+pub fn delete_exact(tables: &Tables, gid: GroupNo, due: impl Into<Due>, target: impl Into<Target>) {
     let table = tables.ready().borrow();
-    let keys = [eq(1, gid), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
+    let keys = [eq(1, gid), eq(2, Value::Time(due.into().stored())), eq(3, target.into().stored())];
     let mut found = Vec::new();
     {
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
@@ -212,9 +272,9 @@ pub fn each_due_expecting<E>(
 ) -> Result<(), E> {
     let mut limit = 8 + further.min(120);
     let mut scan = BoundedScan::begin(Scanned::Hints { gid });
-    let mut from = (scan.from(), i64::MIN, 0, 0);
+    let mut from = (scan.from(), PartitionNo::MIN, 0, 0);
     // The index sorts equal hints by their place in the table.
-    let place = |hint: &Hint| (hint.due_at, hint.pid, block_of(hint.tid), hint.tid.ip_posid);
+    let place = |hint: &Hint| (hint.due_at, hint.target.stored(), block_of(hint.tid), hint.tid.ip_posid);
     let mut enough = false;
     let mut is_oldest = true;
     while !enough {
@@ -262,9 +322,9 @@ pub fn each_due_expecting<E>(
 
 /// Returns the partition's hints that have become due since this backend last asked, and now and then all due ones.
 /// Leaves out those that another transaction is changing.
-pub fn recent_of_partition(tables: &Tables, gid: GroupNo, pid: i64) -> Vec<DueHint> {
+pub fn recent_of_partition(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Vec<DueHint> {
     let (scan, now) = (BoundedScan::begin(Scanned::HintsOfPartition { gid, pid }), clock::now());
-    let found = between(tables, gid, (scan.from(), now), Some(pid), usize::MAX);
+    let found = between(tables, gid, (scan.from(), now), Some(pid.into()), usize::MAX);
     scan.end();
     let due = |hint| DueHint { hint, in_progress: None, others_wait: false, is_oldest: true, visited_until: now };
     found.into_iter().filter(|(_, is_changing)| !is_changing).map(|(hint, _)| due(hint)).collect()
@@ -326,7 +386,7 @@ pub fn earliest_after(tables: &Tables, gid: GroupNo, after: i64, upto: i64) -> O
     let keys = [
         eq(1, gid),
         cmp(2, Compare::Greater, Value::Time(after)),
-        cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
+        cmp(2, Compare::LessOrEqual, Value::Time(upto.min(LATEST))),
     ];
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(DUE_AT))
 }
@@ -344,7 +404,7 @@ pub fn earliest(tables: &Tables, gid: GroupNo, upto: i64) -> Option<i64> {
         let keys = [
             eq(1, gid),
             cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from())),
-            cmp(2, Compare::LessOrEqual, Value::Time(upto.min(BLOCKED - 1))),
+            cmp(2, Compare::LessOrEqual, Value::Time(upto.min(LATEST))),
         ];
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.get(DUE_AT)) {
@@ -361,13 +421,13 @@ pub fn earliest(tables: &Tables, gid: GroupNo, upto: i64) -> Option<i64> {
     found
 }
 
-/// Returns the first `limit` hints, committed or not, with a time in `from..=upto`, of one partition or of all. Each comes
+/// Returns the first `limit` hints, committed or not, with a time in `from..=upto`, for one target or for all. Each comes
 /// with whether another transaction is changing it.
 pub fn between(
     tables: &Tables,
     gid: GroupNo,
     (from, upto): (i64, i64),
-    pid: Option<i64>,
+    target: Option<Target>,
     limit: usize,
 ) -> Vec<(Hint, bool)> {
     let table = tables.ready().borrow();
@@ -380,7 +440,7 @@ pub fn between(
             cmp(2, Compare::LessOrEqual, Value::Time(upto)),
         ]);
     }
-    keys.extend(pid.map(|pid| eq(3, Value::Int8(pid))));
+    keys.extend(target.map(|target| eq(3, target.stored())));
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     let next = || {
         let hint = scan.forward().map(from_row)?;
@@ -389,11 +449,25 @@ pub fn between(
     std::iter::from_fn(next).take(limit).collect()
 }
 
-/// Calls `visit` at least once with each hint, committed or not, whose `pid` is at most `last`, and with whether another
-/// transaction was seen changing it.
-pub fn each_upto_pid(tables: &Tables, gid: GroupNo, last: i64, mut visit: impl FnMut(Hint, bool)) {
+/// Like [`between`], for the [parked](Due::Parked) hints of one partition or of all.
+pub fn parked(tables: &Tables, gid: GroupNo, pid: Option<PartitionNo>) -> Vec<(Hint, bool)> {
+    between(tables, gid, (PARKED, PARKED), pid.map(Target::Partition), usize::MAX)
+}
+
+/// Calls `visit` at least once with each hint, committed or not, and with whether another transaction was seen changing it.
+pub fn each(tables: &Tables, gid: GroupNo, visit: impl FnMut(Hint, bool)) {
+    each_upto(tables, gid, Target::Partition(PartitionNo::MAX), visit);
+}
+
+/// Like [`each`], for the sweeps and reviews.
+pub fn each_for_many(tables: &Tables, gid: GroupNo, visit: impl FnMut(Hint, bool)) {
+    each_upto(tables, gid, Target::SweepAfter(PartitionNo::NONE), visit);
+}
+
+/// The stored order is: reviews, sweeps from the narrowest to the widest, partitions.
+fn each_upto(tables: &Tables, gid: GroupNo, last: Target, mut visit: impl FnMut(Hint, bool)) {
     let table = tables.ready().borrow();
-    let keys = [eq(1, gid), cmp(3, Compare::LessOrEqual, Value::Int8(last))];
+    let keys = [eq(1, gid), cmp(3, Compare::LessOrEqual, last.stored())];
     // Only a scan with a snapshot is sure to find a hint that is being replaced.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &keys, visibility);
@@ -404,29 +478,29 @@ pub fn each_upto_pid(tables: &Tables, gid: GroupNo, last: i64, mut visit: impl F
 }
 
 /// Removes the partitions from the sorted `pids` to which a hint or a sweep, committed or not, leads by the time `upto`.
-pub fn keep_unhinted(tables: &Tables, gid: GroupNo, upto: i64, pids: &mut Vec<i64>) {
+pub fn keep_unhinted(tables: &Tables, gid: GroupNo, upto: i64, pids: &mut Vec<PartitionNo>) {
     let mut has_review = false;
     if !pids.is_empty() {
-        each_upto_pid(tables, gid, REVIEW, |review, _| has_review |= review.due_at <= upto);
+        each_upto(tables, gid, Target::Review, |review, _| has_review |= review.due_at <= upto);
     }
     let upto = if has_review { PARKED } else { upto };
     let table = tables.ready().borrow();
     // Only a scan with a snapshot is sure to find a hint that is being replaced.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let (Some(&first), Some(&last)) = (pids.first(), pids.last()) else { return };
-        for (lowest, highest) in [(first, last), (i64::MIN, -1)] {
+        for (lowest, highest) in [(first, last), (PartitionNo::MIN, PartitionNo::NONE.previous())] {
             let keys = [
                 eq(1, gid),
                 cmp(2, Compare::LessOrEqual, Value::Time(upto)),
-                cmp(3, Compare::GreaterOrEqual, Value::Int8(lowest)),
-                cmp(3, Compare::LessOrEqual, Value::Int8(highest)),
+                cmp(3, Compare::GreaterOrEqual, lowest),
+                cmp(3, Compare::LessOrEqual, highest),
             ];
             let mut scan = table.scan(0, &keys, visibility);
             while let Some(hint) = scan.forward().map(from_row) {
-                match (hint.sweep_after(), pids.binary_search(&hint.pid)) {
-                    (Some(after), _) => pids.retain(|&pid| pid <= after),
-                    (None, Ok(at)) => _ = pids.remove(at),
-                    (None, Err(_)) => {}
+                match hint.target {
+                    Target::Partition(pid) => _ = pids.binary_search(&pid).map(|at| pids.remove(at)),
+                    Target::SweepAfter(after) => pids.retain(|&pid| pid <= after),
+                    Target::Review | Target::ReviewAfterChange => {}
                 }
                 if pids.is_empty() {
                     return;
@@ -436,35 +510,56 @@ pub fn keep_unhinted(tables: &Tables, gid: GroupNo, upto: i64, pids: &mut Vec<i6
     }
 }
 
-/// Returns the `pid` of each committed hint of a group.
-pub fn partitions(tables: &Tables, gid: GroupNo) -> BTreeSet<i64> {
-    let table = tables.ready().borrow();
-    let mut scan = table.scan(0, &[eq(1, gid)], Visibility::LatestSnapshot);
-    std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)).collect()
+/// The targets of a group's committed hints.
+#[derive(Default)]
+pub struct Targets {
+    pub partitions: BTreeSet<PartitionNo>,
+    /// The start of the widest sweep.
+    pub sweep_after: Option<PartitionNo>,
+    pub has_review: bool,
 }
 
-pub(in crate::tables) fn mark_blocked(tables: &Tables, gid: GroupNo, pid: i64) {
-    tables.ready().borrow().insert(&[gid.into(), Value::Time(BLOCKED), Value::Int8(pid)]);
+impl Targets {
+    fn add_all(&mut self, mut scan: Scan<'_>) {
+        let mut pids = Vec::new();
+        while let Some(hint) = scan.forward().map(from_row) {
+            match hint.target {
+                Target::Partition(pid) => pids.push(pid),
+                Target::SweepAfter(after) => self.sweep_after = self.sweep_after.into_iter().chain([after]).min(),
+                Target::Review | Target::ReviewAfterChange => self.has_review = true,
+            }
+        }
+        self.partitions.append(&mut pids.into_iter().collect());
+    }
 }
 
-pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: GroupNo, pid: i64) {
-    delete_exact(tables, gid, BLOCKED, pid);
+pub fn targets(tables: &Tables, gid: GroupNo) -> Targets {
+    let mut targets = Targets::default();
+    targets.add_all(tables.ready().borrow().scan(0, &[eq(1, gid)], Visibility::LatestSnapshot));
+    targets
+}
+
+pub(in crate::tables) fn mark_blocked(tables: &Tables, gid: GroupNo, pid: PartitionNo) {
+    tables.ready().borrow().insert(&[gid.into(), Value::Time(BLOCKED), pid.into()]);
+}
+
+pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: GroupNo, pid: PartitionNo) {
+    delete_exact(tables, gid, Due::Blocked, pid);
 }
 
 /// Returns the sorted ids of the partitions whose cursor has `blocked_by`.
-pub fn blocked_partitions(tables: &Tables, gid: GroupNo) -> Vec<i64> {
+pub fn blocked_partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
     let table = tables.ready().borrow();
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).collect()
 }
 
-/// Like [`partitions`], without reading the hints at [`BLOCKED`].
-pub fn unblocked_partitions(tables: &Tables, gid: GroupNo) -> BTreeSet<i64> {
+/// Like [`targets`], without reading the [blocked](Due::Blocked) hints.
+pub fn unblocked_targets(tables: &Tables, gid: GroupNo) -> Targets {
     let (table, snapshot) = (tables.ready().borrow(), LatestSnapshot::take());
-    let mut pids = BTreeSet::new();
-    for (side, time) in [(Compare::LessOrEqual, BLOCKED - 1), (Compare::Greater, BLOCKED)] {
-        let mut scan = table.scan_in(0, &[eq(1, gid), cmp(2, side, Value::Time(time))], &snapshot);
-        pids.extend(std::iter::from_fn(|| scan.forward().map(|row| from_row(row).pid)));
+    let mut targets = Targets::default();
+    for (side, time) in [(Compare::LessOrEqual, LATEST), (Compare::Greater, BLOCKED)] {
+        targets.add_all(table.scan_in(0, &[eq(1, gid), cmp(2, side, Value::Time(time))], &snapshot));
     }
-    pids
+    targets
 }

@@ -11,6 +11,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::storage::segment::DATA;
 use crate::tables::storage::segment::{self, Head, Stored, Tail};
 use queen_core::segment::Segment;
+use queen_core::types::PartitionNo;
 
 /// Where an append begins.
 #[derive(Clone, Copy)]
@@ -24,7 +25,7 @@ pub struct End {
 }
 
 /// It stays the end only if the caller has the partition's turn or row lock. Each append moves `open_from` on, so the next one reads few rows.
-pub fn end(tables: &Tables, pid: i64) -> End {
+pub fn end(tables: &Tables, pid: PartitionNo) -> End {
     let Some((last, is_open)) = segment::last(tables, pid, Visibility::IncludingUncommitted) else {
         let tail = Tail::without_messages(tables, pid);
         return End { tail, settled: tail, open_from: None };
@@ -46,7 +47,7 @@ pub fn end(tables: &Tables, pid: i64) -> End {
 }
 
 /// Returns the end before the first open append. No message can appear below it, so a position may be moved there.
-pub fn settled_tail(tables: &Tables, pid: i64) -> Tail {
+pub fn settled_tail(tables: &Tables, pid: PartitionNo) -> Tail {
     let settled = segment::last(tables, pid, Visibility::CommittedNow).and_then(|(last, _)| match last.open_from {
         Some(from) => last_settled(tables, pid, from, last.base),
         None => Some(last),
@@ -55,7 +56,7 @@ pub fn settled_tail(tables: &Tables, pid: i64) -> Tail {
 }
 
 /// Returns the first open append that a committed one follows, with its base.
-pub fn first_open(tables: &Tables, pid: i64) -> Option<(i64, InProgress)> {
+pub fn first_open(tables: &Tables, pid: PartitionNo) -> Option<(i64, InProgress)> {
     let (last, _) = segment::last(tables, pid, Visibility::CommittedNow)?;
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, last.open_from?, last.base, Visibility::IncludingUncommitted);
@@ -68,13 +69,13 @@ pub fn first_open(tables: &Tables, pid: i64) -> Option<(i64, InProgress)> {
 }
 
 /// Returns the offset behind which a group gets all messages that were stored at or after `time`, or are still open.
-pub fn offset_before(tables: &Tables, pid: i64, time: i64) -> i64 {
+pub fn offset_before(tables: &Tables, pid: PartitionNo, time: i64) -> i64 {
     let tail = settled_tail(tables, pid);
     segment::first_since_upto(tables, pid, time, tail).map_or(tail.offset, |first| first - 1)
 }
 
 /// Returns the last segment that begins in `from..=upto`, before the first open one.
-fn last_settled(tables: &Tables, pid: i64, from: i64, upto: i64) -> Option<Head> {
+fn last_settled(tables: &Tables, pid: PartitionNo, from: i64, upto: i64) -> Option<Head> {
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, from, upto, Visibility::IncludingUncommitted);
     let mut settled = None;
@@ -96,7 +97,7 @@ pub enum Gap {
     Hole(i64),
 }
 
-pub fn gap_at(tables: &Tables, pid: i64, offset: i64) -> Gap {
+pub fn gap_at(tables: &Tables, pid: PartitionNo, offset: i64) -> Gap {
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, offset, i64::MAX, Visibility::IncludingUncommitted);
     let Some(next) = scan.forward().map(|row| segments.head(&row)) else { return Gap::NoMessage };
@@ -117,7 +118,7 @@ pub fn gap_at(tables: &Tables, pid: i64, offset: i64) -> Gap {
 /// Passes holes, and stops at any other gap.
 pub fn walk(
     tables: &Tables,
-    pid: i64,
+    pid: PartitionNo,
     from: i64,
     upto: i64,
     mut visit: impl FnMut(Stored) -> Result<bool>,
@@ -128,7 +129,7 @@ pub fn walk(
 /// Like [`walk`]. The second argument of `visit` loads the messages.
 pub fn walk_heads(
     tables: &Tables,
-    pid: i64,
+    pid: PartitionNo,
     mut from: i64,
     upto: i64,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
@@ -147,7 +148,7 @@ pub fn walk_heads(
 }
 
 /// Returns an open append, from the base `from` on, that may have a message with this id.
-pub fn open_with_id(tables: &Tables, pid: i64, from: i64, id: u128) -> Option<InProgress> {
+pub fn open_with_id(tables: &Tables, pid: PartitionNo, from: i64, id: u128) -> Option<InProgress> {
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, from, i64::MAX, Visibility::IncludingUncommitted);
     let has_id = |parsed: Segment<'_>| (0..parsed.len()).any(|i| parsed.id(i) == Some(id));
@@ -162,9 +163,9 @@ pub fn open_with_id(tables: &Tables, pid: i64, from: i64, id: u128) -> Option<In
 }
 
 /// Returns an open append that has a message whose transaction id has this hash.
-pub fn open_with_key(tables: &Tables, pid: i64, hash: u64) -> Option<InProgress> {
+pub fn open_with_key(tables: &Tables, pid: PartitionNo, hash: u64) -> Option<InProgress> {
     let table = tables.transaction_id().borrow();
-    let keys = [eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))];
+    let keys = [eq(1, pid), eq(2, Value::Int8(hash as i64))];
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     while scan.forward().is_some() {
         if let Some(other) = scan.open_writer() {
@@ -175,7 +176,7 @@ pub fn open_with_key(tables: &Tables, pid: i64, hash: u64) -> Option<InProgress>
 }
 
 /// Returns the time of the first segment behind `offset`, committed or not.
-pub fn time_after(tables: &Tables, pid: i64, offset: i64) -> Option<i64> {
+pub fn time_after(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<i64> {
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, offset + 1, i64::MAX, Visibility::IncludingUncommitted);
     scan.forward().map(|row| segments.head(&row).created_at)

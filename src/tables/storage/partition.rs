@@ -19,9 +19,9 @@ use crate::tables::queues::queue;
 use queen_core::id::{PartitionTag, partition_id};
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 
-const PID: Column<i64> = Column::at(0);
+const PID: Column<PartitionNo> = Column::at(0);
 const QID: Column<QueueNo> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const PARTITION_ID: Column<u128> = Column::at(3);
@@ -29,7 +29,7 @@ const CREATED_AT: Column<i64> = Column::at(4);
 
 #[derive(Clone)]
 pub struct Partition {
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub qid: QueueNo,
     pub name: String,
     pub id: u128,
@@ -68,15 +68,15 @@ pub fn with_tag(tables: &Tables, qid: QueueNo, tag: PartitionTag) -> Vec<Partiti
     std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).collect()
 }
 
-pub fn by_pid(tables: &Tables, pid: i64) -> Option<Partition> {
+pub fn by_pid(tables: &Tables, pid: PartitionNo) -> Option<Partition> {
     let table = tables.partition().borrow();
     table.find_unique(1, &[KeyColumn::int8(PID, pid)], from_row)
 }
 
 /// Like [`by_pid`], with a chosen visibility.
-pub fn by_pid_as(tables: &Tables, pid: i64, visibility: Visibility) -> Option<Partition> {
+pub fn by_pid_as(tables: &Tables, pid: PartitionNo, visibility: Visibility) -> Option<Partition> {
     let table = tables.partition().borrow();
-    table.scan(1, &[eq(1, Value::Int8(pid))], visibility).forward().map(|row| from_row(&row))
+    table.scan(1, &[eq(1, pid)], visibility).forward().map(|row| from_row(&row))
 }
 
 pub fn has_at_least(tables: &Tables, qid: QueueNo, partitions: usize) -> bool {
@@ -91,12 +91,12 @@ pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
 }
 
 /// Returns at most `limit` of the queue's partitions whose `pid` exceeds the argument `after`, in order of creation.
-pub fn after(tables: &Tables, qid: QueueNo, after: i64, limit: usize) -> Vec<Partition> {
+pub fn after(tables: &Tables, qid: QueueNo, after: PartitionNo, limit: usize) -> Vec<Partition> {
     page(tables, qid, after, limit, Visibility::CommittedNow).into_iter().map(|(partition, _)| partition).collect()
 }
 
 /// Returns the queue's partitions among `pids`, which are sorted and close to each other.
-pub fn among(tables: &Tables, qid: QueueNo, pids: &[i64], visibility: Visibility) -> Vec<Partition> {
+pub fn among(tables: &Tables, qid: QueueNo, pids: &[PartitionNo], visibility: Visibility) -> Vec<Partition> {
     let (Some(&first), Some(&last)) = (pids.first(), pids.last()) else { return Vec::new() };
     let table = tables.partition().borrow();
     let [from, upto] = within(2, &(first..=last));
@@ -109,9 +109,9 @@ pub fn among(tables: &Tables, qid: QueueNo, pids: &[i64], visibility: Visibility
 }
 
 /// Returns the queue's last partition that was created before the partition `pid`.
-pub fn before(tables: &Tables, qid: QueueNo, pid: i64) -> Option<Partition> {
+pub fn before(tables: &Tables, qid: QueueNo, pid: PartitionNo) -> Option<Partition> {
     let table = tables.partition().borrow();
-    let keys = [eq(1, qid), cmp(2, Compare::LessOrEqual, Value::Int8(pid - 1))];
+    let keys = [eq(1, qid), cmp(2, Compare::LessOrEqual, pid.previous())];
     table.scan(3, &keys, Visibility::CommittedNow).backward().map(|row| from_row(&row))
 }
 
@@ -120,22 +120,27 @@ const PAGE: usize = 256;
 
 /// Returns all partitions of a queue, in order of creation.
 pub fn all(tables: &Tables, qid: QueueNo) -> impl Iterator<Item = Partition> {
-    all_after(tables, qid, 0)
+    all_after(tables, qid, PartitionNo::NONE)
 }
 
 /// Returns the queue's partitions that were created after the partition `pid`, in order of creation. The iterator reads
 /// the partitions lazily, in batches.
-pub fn all_after(tables: &Tables, qid: QueueNo, pid: i64) -> impl Iterator<Item = Partition> {
+pub fn all_after(tables: &Tables, qid: QueueNo, pid: PartitionNo) -> impl Iterator<Item = Partition> {
     in_pages(tables, qid, pid, Visibility::CommittedNow)
 }
 
 /// Like [`all`], with those that other transactions are creating.
 pub fn all_with_uncommitted(tables: &Tables, qid: QueueNo) -> impl Iterator<Item = Partition> {
-    in_pages(tables, qid, 0, Visibility::IncludingUncommitted)
+    in_pages(tables, qid, PartitionNo::NONE, Visibility::IncludingUncommitted)
 }
 
 /// Like [`all_after`], with a chosen visibility.
-pub fn in_pages(tables: &Tables, qid: QueueNo, after: i64, visibility: Visibility) -> impl Iterator<Item = Partition> {
+pub fn in_pages(
+    tables: &Tables,
+    qid: QueueNo,
+    after: PartitionNo,
+    visibility: Visibility,
+) -> impl Iterator<Item = Partition> {
     let mut next = Some(after);
     let pages = std::iter::from_fn(move || {
         let page = page(tables, qid, next?, PAGE, visibility);
@@ -154,7 +159,7 @@ pub fn by_name(tables: &Tables, qid: QueueNo, after: &str, limit: usize) -> Vec<
 }
 
 /// Returns the keys of a queue's first partitions whose names begin with `prefix`: up to `limit` longer names, and itself.
-pub fn with_prefix(tables: &Tables, qid: QueueNo, prefix: &str, limit: usize) -> Vec<i64> {
+pub fn with_prefix(tables: &Tables, qid: QueueNo, prefix: &str, limit: usize) -> Vec<PartitionNo> {
     let exact = find(tables, qid, prefix).map(|partition| partition.pid);
     let table = tables.partition().borrow();
     let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Text(prefix))];
@@ -165,13 +170,24 @@ pub fn with_prefix(tables: &Tables, qid: QueueNo, prefix: &str, limit: usize) ->
 
 /// Lists a queue's partitions like the function [`after`], but includes those that other transactions are creating.
 /// Each partition is paired with a `bool` that is `true` if another transaction is still creating it.
-pub fn after_with_uncommitted(tables: &Tables, qid: QueueNo, after: i64, limit: usize) -> Vec<(Partition, bool)> {
+pub fn after_with_uncommitted(
+    tables: &Tables,
+    qid: QueueNo,
+    after: PartitionNo,
+    limit: usize,
+) -> Vec<(Partition, bool)> {
     page(tables, qid, after, limit, Visibility::IncludingUncommitted)
 }
 
-fn page(tables: &Tables, qid: QueueNo, after: i64, limit: usize, visibility: Visibility) -> Vec<(Partition, bool)> {
+fn page(
+    tables: &Tables,
+    qid: QueueNo,
+    after: PartitionNo,
+    limit: usize,
+    visibility: Visibility,
+) -> Vec<(Partition, bool)> {
     let table = tables.partition().borrow();
-    let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Int8(after))];
+    let keys = [eq(1, qid), cmp(2, Compare::Greater, after)];
     let mut scan = table.scan(3, &keys, visibility);
     let mut found = Vec::new();
     while found.len() < limit {
@@ -182,14 +198,14 @@ fn page(tables: &Tables, qid: QueueNo, after: i64, limit: usize, visibility: Vis
 }
 
 /// Returns whether the partition `pid` exists, or another transaction is creating it.
-pub fn is_known(tables: &Tables, pid: i64) -> bool {
+pub fn is_known(tables: &Tables, pid: PartitionNo) -> bool {
     let table = tables.partition().borrow();
-    let mut scan = table.scan(1, &[eq(1, Value::Int8(pid))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(1, &[eq(1, pid)], Visibility::IncludingUncommitted);
     scan.forward().is_some()
 }
 
 /// Returns the `pid` of the partition with this name, even if another transaction is creating or dropping it.
-pub fn known_pid(tables: &Tables, qid: QueueNo, name: &str) -> Option<i64> {
+pub fn known_pid(tables: &Tables, qid: QueueNo, name: &str) -> Option<PartitionNo> {
     let table = tables.partition().borrow();
     let keys = [eq(1, qid), eq(2, Value::Text(name))];
     table.scan(0, &keys, Visibility::IncludingUncommitted).forward().map(|row| row.get(PID))
@@ -247,11 +263,11 @@ pub fn find_or_create(tables: &Tables, qid: QueueNo, name: &str) -> Partition {
 
 fn create(tables: &Tables, qid: QueueNo, name: &str) -> Partition {
     new_name::of_partition(name);
-    let pid: i64 = next_value(c"partition_pid_seq");
+    let pid: PartitionNo = next_value(c"partition_pid_seq");
     let id = partition_id(pid);
     let created_at = clock::now();
     let tid = tables.partition().borrow().insert(&[
-        Value::Int8(pid),
+        pid.into(),
         qid.into(),
         Value::Text(name),
         Value::Uuid(id),
@@ -307,9 +323,9 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
 }
 
 /// Returns whether the partition is gone, or an open transaction is removing it.
-pub fn is_being_removed(tables: &Tables, pid: i64) -> bool {
+pub fn is_being_removed(tables: &Tables, pid: PartitionNo) -> bool {
     let table = tables.partition().borrow();
-    let mut scan = table.scan(1, &[eq(1, Value::Int8(pid))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(1, &[eq(1, pid)], Visibility::IncludingUncommitted);
     scan.forward().is_none() || matches!(scan.in_progress(), Some(InProgress::Delete(_)))
 }
 

@@ -8,10 +8,10 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::common::group_rows::Place;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::ops::{AddAssign, RangeInclusive, SubAssign};
 
-const PID: Column<i64> = Column::at(1);
+const PID: Column<PartitionNo> = Column::at(1);
 const OLDEST_AT: Column<i64> = Column::at(2);
 const NEWEST_AT: Column<i64> = Column::at(3);
 const MESSAGES: Column<i64> = Column::at(4);
@@ -66,7 +66,7 @@ impl SubAssign for Totals {
 /// The times are those of the first and the last segment, or `i64::MIN` if there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub oldest_at: i64,
     pub newest_at: i64,
     pub totals: Totals,
@@ -77,9 +77,9 @@ fn from_row(row: &Row<'_>) -> Summary {
     Summary { pid: row.get(PID), oldest_at: row.get(OLDEST_AT), newest_at: row.get(NEWEST_AT), totals }
 }
 
-pub fn find(tables: &Tables, qid: QueueNo, pid: i64) -> Option<(Summary, Tid)> {
+pub fn find(tables: &Tables, qid: QueueNo, pid: PartitionNo) -> Option<(Summary, Tid)> {
     let table = tables.partition_summary().borrow();
-    let mut scan = table.scan(BY_PID, &[eq(1, qid), eq(2, Value::Int8(pid))], Visibility::CommittedNow);
+    let mut scan = table.scan(BY_PID, &[eq(1, qid), eq(2, pid)], Visibility::CommittedNow);
     scan.forward().map(|row| (from_row(&row), row.tid))
 }
 
@@ -88,7 +88,7 @@ pub fn write(tables: &Tables, qid: QueueNo, summary: &Summary, replaced: Option<
     let span_bits = u64::BITS - summary.newest_at.abs_diff(summary.oldest_at).leading_zeros();
     let row = [
         qid.into(),
-        Value::Int8(summary.pid),
+        summary.pid.into(),
         Value::Time(summary.oldest_at),
         Value::Time(summary.newest_at),
         Value::Int8(messages),
@@ -110,7 +110,7 @@ pub fn delete(tables: &Tables, tid: Tid) {
 }
 
 /// Adds up the summaries of the partitions `first` to `last`.
-pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, first: i64, last: i64) -> Totals {
+pub fn sum(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, first: PartitionNo, last: PartitionNo) -> Totals {
     let mut sum = Totals::default();
     each_between(tables, snapshot, qid, first..=last, |summary| sum += summary.totals);
     sum
@@ -121,7 +121,7 @@ pub fn each_between(
     tables: &Tables,
     snapshot: &LatestSnapshot,
     qid: QueueNo,
-    pids: RangeInclusive<i64>,
+    pids: RangeInclusive<PartitionNo>,
     mut visit: impl FnMut(Summary),
 ) {
     let table = tables.partition_summary().borrow();
@@ -133,7 +133,13 @@ pub fn each_between(
 }
 
 /// Returns at most `limit` partitions that were summarized after the transaction `xid` had begun to write.
-pub fn written_after(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, xid: u32, limit: usize) -> Vec<i64> {
+pub fn written_after(
+    tables: &Tables,
+    snapshot: &LatestSnapshot,
+    qid: QueueNo,
+    xid: u32,
+    limit: usize,
+) -> Vec<PartitionNo> {
     let table = tables.partition_summary().borrow();
     let keys = [eq(1, qid), cmp(2, Compare::Greater, Value::Int8(xact::with_epoch(xid)))];
     let mut scan = table.scan_in(BY_NEXT_XID, &keys, snapshot);
@@ -142,7 +148,12 @@ pub fn written_after(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, x
 
 /// Returns the partitions whose first segment precedes a time and a pid, and whose last one does not. Such a partition
 /// ends within its own span after that time, so each value of `span_bits` needs only a short range of the index.
-pub fn spanning(tables: &Tables, snapshot: &LatestSnapshot, qid: QueueNo, bound @ (time, _): (i64, i64)) -> Vec<i64> {
+pub fn spanning(
+    tables: &Tables,
+    snapshot: &LatestSnapshot,
+    qid: QueueNo,
+    bound @ (time, _): (i64, PartitionNo),
+) -> Vec<PartitionNo> {
     let table = tables.partition_summary().borrow();
     let queue = eq(1, qid);
     let next_bits = |&bits: &i64| {
@@ -176,7 +187,7 @@ pub enum Order {
 }
 
 impl Order {
-    pub fn place_of(self, summary: &Summary) -> (i64, i64) {
+    pub fn place_of(self, summary: &Summary) -> (i64, PartitionNo) {
         (if self == Order::OldestFirst { summary.oldest_at } else { summary.newest_at }, summary.pid)
     }
 }
@@ -187,7 +198,7 @@ pub fn page(
     snapshot: &LatestSnapshot,
     qid: QueueNo,
     order: Order,
-    (time, pid): (i64, i64),
+    (time, pid): (i64, PartitionNo),
     limit: usize,
 ) -> Vec<Summary> {
     let (table, mut found) = (tables.partition_summary().borrow(), Vec::new());
@@ -201,7 +212,7 @@ pub fn page(
         }
     };
     let (queue, beyond) = (eq(1, qid), if is_forward { Compare::Greater } else { Compare::Less });
-    read(&[queue, eq(2, Value::Time(time)), cmp(3, beyond, Value::Int8(pid))]);
+    read(&[queue, eq(2, Value::Time(time)), cmp(3, beyond, pid)]);
     read(&[queue, cmp(2, beyond, Value::Time(time))]);
     found
 }

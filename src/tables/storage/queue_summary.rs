@@ -7,12 +7,12 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::storage::partition_summary::Totals;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 const QID: Column<QueueNo> = Column::at(0);
-const UPTO_PID: Column<i64> = Column::at(1);
+const UPTO_PID: Column<PartitionNo> = Column::at(1);
 const HORIZON: Column<i64> = Column::at(2);
 const PARTITIONS: Column<i64> = Column::at(3);
 const PARTITIONS_WITH_MESSAGES: Column<i64> = Column::at(4);
@@ -24,7 +24,7 @@ const BYTES: Column<i64> = Column::at(8);
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueSummary {
     /// Later partitions have no summary.
-    pub upto_pid: i64,
+    pub upto_pid: PartitionNo,
     /// No idle partition was created or written after this time. It never falls.
     pub horizon: i64,
     pub totals: Totals,
@@ -77,7 +77,7 @@ pub fn write(tables: &Tables, qid: QueueNo, summary: &QueueSummary) {
     let totals = summary.totals;
     let row = [
         qid.into(),
-        Value::Int8(summary.upto_pid),
+        summary.upto_pid.into(),
         Value::Time(summary.horizon),
         Value::Int8(totals.partitions),
         Value::Int8(totals.partitions_with_messages),

@@ -3,11 +3,11 @@
 
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::segment;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 
 /// Returns the `pid` of the queue's rows in `trimmed`.
-pub fn key(qid: QueueNo) -> i64 {
-    -qid.raw()
+pub fn key(qid: QueueNo) -> PartitionNo {
+    PartitionNo::new(-qid.raw())
 }
 
 pub fn of_queue(tables: &Tables, qid: QueueNo) -> i64 {

@@ -10,9 +10,10 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment, TARGET_BLOCK_BYTES};
+use queen_core::types::PartitionNo;
 use std::cell::Ref;
 
-const PID: Column<i64> = Column::at(0);
+const PID: Column<PartitionNo> = Column::at(0);
 const BASE: Column<i64> = Column::at(1);
 const FRAMES: Column<i32> = Column::at(2);
 const CREATED_AT: Column<i64> = Column::at(3);
@@ -20,7 +21,7 @@ pub(in crate::tables) const DATA: Column<&[u8]> = Column::at(4);
 const TRIMMED_UPTO: Column<i64> = Column::at(1);
 
 pub struct Stored {
-    pub pid: i64,
+    pub pid: PartitionNo,
     pub base: i64,
     pub frames: i64,
     pub created_at: i64,
@@ -86,7 +87,7 @@ impl Tail {
         Tail { offset: head.end, written_at: Some(head.created_at) }
     }
 
-    pub(in crate::tables) fn without_messages(tables: &Tables, pid: i64) -> Tail {
+    pub(in crate::tables) fn without_messages(tables: &Tables, pid: PartitionNo) -> Tail {
         Tail { offset: trimmed(tables, pid), written_at: None }
     }
 }
@@ -104,9 +105,9 @@ pub(in crate::tables) fn open(tables: &Tables) -> Segments<'_> {
 
 impl Segments<'_> {
     /// Scans the segments that begin at the offsets `from` to `upto`.
-    pub fn scan(&self, pid: i64, from: i64, upto: i64, visibility: Visibility) -> Scan<'_> {
+    pub fn scan(&self, pid: PartitionNo, from: i64, upto: i64, visibility: Visibility) -> Scan<'_> {
         let keys = [
-            eq(1, Value::Int8(pid)),
+            eq(1, pid),
             cmp(2, Compare::GreaterOrEqual, Value::Int8(from)),
             cmp(2, Compare::LessOrEqual, Value::Int8(upto)),
         ];
@@ -137,7 +138,7 @@ fn stored(row: &Row<'_>) -> Stored {
 }
 
 thread_local! {
-    static LAST_BASE: NewestRowCache<i64> = const { NewestRowCache::new() };
+    static LAST_BASE: NewestRowCache<PartitionNo> = const { NewestRowCache::new() };
 }
 
 /// Forgets which segment of each partition is the newest, because a rollback may have removed that segment.
@@ -146,7 +147,7 @@ pub fn forget_places() {
 }
 
 /// Returns the partition's newest segment, and whether another transaction has written it and is still open.
-pub fn last(tables: &Tables, pid: i64, visibility: Visibility) -> Option<(Head, bool)> {
+pub fn last(tables: &Tables, pid: PartitionNo, visibility: Visibility) -> Option<(Head, bool)> {
     let segments = open(tables);
     let last_from = |from: i64| {
         let mut scan = segments.scan(pid, from, i64::MAX, visibility);
@@ -160,30 +161,30 @@ pub fn last(tables: &Tables, pid: i64, visibility: Visibility) -> Option<(Head, 
 
 /// Returns the last offset of a partition, and the time at which the partition's last messages were written. An open
 /// append may still commit a message before it, so positions need [`settled_tail`](super::overlap::settled_tail).
-pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
+pub fn tail(tables: &Tables, pid: PartitionNo, visibility: Visibility) -> Tail {
     last(tables, pid, visibility).map_or_else(|| Tail::without_messages(tables, pid), |(head, _)| Tail::of(&head))
 }
 
 /// Returns whether the partition's newest segment, as cached by this backend (committed or not), begins after `offset`.
-pub fn has_seen_after(pid: i64, offset: i64) -> bool {
+pub fn has_seen_after(pid: PartitionNo, offset: i64) -> bool {
     LAST_BASE.with(|cache| cache.get(pid)).is_some_and(|base| base > offset)
 }
 
 /// Returns the highest offset that retention has deleted, or -1 if retention has deleted nothing.
-pub fn trimmed(tables: &Tables, pid: i64) -> i64 {
+pub fn trimmed(tables: &Tables, pid: PartitionNo) -> i64 {
     let table = tables.trimmed().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, pid)], Visibility::CommittedNow);
     scan.backward().map_or(-1, |row| row.get(TRIMMED_UPTO))
 }
 
 /// Deletes a dropped partition's rows from the table `trimmed`, which stores the highest offset deleted by retention.
-pub fn forget_trimmed(tables: &Tables, pid: i64) {
+pub fn forget_trimmed(tables: &Tables, pid: PartitionNo) {
     let table = tables.trimmed().borrow();
     trimmed_rows(&table, pid).into_iter().for_each(|tid| table.delete(tid));
 }
 
-fn trimmed_rows(trimmed: &Table, pid: i64) -> Vec<Tid> {
-    let mut scan = trimmed.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
+fn trimmed_rows(trimmed: &Table, pid: PartitionNo) -> Vec<Tid> {
+    let mut scan = trimmed.scan(0, &[eq(1, pid)], Visibility::CommittedNow);
     std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect()
 }
 
@@ -195,10 +196,10 @@ pub struct NewSegment<'a> {
     pub open_from: Option<i64>,
 }
 
-pub fn insert(tables: &Tables, pid: i64, new: &NewSegment<'_>) {
+pub fn insert(tables: &Tables, pid: PartitionNo, new: &NewSegment<'_>) {
     let Segments { table, open_from: column } = open(tables);
     let row = [
-        Value::Int8(pid),
+        pid.into(),
         Value::Int8(new.base),
         Value::Int4(new.frames as i32),
         Value::Time(new.created_at),
@@ -235,7 +236,7 @@ impl Head {
 }
 
 /// Calls `read` with the row of the last segment that begins at or before `offset`.
-fn last_from<T>(segments: &Segments<'_>, pid: i64, offset: i64, read: impl Fn(&Row<'_>) -> T) -> Option<T> {
+fn last_from<T>(segments: &Segments<'_>, pid: PartitionNo, offset: i64, read: impl Fn(&Row<'_>) -> T) -> Option<T> {
     for reach in [16, 1024, i64::MAX] {
         let mut scan = segments.scan(pid, offset.saturating_sub(reach).max(0), offset, Visibility::CommittedNow);
         if let Some(row) = scan.backward() {
@@ -249,13 +250,13 @@ fn last_from<T>(segments: &Segments<'_>, pid: i64, offset: i64, read: impl Fn(&R
 }
 
 /// Returns the segment that contains `offset` or, if there is none, the last segment before the offset.
-pub fn at_or_before(tables: &Tables, pid: i64, offset: i64) -> Option<Head> {
+pub fn at_or_before(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Head> {
     let segments = open(tables);
     last_from(&segments, pid, offset, |row| segments.head(row))
 }
 
 /// Returns the segment that contains `offset` or, if that is in a gap, the next committed one.
-pub fn at_or_after(tables: &Tables, pid: i64, offset: i64) -> Option<Head> {
+pub fn at_or_after(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Head> {
     let mut found = at_or_before(tables, pid, offset).filter(|head| head.end >= offset);
     if found.is_none() {
         heads(tables, pid, offset, i64::MAX, |head| found.replace(head).is_some());
@@ -264,11 +265,11 @@ pub fn at_or_after(tables: &Tables, pid: i64, offset: i64) -> Option<Head> {
 }
 
 /// Like [`at_or_before`], with the messages.
-pub fn stored_at_or_before(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
+pub fn stored_at_or_before(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Stored> {
     last_from(&open(tables), pid, offset, stored)
 }
 
-pub fn holding(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
+pub fn holding(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Stored> {
     stored_at_or_before(tables, pid, offset).filter(|found| found.end() >= offset)
 }
 
@@ -279,7 +280,7 @@ pub fn holding(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
 /// committed during the scan.
 pub fn walk_heads(
     tables: &Tables,
-    pid: i64,
+    pid: PartitionNo,
     from: i64,
     upto: i64,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
@@ -298,7 +299,7 @@ pub fn walk_heads(
 /// no segment begins there.
 fn walk_from(
     tables: &Tables,
-    pid: i64,
+    pid: PartitionNo,
     start: i64,
     upto: i64,
     visit: &mut impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
@@ -321,12 +322,12 @@ fn walk_from(
 
 /// Returns the offset of the first message that was written at or after `time`. Uses a binary search over offsets,
 /// because later segments always have later times.
-pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
+pub fn first_since(tables: &Tables, pid: PartitionNo, time: i64) -> Option<i64> {
     first_since_upto(tables, pid, time, tail(tables, pid, Visibility::CommittedNow))
 }
 
 /// Like [`first_since`], among the messages up to `tail`.
-pub fn first_since_upto(tables: &Tables, pid: i64, time: i64, tail: Tail) -> Option<i64> {
+pub fn first_since_upto(tables: &Tables, pid: PartitionNo, time: i64, tail: Tail) -> Option<i64> {
     if tail.written_at.is_none_or(|at| at < time) {
         return None;
     }
@@ -355,7 +356,7 @@ pub fn first_since_upto(tables: &Tables, pid: i64, time: i64, tail: Tail) -> Opt
 }
 
 /// Returns the offset of the message with this id, if the message was stored between the times `from` and `to`.
-pub fn find_by_id(tables: &Tables, pid: i64, id: u128, from: i64, to: i64) -> Result<Option<i64>> {
+pub fn find_by_id(tables: &Tables, pid: PartitionNo, id: u128, from: i64, to: i64) -> Result<Option<i64>> {
     let Some(start) = first_since(tables, pid, from) else { return Ok(None) };
     let mut found = None;
     walk_all(tables, pid, start, |head, load| {
@@ -373,7 +374,7 @@ pub fn find_by_id(tables: &Tables, pid: i64, id: u128, from: i64, to: i64) -> Re
 /// Visits segments like [`walk_heads`], from the base `from` on, even if offsets are missing between them.
 pub fn walk_all(
     tables: &Tables,
-    pid: i64,
+    pid: PartitionNo,
     from: i64,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<()> {
@@ -386,7 +387,7 @@ pub fn walk_all(
 }
 
 /// Calls `visit` with the segments that begin at the offsets `from` to `upto`, oldest first, until it returns `false`.
-pub fn heads(tables: &Tables, pid: i64, from: i64, upto: i64, mut visit: impl FnMut(Head) -> bool) {
+pub fn heads(tables: &Tables, pid: PartitionNo, from: i64, upto: i64, mut visit: impl FnMut(Head) -> bool) {
     let segments = open(tables);
     let mut scan = segments.scan(pid, from, upto, Visibility::CommittedNow);
     while scan.forward().is_some_and(|row| visit(segments.head(&row))) {}
@@ -395,7 +396,7 @@ pub fn heads(tables: &Tables, pid: i64, from: i64, upto: i64, mut visit: impl Fn
 /// Calls `visit` with the segments (rows with messages) of a partition, newest first, until `visit` returns `false`.
 /// The second argument of `visit` is the XID of the transaction that has stored the visited row of the table `segment`.
 /// Also visits the segments of open appends, without an XID.
-pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, Option<u32>) -> bool) {
+pub fn heads_backward(tables: &Tables, pid: PartitionNo, mut visit: impl FnMut(Head, Option<u32>) -> bool) {
     let segments = open(tables);
     let mut scan = segments.scan(pid, 0, i64::MAX, Visibility::IncludingUncommitted);
     while let Some(head) = scan.backward().map(|row| segments.head(&row))
@@ -417,7 +418,7 @@ impl std::ops::AddAssign for Size {
 }
 
 /// Measures the segments that begin at the offsets `from` to `upto`.
-pub fn size(tables: &Tables, pid: i64, from: i64, upto: i64) -> Size {
+pub fn size(tables: &Tables, pid: PartitionNo, from: i64, upto: i64) -> Size {
     size_of_rows(open(tables).scan(pid, from, upto, Visibility::CommittedNow), |_| {})
 }
 
@@ -433,7 +434,7 @@ fn size_of_rows(mut scan: Scan<'_>, mut visit: impl FnMut(Tid)) -> Size {
 /// Deletes the segments that begin at the offsets `from` to `upto`. The transaction must then call [`set_trimmed`], and
 /// pass the result to [`note_deletion`](super::changed_partition::note_deletion).
 #[must_use]
-pub fn delete(tables: &Tables, pid: i64, from: i64, upto: i64) -> Size {
+pub fn delete(tables: &Tables, pid: PartitionNo, from: i64, upto: i64) -> Size {
     let (segments, mut old) = (open(tables), Vec::new());
     let size = size_of_rows(segments.scan(pid, from, upto, Visibility::CommittedNow), |tid| old.push(tid));
     old.into_iter().for_each(|tid| segments.table.delete(tid));
@@ -441,13 +442,13 @@ pub fn delete(tables: &Tables, pid: i64, from: i64, upto: i64) -> Size {
 }
 
 /// Stores `upto` as the highest offset that retention has deleted.
-pub fn set_trimmed(tables: &Tables, pid: i64, upto: i64) {
+pub fn set_trimmed(tables: &Tables, pid: PartitionNo, upto: i64) {
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
     // Keep the previous row that says up to which offset the partition's messages were deleted, because a concurrent
     // reader may miss the new row.
     old.pop();
-    table.insert(&[Value::Int8(pid), Value::Int8(upto)]);
+    table.insert(&[pid.into(), Value::Int8(upto)]);
     for tid in old {
         table.delete(tid);
     }

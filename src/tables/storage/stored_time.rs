@@ -8,6 +8,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::storage::overlap;
+use queen_core::types::PartitionNo;
 
 const UPTO: Column<i64> = Column::at(1);
 const AT: Column<i64> = Column::at(2);
@@ -17,31 +18,31 @@ pub fn is_ahead(created_at: i64, now: i64) -> bool {
 }
 
 /// Returns the time from which delays, retention and the window for duplicates count. It is never too early.
-pub fn of(tables: &Tables, pid: i64, offset: i64, created_at: i64, now: i64) -> i64 {
+pub fn of(tables: &Tables, pid: PartitionNo, offset: i64, created_at: i64, now: i64) -> i64 {
     if !is_ahead(created_at, now) {
         return created_at;
     }
     let table = tables.stored_time().borrow();
-    let keys = [eq(1, Value::Int8(pid)), cmp(2, Compare::GreaterOrEqual, Value::Int8(offset))];
+    let keys = [eq(1, pid), cmp(2, Compare::GreaterOrEqual, Value::Int8(offset))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     // The clock may have been set back again.
     std::iter::from_fn(|| scan.forward().map(|row| row.get(AT))).find(|&at| !is_ahead(at, now)).unwrap_or(created_at)
 }
 
 /// Returns the last offset that is dated ahead, but was stored by this time.
-pub fn last_by(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
+pub fn last_by(tables: &Tables, pid: PartitionNo, time: i64) -> Option<i64> {
     let table = tables.stored_time().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, pid)], Visibility::CommittedNow);
     let mut rows = std::iter::from_fn(|| scan.backward().map(|row| (row.get(UPTO), row.get(AT))));
     rows.find(|&(_, at)| at <= time).map(|(upto, _)| upto)
 }
 
-pub fn insert(tables: &Tables, pid: i64, upto: i64, now: i64) {
-    tables.stored_time().borrow().insert(&[Value::Int8(pid), Value::Int8(upto), Value::Time(now)]);
+pub fn insert(tables: &Tables, pid: PartitionNo, upto: i64, now: i64) {
+    tables.stored_time().borrow().insert(&[pid.into(), Value::Int8(upto), Value::Time(now)]);
 }
 
 /// Lets the age of the messages begin now that were stored before the clock was set back.
-pub fn note_if_ahead(tables: &Tables, pid: i64) {
+pub fn note_if_ahead(tables: &Tables, pid: PartitionNo) {
     let (tail, now) = (overlap::settled_tail(tables, pid), clock::now());
     if tail.written_at.is_some_and(|at| is_ahead(of(tables, pid, tail.offset, at, now), now)) {
         insert(tables, pid, tail.offset, now);

@@ -7,36 +7,37 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength};
+use queen_core::types::PartitionNo;
 use std::collections::BTreeSet;
 
-const PID: Column<i64> = Column::at(0);
+const PID: Column<PartitionNo> = Column::at(0);
 const AT_OFFSET: Column<i64> = Column::at(2);
 
 /// The range of pids that one step of [`partitions_with`] covers.
 const PIDS_PER_STEP: i64 = 1024;
 
 /// Returns the offsets of a partition's messages whose transaction id (deduplication key) has this hash.
-pub fn candidates(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
+pub fn candidates(tables: &Tables, pid: PartitionNo, hash: u64) -> Vec<i64> {
     let mut offsets = stored_offsets(tables, pid, hash);
     offsets.retain(|&offset| offset >= 0);
     offsets
 }
 
 /// Returns the offset of the last message that has [given up](give_up) a key with this hash. It may be deleted.
-pub fn last_given_up(tables: &Tables, pid: i64, hash: u64) -> Option<i64> {
+pub fn last_given_up(tables: &Tables, pid: PartitionNo, hash: u64) -> Option<i64> {
     stored_offsets(tables, pid, hash).into_iter().filter(|&mark| mark < 0).map(|mark| !mark).max()
 }
 
 /// Takes the key from a settled message, so that lookups stay fast however often it is used again. A mark remains, the
 /// complement of the offset, until the key's next message is deleted or gives it up.
-pub fn give_up(tables: &Tables, pid: i64, hash: u64, offset: i64) {
+pub fn give_up(tables: &Tables, pid: PartitionNo, hash: u64, offset: i64) {
     delete(tables, pid, hash, offset);
     insert(tables, pid, hash, !offset);
 }
 
-fn stored_offsets(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
+fn stored_offsets(tables: &Tables, pid: PartitionNo, hash: u64) -> Vec<i64> {
     let table = tables.transaction_id().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, pid), eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
     let mut found = Vec::new();
     while let Some(row) = scan.forward() {
         found.push(row.get(AT_OFFSET));
@@ -46,13 +47,15 @@ fn stored_offsets(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
 
 /// Returns the pids that have one of these hashes, of all tenants. It reads the whole index, which begins with the pid.
 /// So that the caller can stop in time, it does that in steps, from the newest partitions down.
-pub fn partitions_with(tables: &Tables, hashes: &[u64]) -> impl Iterator<Item = BTreeSet<i64>> {
-    let mut upto = i64::MAX;
+pub fn partitions_with(tables: &Tables, hashes: &[u64]) -> impl Iterator<Item = BTreeSet<PartitionNo>> {
+    let mut upto = PartitionNo::MAX;
     std::iter::from_fn(move || {
         let table = tables.transaction_id().borrow();
-        let upper = cmp(1, Compare::LessOrEqual, Value::Int8(upto));
-        upto = table.scan(0, &[upper], Visibility::CommittedNow).backward()?.get(PID) - PIDS_PER_STEP;
-        let lower = cmp(1, Compare::Greater, Value::Int8(upto));
+        let upper = cmp(1, Compare::LessOrEqual, upto);
+        upto = PartitionNo::new(
+            table.scan(0, &[upper], Visibility::CommittedNow).backward()?.get(PID).raw() - PIDS_PER_STEP,
+        );
+        let lower = cmp(1, Compare::Greater, upto);
         let mut pids = BTreeSet::new();
         for &hash in hashes {
             let mut scan = table.scan(0, &[lower, upper, eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
@@ -68,18 +71,18 @@ pub fn index_pages() -> i64 {
     spi::select("measuring an index", statement, &[], |row| row[1].value()).pop().flatten().unwrap_or_default()
 }
 
-pub fn insert(tables: &Tables, pid: i64, hash: u64, offset: i64) {
-    tables.transaction_id().borrow().insert(&[Value::Int8(pid), Value::Int8(hash as i64), Value::Int8(offset)]);
+pub fn insert(tables: &Tables, pid: PartitionNo, hash: u64, offset: i64) {
+    tables.transaction_id().borrow().insert(&[pid.into(), Value::Int8(hash as i64), Value::Int8(offset)]);
 }
 
 /// Deletes the row of a message, and the marks of earlier ones.
-pub fn delete(tables: &Tables, pid: i64, hash: u64, offset: i64) {
-    let keys = [eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))];
+pub fn delete(tables: &Tables, pid: PartitionNo, hash: u64, offset: i64) {
+    let keys = [eq(1, pid), eq(2, Value::Int8(hash as i64))];
     delete_where(tables, &keys, |row| row.get(AT_OFFSET) == offset || (0..offset).contains(&!row.get(AT_OFFSET)));
 }
 
-pub fn delete_of_partition(tables: &Tables, pid: i64) {
-    delete_where(tables, &[eq(1, Value::Int8(pid))], |_| true);
+pub fn delete_of_partition(tables: &Tables, pid: PartitionNo) {
+    delete_where(tables, &[eq(1, pid)], |_| true);
 }
 
 fn delete_where(tables: &Tables, keys: &[Key<'_>], matches: impl Fn(&Row<'_>) -> bool) {

@@ -2,6 +2,7 @@
 
 use crate::id;
 use crate::segment::transaction_hash;
+use crate::types::PartitionNo;
 use std::collections::HashSet;
 
 /// The transaction id of a message.
@@ -16,14 +17,14 @@ pub enum Key {
 /// The transaction ids that one pop has leased.
 #[derive(Clone, Default, Debug)]
 pub struct LeaseKeys {
-    hashes: HashSet<(i64, u64)>,
+    hashes: HashSet<(PartitionNo, u64)>,
     /// Message ids never repeat, so they are hashed only when a chosen id might equal one of them.
-    unhashed: Vec<(i64, u128)>,
+    unhashed: Vec<(PartitionNo, u128)>,
 }
 
 impl LeaseKeys {
     /// Adds the key of a message in the partition `pid`. Returns `false` if the lease may have it there already.
-    pub fn add(&mut self, pid: i64, key: Key) -> bool {
+    pub fn add(&mut self, pid: PartitionNo, key: Key) -> bool {
         let hash_of = |message_id| transaction_hash(&id::format(message_id));
         match key {
             Key::MessageId(message_id) if self.hashes.is_empty() => {

@@ -16,7 +16,7 @@
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
 //! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
 
-use crate::types::GroupNo;
+use crate::types::{GroupNo, PartitionNo};
 use std::cell::RefCell;
 use uuid::{Uuid, Variant};
 
@@ -156,9 +156,9 @@ const SHARD_KEY_BITS: u32 = 28;
 /// If the queues are distributed over several servers (shards), the id tells to which of them a message must be
 /// acknowledged: it then is a UUIDv8 that ends with the number of the shard. The ids of shard 0, and of a server without
 /// shards, are UUIDv4.
-pub fn partition_id(partition: i64) -> u128 {
+pub fn partition_id(partition: PartitionNo) -> u128 {
     let id = Uuid::new_v4().as_u128();
-    match partition as u128 >> SHARD_KEY_BITS {
+    match partition.raw() as u128 >> SHARD_KEY_BITS {
         0 => id,
         shard => id & !(0xf << 76 | 0xff) | 0x8 << 76 | shard & 0xff,
     }
@@ -168,14 +168,17 @@ pub fn partition_id(partition: i64) -> u128 {
 /// lease.
 ///
 /// If a key is too large for the id, its highest bits are cut, and [`cursor_of_lease`] returns a wrong key.
-pub fn lease_id(unix_micros: u64, group: GroupNo, partition: i64) -> u128 {
-    id_at(unix_micros, ((group.raw() as u128) << PARTITION_BITS | partition as u128 & PARTITION_MASK) & COUNTER_MASK)
+pub fn lease_id(unix_micros: u64, group: GroupNo, partition: PartitionNo) -> u128 {
+    id_at(
+        unix_micros,
+        ((group.raw() as u128) << PARTITION_BITS | partition.raw() as u128 & PARTITION_MASK) & COUNTER_MASK,
+    )
 }
 
 /// Returns the keys of the group and the partition that a lease id contains. The result has no meaning if the id is not
 /// a lease id.
-pub fn cursor_of_lease(lease: u128) -> (GroupNo, i64) {
-    (GroupNo::new(((lease & COUNTER_MASK) >> PARTITION_BITS) as i64), (lease & PARTITION_MASK) as i64)
+pub fn cursor_of_lease(lease: u128) -> (GroupNo, PartitionNo) {
+    (GroupNo::new(((lease & COUNTER_MASK) >> PARTITION_BITS) as i64), PartitionNo::new((lease & PARTITION_MASK) as i64))
 }
 
 /// Returns the time at which an id was created, in microseconds since the Unix epoch. Returns `None` if the id is not a

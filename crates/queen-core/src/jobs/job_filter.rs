@@ -4,6 +4,7 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::headers::Headers;
+use crate::types::{GroupNo, PartitionNo, QueueNo};
 use crate::{id, input, names};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -219,10 +220,57 @@ pub struct JobCursor {
     /// The part of the list.
     pub state: LiveState,
     /// The sort key within that part.
-    pub key: [i64; 4],
+    key: [i64; 4],
+}
+
+/// What sorts the stored jobs of one state before their partitions do.
+#[derive(Clone, Copy)]
+pub enum Rank {
+    /// For running and retrying jobs.
+    Time(i64),
+    /// For waiting jobs.
+    Queue(QueueNo),
 }
 
 impl JobCursor {
+    /// Returns the place of a job that is stored in a partition.
+    pub fn of_stored(state: LiveState, rank: Rank, pid: PartitionNo, gid: GroupNo, offset: i64) -> Self {
+        let rank = match rank {
+            Rank::Time(time) => time,
+            Rank::Queue(qid) => qid.raw(),
+        };
+        Self { state, key: [rank, pid.raw(), gid.raw(), offset] }
+    }
+
+    /// Returns the place of a scheduled job.
+    pub fn of_scheduled(due_at: i64, pushed_at: i64, id: u128) -> Self {
+        // Flipping the highest bit of each half makes signed numbers sort like ids.
+        let [high, low] = [id >> 64, id].map(|half: u128| half as i64 ^ i64::MIN);
+        Self { state: LiveState::Scheduled, key: [due_at, pushed_at, high, low] }
+    }
+
+    /// Returns the arguments of [`Self::of_scheduled`].
+    pub fn scheduled(self) -> (i64, i64, u128) {
+        let [due_at, pushed_at, high, low] = self.key;
+        let [high, low] = [high, low].map(|half| u128::from((half ^ i64::MIN) as u64));
+        (due_at, pushed_at, high << 64 | low)
+    }
+
+    /// Returns the [`Rank::Time`] of a stored job.
+    pub fn time(self) -> i64 {
+        self.key[0]
+    }
+
+    /// Returns the [`Rank::Queue`] and the partition of a stored job.
+    pub fn partition(self) -> (QueueNo, PartitionNo) {
+        (QueueNo::new(self.key[0]), PartitionNo::new(self.key[1]))
+    }
+
+    /// Returns the offset of a stored job.
+    pub fn offset(self) -> i64 {
+        self.key[3]
+    }
+
     /// Reads a result of [`Self::to_text`].
     pub fn parse(text: &str) -> Result<Self, Error> {
         let read = || {

@@ -1,5 +1,7 @@
 //! What becomes of a job that a worker cannot run, although one with other code may. Times are microseconds.
 
+use crate::types::PartitionNo;
+
 /// The pause if another worker can run the job.
 const HAND_OVER_PAUSE: i64 = 1_000_000;
 
@@ -16,6 +18,11 @@ pub fn pause(wait: Option<i64>, refused_for: i64, has_other_handler: bool, numbe
         return Some(HAND_OVER_PAUSE - earlier_ms * 1000);
     }
     Some((wait? - refused_for).min(UNKNOWN_JOB_PAUSE)).filter(|&left| left > 0)
+}
+
+/// Returns the `number` of a job for [`pause`].
+pub fn number_of(pid: PartitionNo, offset: i64) -> i64 {
+    pid.raw() + offset
 }
 
 #[cfg(test)]

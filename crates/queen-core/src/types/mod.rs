@@ -6,4 +6,4 @@
 mod number;
 pub mod of;
 
-pub use number::{GroupNo, Number, QueueNo};
+pub use number::{GroupNo, Number, PartitionNo, QueueNo};

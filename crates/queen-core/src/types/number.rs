@@ -11,6 +11,8 @@ use std::str::FromStr;
 pub type QueueNo = Number<of::Queue>;
 /// The primary key of a consumer group in one queue: the column `gid`.
 pub type GroupNo = Number<of::Group>;
+/// The primary key of a partition: the column `pid`. Users know its [`PartitionId`](super::PartitionId) instead.
+pub type PartitionNo = Number<of::Partition>;
 
 /// A number from the sequence of one table. It starts at 1, and a later row has a higher one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -44,6 +46,11 @@ impl<Of> Number<Of> {
     /// Returns the highest number before this one, which no row may have.
     pub const fn previous(self) -> Self {
         Self::new(self.0.saturating_sub(1))
+    }
+
+    /// Returns how many numbers lie behind `earlier`, up to this one.
+    pub const fn distance_from(self, earlier: Self) -> i64 {
+        self.0.saturating_sub(earlier.0)
     }
 
     /// Returns the number with the other sign, under which a table can keep a second kind of rows for the same owner.

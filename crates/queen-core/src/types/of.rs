@@ -8,4 +8,4 @@ macro_rules! markers {
     )*};
 }
 
-markers!(Queue, Group);
+markers!(Queue, Group, Partition);

@@ -11,9 +11,10 @@ use crate::pg::rows::index_scan::InProgress;
 use crate::pg::shared::hint_times;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use crate::tables::storage::delivery_hint::{self, DueHint, PARKED};
+use crate::tables::storage::delivery_hint::{self, DueHint, Target};
 use crate::tables::storage::partition;
 use foldhash::HashMap;
+use queen_core::types::PartitionNo;
 
 /// How often a pop that finds nothing reads the delivery hints at most.
 const MAX_LOOKS: usize = 4;
@@ -36,26 +37,30 @@ impl Search<'_> {
     fn follow_due_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
         let tables = self.tables;
         // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
-        let mut handled: HashMap<i64, bool> = HashMap::default();
+        let mut handled: HashMap<PartitionNo, bool> = HashMap::default();
         let mut skipped = 0;
         let mut paused_sweeps = Vec::new();
         delivery_hint::each_due_expecting(tables, group.gid, clock::now(), self.request.spare_leases, |due| {
             let hint = &due.hint;
-            match (hint.sweep_after(), handled.get(&hint.pid)) {
-                (Some(_), _) if sweeps::awaits_change(tables, queue, hint) => {}
-                (Some(_), _) if hint.is_review() && matches!(due.in_progress, Some(InProgress::Insert(_))) => {}
-                (Some(_), _) => {
+            match hint.target {
+                Target::Partition(pid) if passed.has(pid) => {
+                    passed.hints.extend(due.in_progress.is_none().then_some(*hint))
+                }
+                Target::Partition(pid) => match handled.get(&pid) {
+                    Some(true) if due.in_progress.is_none() => _ = delivery_hints::remove_followed(tables, hint),
+                    Some(_) => {}
+                    None => {
+                        handled.extend(self.follow_hint(queue, group, pid, due, &mut skipped)?.map(|has| (pid, has)))
+                    }
+                },
+                _ if sweeps::awaits_change(tables, queue, hint) => {}
+                target if target.is_review() && matches!(due.in_progress, Some(InProgress::Insert(_))) => {}
+                _ => {
                     let mut sweep = Sweep::begin(tables, group.gid, due);
                     match self.sweep_on(queue, group, &mut sweep, passed)? {
                         true => paused_sweeps.push(sweep),
                         false => sweep.end(tables, queue, group),
                     }
-                }
-                (None, _) if passed.has(hint.pid) => passed.hints.extend(due.in_progress.is_none().then_some(*hint)),
-                (None, Some(true)) if due.in_progress.is_none() => _ = delivery_hints::remove_followed(tables, hint),
-                (None, Some(_)) => {}
-                (None, None) => {
-                    handled.extend(self.follow_hint(queue, group, due, &mut skipped)?.map(|has| (hint.pid, has)))
                 }
             }
             Ok::<_, Error>(!self.is_complete())
@@ -63,10 +68,11 @@ impl Search<'_> {
         self.end_sweeps(queue, group, paused_sweeps, passed)?;
         // `auto_ack` leases nothing, so it also reads the partitions that are hidden because they are at their limit.
         if self.request.auto_ack && group.options(queue).concurrency_limits().partition > 0 && !self.is_complete() {
-            for (hint, _) in delivery_hint::between(tables, group.gid, (PARKED, PARKED), None, usize::MAX) {
+            for (hint, _) in delivery_hint::parked(tables, group.gid, None) {
                 if !self.is_complete()
-                    && !passed.has(hint.pid)
-                    && let Some(partition) = &partition::by_pid(tables, hint.pid)
+                    && let Target::Partition(pid) = hint.target
+                    && !passed.has(pid)
+                    && let Some(partition) = &partition::by_pid(tables, pid)
                 {
                     self.try_claim(&Consumer { tables, queue, partition, group }, FoundBy::Name)?;
                 }
@@ -75,20 +81,21 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Claims messages of the partition that a hint names, and updates the hint. Returns whether the partition's other
+    /// Claims messages of the partition `pid`, and updates the hint that names it. Returns whether the partition's other
     /// due hints are needless now, or `None` if the pop may try it again. `skipped` counts the partitions that the pop
     /// has passed because they were in use.
     pub(super) fn follow_hint(
         &mut self,
         queue: &Queue,
         group: &Subscription,
+        pid: PartitionNo,
         due: &DueHint,
         skipped: &mut usize,
     ) -> Result<Option<bool>> {
         let (tables, hint) = (self.tables, &due.hint);
-        let Some(partition) = &partition::by_pid(tables, hint.pid) else {
+        let Some(partition) = &partition::by_pid(tables, pid) else {
             // Keep the hint of a partition whose creation is not committed yet.
-            if !partition::is_known(tables, hint.pid) {
+            if !partition::is_known(tables, pid) {
                 delivery_hints::remove_followed(tables, hint);
             }
             return Ok(None);
@@ -102,12 +109,12 @@ impl Search<'_> {
         let ignored_before = self.ignored_events();
         let (has_found, revisit) = self.try_claim(consumer, FoundBy::Hint(due, if_leased))?;
         let again = self.found[found_before..].iter().filter(|batch| batch.attempt > 1 || batch.deferrals > 0).count();
-        let has_left_events = self.request.budget.left_in(hint.pid).is_some();
+        let has_left_events = self.request.budget.left_in(pid).is_some();
         if has_left_events && !has_found && revisit == Revisit::Soon {
             // The partition keeps its place in line for the other process.
             return Ok(Some(false));
         }
-        if self.request.budget.skipped_lone_in == Some(hint.pid) && has_found && revisit == Revisit::Soon {
+        if self.request.budget.skipped_lone_in == Some(pid) && has_found && revisit == Revisit::Soon {
             // The partition keeps its place in line, so that this message comes first in one of the next pops.
             return Ok(Some(false));
         }

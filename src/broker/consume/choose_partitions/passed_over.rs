@@ -9,16 +9,16 @@ use crate::error::Result;
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 thread_local! {
     /// The partition for each group.
-    static PASSED_OVER: RefCell<BTreeMap<GroupNo, i64>> = const { RefCell::new(BTreeMap::new()) };
+    static PASSED_OVER: RefCell<BTreeMap<GroupNo, PartitionNo>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-pub(super) fn note(gid: GroupNo, pid: i64) {
+pub(super) fn note(gid: GroupNo, pid: PartitionNo) {
     PASSED_OVER.with_borrow_mut(|partitions| _ = partitions.entry(gid).or_insert(pid));
 }
 

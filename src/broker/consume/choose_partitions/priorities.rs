@@ -15,6 +15,7 @@ use crate::tables::consume::reserved_partitions::{self, Reserved};
 use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::{delivery_hint, partition};
+use queen_core::types::PartitionNo;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
@@ -62,12 +63,18 @@ impl Search<'_> {
             reserved.low.filter(|&pid| partition::by_pid(tables, pid).is_some() || partition::is_known(tables, pid));
         let mut passed = PassedOver { pids: [urgent, low], hints: Vec::new() };
         self.follow_hints(queue, group, &mut passed)?;
-        passed.hints.retain(|hint| Some(hint.pid) == low);
+        passed.hints.retain(|hint| low.is_some_and(|low| hint.target == low.into()));
         delivery_hints::put_last(tables, group.gid, &passed.hints);
         Ok(())
     }
 
-    fn of_reserved(&mut self, queue: &Queue, group: &Subscription, pid: Option<i64>, priority: Priority) -> Result<()> {
+    fn of_reserved(
+        &mut self,
+        queue: &Queue,
+        group: &Subscription,
+        pid: Option<PartitionNo>,
+        priority: Priority,
+    ) -> Result<()> {
         let tables = self.tables;
         let Some(partition) = &pid.and_then(|pid| partition::by_pid(tables, pid)) else { return Ok(()) };
         let consumer = &Consumer { tables, queue, partition, group };
@@ -91,7 +98,7 @@ impl Search<'_> {
             _ if priority == Priority::Urgent => {}
             _ => {
                 for due in &due {
-                    if self.follow_hint(queue, group, due, &mut 0)?.is_some() {
+                    if self.follow_hint(queue, group, partition.pid, due, &mut 0)?.is_some() {
                         break;
                     }
                 }

@@ -13,7 +13,7 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::{DueHint, Hint};
 use crate::tables::storage::partition;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 
 /// Number of partitions that are read at once.
 const PAGE: usize = 256;
@@ -28,7 +28,7 @@ pub(super) struct Sweep {
     /// The partitions that the pop has not visited.
     rest: Reach,
     /// The visited ones that need a hint, with its time unless that is now.
-    revisits: Vec<(i64, Option<i64>)>,
+    revisits: Vec<(PartitionNo, Option<i64>)>,
     misses: usize,
 }
 
@@ -97,7 +97,8 @@ impl Search<'_> {
             }
         }
         // Leave no sweep behind the last partition.
-        let has_more = |&after: &i64| !partition::after_with_uncommitted(tables, queue.qid, after, 1).is_empty();
+        let has_more =
+            |&after: &PartitionNo| !partition::after_with_uncommitted(tables, queue.qid, after, 1).is_empty();
         sweep.rest.all_after = sweep.rest.all_after.filter(|after| !page.as_slice().is_empty() || has_more(after));
         Ok(false)
     }

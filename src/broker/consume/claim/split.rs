@@ -10,7 +10,7 @@ use crate::pg::process::{clock, database};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::position::delivery::{self, Delivery};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionNo};
 use std::cell::RefCell;
 
 /// Maximum number of rows that one worker reads, and of single messages that it writes.
@@ -32,7 +32,7 @@ thread_local! {
 }
 
 /// Runs [`in_worker`], and waits for it. Returns `false` if PostgreSQL has no worker to spare.
-pub(super) fn run_worker(tables: &Tables, (gid, pid): (GroupNo, i64), caller: StatementSnapshot) -> bool {
+pub(super) fn run_worker(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), caller: StatementSnapshot) -> bool {
     let mut seen = delivery::due(tables, gid, pid, clock::now(), MAX_ROWS).deliveries;
     seen.retain(|delivery| is_return_seen(delivery, caller));
     let has_run =

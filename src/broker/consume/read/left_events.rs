@@ -10,7 +10,7 @@ use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::tables::position::delivery::{self, Due};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ pub struct LeftEvents {
     /// When the first event was left.
     since: i64,
     /// Partition and offset.
-    events: BTreeSet<(i64, i64)>,
+    events: BTreeSet<(PartitionNo, i64)>,
     /// How many partitions the current pop or wait has found unchanged.
     unchanged_partitions: usize,
     /// How many pops since the session's last wait have found nothing but these events.
@@ -107,11 +107,11 @@ impl LeftEvents {
         transaction::wake_consumers(consumer.queue.qid);
     }
 
-    pub fn has(&self, pid: i64, offset: i64) -> bool {
+    pub fn has(&self, pid: PartitionNo, offset: i64) -> bool {
         self.events.contains(&(pid, offset))
     }
 
-    pub fn count_in(&self, pid: i64) -> usize {
+    pub fn count_in(&self, pid: PartitionNo) -> usize {
         self.events.range((pid, i64::MIN)..=(pid, i64::MAX)).count()
     }
 

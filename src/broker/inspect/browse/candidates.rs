@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::collections::HashMap;
 
 pub struct ListedQueue {
@@ -24,7 +24,7 @@ pub struct Candidates<'t> {
     /// By qid.
     pub queues: HashMap<QueueNo, ListedQueue>,
     /// Time and pid of the first segment to list, of each partition for which no summary tells that. Ascending.
-    visited: Vec<(i64, i64)>,
+    visited: Vec<(i64, PartitionNo)>,
     /// Of the queues whose idle partitions can have matches.
     surveys: Vec<Survey<'t>>,
 }
@@ -35,7 +35,7 @@ impl<'t> Candidates<'t> {
             Some(name) => queue::find(tables, tenant, name)?.into_iter().collect(),
             None => queue::of_tenant(tables, tenant)?,
         };
-        let mut pids_by_queue: HashMap<QueueNo, Vec<i64>> = HashMap::new();
+        let mut pids_by_queue: HashMap<QueueNo, Vec<PartitionNo>> = HashMap::new();
         for partition in filter.partition_ids.iter().flatten().filter_map(|&id| partition::by_id(tables, id)) {
             if filter.partition.is_none_or(|name| partition.name == name) {
                 pids_by_queue.entry(partition.qid).or_default().push(partition.pid);
@@ -60,7 +60,7 @@ impl<'t> Candidates<'t> {
     }
 
     /// Returns time and pid of each partition's first segment to list, in descending order.
-    pub fn newest_first(&self) -> impl Iterator<Item = (i64, i64)> {
+    pub fn newest_first(&self) -> impl Iterator<Item = (i64, PartitionNo)> {
         let mut visited = self.visited.iter().rev().copied().peekable();
         let mut idle = idle_partitions::newest_first(&self.surveys, self.filter.upper_bound())
             .take_while(|summary| summary.newest_at >= self.filter.from)
@@ -69,7 +69,7 @@ impl<'t> Candidates<'t> {
         std::iter::from_fn(move || if idle.peek() > visited.peek() { idle.next() } else { visited.next() })
     }
 
-    fn visit(&mut self, pids: impl IntoIterator<Item = i64>) {
+    fn visit(&mut self, pids: impl IntoIterator<Item = PartitionNo>) {
         for pid in pids {
             let segment = self.filter.last_segment(self.tables, pid, i64::MAX);
             self.visited.extend(segment.map(|segment| (segment.created_at, pid)));
@@ -111,7 +111,7 @@ impl<'t> Candidates<'t> {
                 let mut ids = dead_letter::partition_ids(tables);
                 let affordable = ids.by_ref().take(survey.idle_totals().partitions as usize);
                 let partitions = affordable.filter_map(|id| partition::by_id(tables, id));
-                let pids: Vec<i64> = partitions.filter(|one| one.qid == qid).map(|one| one.pid).collect();
+                let pids: Vec<PartitionNo> = partitions.filter(|one| one.qid == qid).map(|one| one.pid).collect();
                 if ids.next().is_some() {
                     return false;
                 }

@@ -10,6 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
+use queen_core::types::PartitionNo;
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 
@@ -23,7 +24,7 @@ pub fn newest_first(
 ) -> Result<()> {
     let candidates = Candidates::find(tables, tenant, filter)?;
     let mut unopened = candidates.newest_first().peekable();
-    let mut readers: BTreeMap<(i64, i64), BackwardReader<'_>> = BTreeMap::new();
+    let mut readers: BTreeMap<(i64, PartitionNo), BackwardReader<'_>> = BTreeMap::new();
     let (mut skipped, mut visited) = (0, 0);
     while visited < filter.max_rows {
         while let Some(next) = unopened.next_if(|next| Some(next) > readers.keys().next_back()) {
@@ -100,7 +101,7 @@ impl<'a> BackwardReader<'a> {
         tables: &'a Tables,
         candidates: &'a Candidates<'_>,
         filter: &MessageFilter<'_>,
-        (time, pid): (i64, i64),
+        (time, pid): (i64, PartitionNo),
     ) -> Option<Self> {
         let segment = filter.last_segment(tables, pid, time)?;
         let partition = partition::by_pid(tables, pid)?;
@@ -115,7 +116,7 @@ impl<'a> BackwardReader<'a> {
         (segment.created_at >= from).then_some(Self { segment, ..self })
     }
 
-    fn with_sort_key(self) -> ((i64, i64), Self) {
+    fn with_sort_key(self) -> ((i64, PartitionNo), Self) {
         ((self.segment.created_at, self.partition.pid), self)
     }
 }

@@ -17,8 +17,9 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::overlap;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::{self, Stored};
-pub use filter::{MessageFilter, Place};
+pub use filter::MessageFilter;
 pub use list::newest_first;
+use queen_core::list_place::ListPlace;
 use queen_core::segment::Frame;
 
 pub struct StoredMessage<'a> {
@@ -34,8 +35,7 @@ pub struct StoredMessage<'a> {
 impl StoredMessage<'_> {
     /// Returns the pagination token with which a client lists the messages after this one.
     pub fn page_cursor(&self) -> String {
-        // Pad the token's numbers with zeros, so that pagination tokens sort in the same order as their messages.
-        format!("{:016x}-{:016x}-{:016x}", self.segment.created_at, self.partition.pid, self.offset)
+        ListPlace { created_at: self.segment.created_at, pid: self.partition.pid, offset: self.offset }.to_text()
     }
 }
 

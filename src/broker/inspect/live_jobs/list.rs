@@ -8,9 +8,9 @@ use crate::tables::outcomes::job_value::{self, Kind};
 use crate::tables::queues::queue::Queue;
 use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::defaults::Rule;
-use queen_core::jobs::job_filter::{JobCursor, LiveState, job_type};
+use queen_core::jobs::job_filter::{JobCursor, LiveState, Rank, job_type};
 use queen_core::names;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::GroupNo;
 use std::time::Instant;
 
 const MAX_ARGUMENT_CHARS: usize = 500;
@@ -70,8 +70,8 @@ impl List {
         Ok(Self { cursor: None, ..list })
     }
 
-    fn key_in(&self, state: LiveState) -> Option<[i64; 4]> {
-        self.cursor.filter(|cursor| cursor.state == state).map(|cursor| cursor.key)
+    fn cursor_in(&self, state: LiveState) -> Option<JobCursor> {
+        self.cursor.filter(|cursor| cursor.state == state)
     }
 
     /// Moves the cursor forward, and returns whether to go on.
@@ -91,22 +91,22 @@ impl List {
         self.pass(cursor)
     }
 
-    /// Adds the jobs of `spans` that follow the cursor. Their keys are `rank`, partition, group and offset.
+    /// Adds the jobs of `spans` that follow the cursor.
     fn add_spans(
         &mut self,
         search: &Search<'_>,
         place: Place<'_>,
-        (state, rank): (LiveState, i64),
+        (state, rank): (LiveState, Rank),
         mut spans: Vec<Span>,
     ) -> Result<bool> {
-        let gid = place.group.map_or(GroupNo::NONE, |group| group.gid).raw();
-        let at = |offset| JobCursor { state, key: [rank, place.partition.pid, gid, offset] };
+        let gid = place.group.map_or(GroupNo::NONE, |group| group.gid);
+        let at = |offset| JobCursor::of_stored(state, rank, place.partition.pid, gid, offset);
         let end = at(spans.last().map_or(i64::MAX, |span| span.delivery.last));
         spans.retain(|span| span.state == state && Some(at(span.delivery.last)) > self.cursor);
         if let Some((span, cursor)) = spans.first_mut().zip(self.cursor)
             && at(span.delivery.first) <= cursor
         {
-            span.delivery.first = cursor.key[3] + 1;
+            span.delivery.first = cursor.offset() + 1;
         }
         Ok(search.each_job(place, &spans, |job| self.add(at(job.offset), describe(search, place, job)))?
             && self.pass(end))
@@ -117,14 +117,14 @@ impl List {
         let mut limit = self.max_rows + 1;
         let mut first_read = Some(Instant::now());
         loop {
-            let from = self.key_in(state).map_or(i64::MIN, |key| key[0]);
+            let from = self.cursor_in(state).map_or(i64::MIN, JobCursor::time);
             let page = Page { state: Some(state), group, partition, offset: None, from, limit };
             let found = page.read(search.tables, &search.queues);
             // A read visits all waiting keys, whatever the deadline. Dropping its jobs would save no time.
             self.deadline += first_read.take().map(|began| began.elapsed()).unwrap_or_default();
             for one in &found {
                 let place = Place { queue: one.queue, partition: &one.partition, group: Some(&one.group) };
-                if !self.add_spans(search, place, (state, one.span.time()), vec![one.span])? {
+                if !self.add_spans(search, place, (state, Rank::Time(one.span.time())), vec![one.span])? {
                     return Ok(false);
                 }
             }
@@ -136,17 +136,14 @@ impl List {
     }
 
     fn add_waiting(&mut self, search: &Search<'_>) -> Result<bool> {
-        let [qid, pid, ..] = self.key_in(LiveState::Waiting).unwrap_or_default();
-        search.each_place((QueueNo::new(qid), pid), |place, spans| {
-            self.add_spans(search, place, (LiveState::Waiting, place.queue.qid.raw()), spans)
+        let from = self.cursor_in(LiveState::Waiting).map(JobCursor::partition).unwrap_or_default();
+        search.each_place(from, |place, spans| {
+            self.add_spans(search, place, (LiveState::Waiting, Rank::Queue(place.queue.qid)), spans)
         })
     }
 
     fn add_scheduled(&mut self, search: &Search<'_>) -> Result<bool> {
-        // The key has the id in two halves, with their highest bits flipped so that signed numbers sort like ids.
-        let (split, join) = (|half: u128| half as i64 ^ i64::MIN, |half: i64| u128::from((half ^ i64::MIN) as u64));
-        let state = LiveState::Scheduled;
-        let after = self.key_in(state).map(|[due, pushed, high, low]| (due, pushed, (join(high) << 64) | join(low)));
+        let after = self.cursor_in(LiveState::Scheduled).map(JobCursor::scheduled);
         search.each_timer(after, |timer, is_match| {
             let job = is_match.then(|| {
                 let (queue, payload) = search.content_of(timer);
@@ -161,8 +158,7 @@ impl List {
                     ..with_payload(search, queue, payload.as_bytes(), timer.is_encrypted)
                 }
             });
-            let key = [timer.due_at, timer.pushed_at, split(timer.message_id >> 64), split(timer.message_id)];
-            self.add(JobCursor { state, key }, job)
+            self.add(JobCursor::of_scheduled(timer.due_at, timer.pushed_at, timer.message_id), job)
         })
     }
 }

@@ -19,7 +19,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::segment::Frame;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -97,7 +97,7 @@ impl<'a> Search<'a> {
             has_time()
         };
         let is_complete = self.each_timer(None, |_, is_match| add(LiveState::Scheduled, is_match))?
-            && self.each_place((QueueNo::NONE, 0), |place, spans| {
+            && self.each_place((QueueNo::NONE, PartitionNo::NONE), |place, spans| {
                 Ok(self.each_job(place, &spans, |job| add(job.span.state, job.is_match))? && has_time())
             })?;
         Ok((counts, is_complete))
@@ -106,7 +106,7 @@ impl<'a> Search<'a> {
     /// Visits the places from the keys of a queue and a partition on, each with its spans in the filter's states.
     pub fn each_place(
         &self,
-        (qid, pid): (QueueNo, i64),
+        (qid, pid): (QueueNo, PartitionNo),
         mut visit: impl FnMut(Place<'_>, Vec<Span>) -> Result<bool>,
     ) -> Result<bool> {
         let (tables, wanted) = (self.tables, self.filter.group.as_deref());
@@ -118,7 +118,7 @@ impl<'a> Search<'a> {
             groups.retain(|group| wanted.is_none_or(|name| name == group.name));
             groups.sort_unstable_by_key(|group| group.gid);
             groups.dedup_by_key(|group| group.gid);
-            let from = if queue.qid == qid { pid } else { 0 };
+            let from = if queue.qid == qid { pid } else { PartitionNo::NONE };
             for partition in self.partitions(queue, &groups, includes_unread, from) {
                 interrupts::check();
                 let of_group = |group| {
@@ -146,7 +146,7 @@ impl<'a> Search<'a> {
         queue: &Queue,
         groups: &[Subscription],
         includes_unread: bool,
-        from: i64,
+        from: PartitionNo,
     ) -> Box<dyn Iterator<Item = Partition> + 'a> {
         let tables = self.tables;
         if let Some(name) = &self.filter.partition {
@@ -154,11 +154,11 @@ impl<'a> Search<'a> {
         }
         if self.filter.has_state(LiveState::Waiting) {
             if includes_unread && !idle::are_read_by(groups) {
-                return Box::new(partition::all_after(tables, queue.qid, from - 1));
+                return Box::new(partition::all_after(tables, queue.qid, from.previous()));
             }
-            return Box::new(idle::survey_work(tables, queue.qid, groups).active_after(from - 1));
+            return Box::new(idle::survey_work(tables, queue.qid, groups).active_after(from.previous()));
         }
-        let mut busy: BTreeSet<i64> = groups.iter().flat_map(|group| busy_partitions(tables, group)).collect();
+        let mut busy: BTreeSet<PartitionNo> = groups.iter().flat_map(|group| busy_partitions(tables, group)).collect();
         Box::new(busy.split_off(&from).into_iter().filter_map(|pid| partition::by_pid(tables, pid)))
     }
 

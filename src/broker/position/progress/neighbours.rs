@@ -13,6 +13,7 @@ use crate::tables::position::{cursor, parallel_cursor};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::partition_summary::Summary;
+use queen_core::types::PartitionNo;
 use std::ops::RangeInclusive;
 
 /// Below this number of partitions, scans save nothing.
@@ -71,7 +72,7 @@ struct Scanned {
     /// In the order of the page. `None` needs a lookup.
     positions: Vec<Option<Position>>,
     /// The sorted partitions with marked replays or substitutes, if they are known.
-    with_replays: Option<Vec<i64>>,
+    with_replays: Option<Vec<PartitionNo>>,
     failures: FailureTimes,
 }
 
@@ -106,12 +107,12 @@ impl Scanned {
         }
     }
 
-    fn may_have_replays(&self, pid: i64) -> bool {
+    fn may_have_replays(&self, pid: PartitionNo) -> bool {
         self.with_replays.as_ref().is_none_or(|pids| pids.binary_search(&pid).is_ok())
     }
 }
 
-fn pids_of(partitions: &[Partition]) -> RangeInclusive<i64> {
+fn pids_of(partitions: &[Partition]) -> RangeInclusive<PartitionNo> {
     partitions[0].pid..=partitions[partitions.len() - 1].pid
 }
 

@@ -23,7 +23,7 @@ use give_up::GiveUp;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::names;
 use queen_core::options::DeadLetterPayload;
-use queen_core::types::QueueNo;
+use queen_core::types::{PartitionNo, QueueNo};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -109,7 +109,7 @@ impl Bulk<'_> {
         let spares_groups = named.is_some_and(|name| groups.iter().any(|group| group.name != name));
         // Timers come first, so that one that fires meanwhile is found in its partition.
         self.change_timers(spares_groups, &mut tally)?;
-        search.each_place((QueueNo::NONE, 0), |place, spans| {
+        search.each_place((QueueNo::NONE, PartitionNo::NONE), |place, spans| {
             if self.action == Action::Fail {
                 GiveUp { search, place, is_dry_run: self.is_dry_run }.run(&spans, &mut tally)?;
                 return Ok(true);

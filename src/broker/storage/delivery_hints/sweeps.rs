@@ -10,9 +10,9 @@ use crate::pg::rows::table::Tables;
 use crate::settings;
 use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
 use crate::tables::queues::queue::{self, Queue};
-use crate::tables::storage::delivery_hint::{self, Hint, REVIEW, REVIEW_AFTER_CHANGE};
+use crate::tables::storage::delivery_hint::{self, Hint, Target};
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo};
 use std::collections::BTreeSet;
 
 /// Number of partitions that [`lead_to_unread`] visits itself. It leaves the rest to a sweep.
@@ -34,13 +34,13 @@ pub fn wait_for_seeks(tables: &Tables, group: &Subscription) {
 
 /// Makes the group's pops check all partitions, after a change that may have left messages without a hint.
 pub fn sweep(tables: &Tables, group: &Subscription) {
-    sweep_after(tables, group, 0);
+    sweep_after(tables, group, PartitionNo::NONE);
 }
 
 /// Makes the group's pops check the partitions whose ids are greater than `after`.
-pub fn sweep_after(tables: &Tables, group: &Subscription, after: i64) {
+pub fn sweep_after(tables: &Tables, group: &Subscription, after: PartitionNo) {
     if group.registered {
-        delivery_hint::insert_sweep(tables, group.gid, after);
+        delivery_hint::insert(tables, group.gid, clock::now(), Target::SweepAfter(after));
     }
 }
 
@@ -50,7 +50,7 @@ pub fn review(tables: &Tables, group: &Subscription) {
     if is_small(tables, group.qid) {
         sweep(tables, group);
     } else if group.registered {
-        delivery_hint::insert(tables, group.gid, clock::now(), REVIEW);
+        delivery_hint::insert(tables, group.gid, clock::now(), Target::Review);
     }
 }
 
@@ -59,17 +59,17 @@ pub fn review(tables: &Tables, group: &Subscription) {
 pub fn review_after_change(tables: &Tables, queue: &Queue, group: &Subscription) {
     let has_one = || {
         let due = (i64::MIN, clock::now());
-        let found = delivery_hint::between(tables, group.gid, due, Some(REVIEW_AFTER_CHANGE), usize::MAX);
+        let found = delivery_hint::between(tables, group.gid, due, Some(Target::ReviewAfterChange), usize::MAX);
         found.iter().any(|(_, is_changing)| !is_changing)
     };
     if group.registered && queue::may_be_outdated(tables, queue) && !has_one() {
-        delivery_hint::insert(tables, group.gid, clock::now(), REVIEW_AFTER_CHANGE);
+        delivery_hint::insert(tables, group.gid, clock::now(), Target::ReviewAfterChange);
     }
 }
 
 /// Returns whether the hint is from [`review_after_change`], and its time has not come.
 pub fn awaits_change(tables: &Tables, queue: &Queue, hint: &Hint) -> bool {
-    hint.pid == REVIEW_AFTER_CHANGE && queue::may_be_outdated(tables, queue)
+    hint.target == Target::ReviewAfterChange && queue::may_be_outdated(tables, queue)
 }
 
 /// Leads a group to the messages since its start in the partitions that it has never read. The caller has stored that start.
@@ -84,7 +84,7 @@ pub fn lead_to_unread(tables: &Tables, queue: &Queue, group: &Subscription) {
     }
     for (visited, partition) in survey.active().enumerate() {
         if visited == MAX_VISITED_AT_START {
-            return sweep_after(tables, group, partition.pid - 1);
+            return sweep_after(tables, group, partition.pid.previous());
         }
         let consumer = Consumer { tables, queue, partition: &partition, group };
         if matches!(consumer.position(), Position::Unread) && !consumer.has_settled_all() {
@@ -97,8 +97,8 @@ pub fn lead_to_unread(tables: &Tables, queue: &Queue, group: &Subscription) {
 #[derive(Default)]
 pub struct Reach {
     /// Single partitions up to `all_after`. Some may be removed, or uncommitted.
-    pub listed: BTreeSet<i64>,
-    pub all_after: Option<i64>,
+    pub listed: BTreeSet<PartitionNo>,
+    pub all_after: Option<PartitionNo>,
     /// The sweeps that a review includes, because the clock was set back since they were written.
     pub sweeps_ahead: Vec<Hint>,
 }
@@ -106,8 +106,8 @@ pub struct Reach {
 impl Reach {
     /// Returns the partitions of a sweep or a review.
     pub fn of(tables: &Tables, gid: GroupNo, hint: &Hint) -> Reach {
-        if !hint.is_review() {
-            return Reach { all_after: hint.sweep_after(), ..Reach::default() };
+        if !hint.target.is_review() {
+            return Reach { all_after: hint.target.sweep_after(), ..Reach::default() };
         }
         // A due sweep will follow the new rules by itself, unless a pop is replacing it by hints just now.
         Reach::with_sweeps(tables, gid, |sweep, is_changing| is_changing || sweep.due_at > clock::now())
@@ -125,13 +125,13 @@ impl Reach {
 
     fn with_sweeps(tables: &Tables, gid: GroupNo, includes: impl Fn(&Hint, bool) -> bool) -> Reach {
         let mut reach = Reach::default();
-        delivery_hint::each_upto_pid(tables, gid, i64::MAX, |hint, is_changing| match hint.sweep_after() {
-            None => _ = reach.listed.insert(hint.pid),
-            Some(after) if !hint.is_review() && includes(&hint, is_changing) => {
+        delivery_hint::each(tables, gid, |hint, is_changing| match hint.target {
+            Target::Partition(pid) => _ = reach.listed.insert(pid),
+            Target::SweepAfter(after) if includes(&hint, is_changing) => {
                 reach.all_after = Some(reach.all_after.map_or(after, |other| other.min(after)));
                 reach.sweeps_ahead.extend((hint.due_at > clock::now()).then_some(hint));
             }
-            Some(_) => {}
+            _ => {}
         });
         reach.listed.retain(|&pid| reach.all_after.is_none_or(|after| pid <= after));
         reach
@@ -141,16 +141,16 @@ impl Reach {
 /// Deletes a sweep or a review that the caller may have read long ago, and must now replace. Returns `false` if it is gone,
 /// or another transaction is changing it.
 pub fn take(tables: &Tables, gid: GroupNo, hint: &Hint) -> bool {
-    let stored = delivery_hint::between(tables, gid, (hint.due_at, hint.due_at), Some(hint.pid), usize::MAX);
+    let stored = delivery_hint::between(tables, gid, (hint.due_at, hint.due_at), Some(hint.target), usize::MAX);
     stored.iter().any(|(other, is_changing)| other.is_same_row(hint) && !is_changing)
         && delivery_hint::delete(tables, hint)
 }
 
 /// Deletes the group's sweeps that no other transaction is changing. Returns the id behind which the widest began.
-pub fn take_all(tables: &Tables, gid: GroupNo) -> Option<i64> {
+pub fn take_all(tables: &Tables, gid: GroupNo) -> Option<PartitionNo> {
     let mut sweeps = Vec::new();
-    delivery_hint::each_upto_pid(tables, gid, -1, |hint, _| sweeps.extend((!hint.is_review()).then_some(hint)));
-    sweeps.iter().filter(|hint| take(tables, gid, hint)).filter_map(Hint::sweep_after).min()
+    delivery_hint::each_for_many(tables, gid, |hint, _| sweeps.extend((!hint.target.is_review()).then_some(hint)));
+    sweeps.iter().filter(|hint| take(tables, gid, hint)).filter_map(|hint| hint.target.sweep_after()).min()
 }
 
 /// Moves the queue's sweeps past the partitions in which their groups have caught up, so that neither pops nor counts have
