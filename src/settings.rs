@@ -11,6 +11,7 @@ use queen_core::limits;
 use queen_core::options::Parallel;
 use queen_core::secrets::envelope::KeyRing;
 use queen_core::segment::EncodeOptions;
+use queen_core::types::TenantId;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -41,7 +42,7 @@ static EARLY_LOCK_RELEASE: Switch = Switch::new(true);
 static DECRYPT_IMPORTED_PAYLOADS: Switch = Switch::new(false);
 
 /// The tenant of a session that does not set `queen.tenant`.
-pub const DEFAULT_TENANT: u128 = 1;
+pub const DEFAULT_TENANT: TenantId = TenantId::new(1);
 
 /// Whether `queen.tenant` was set before the library was loaded, when PostgreSQL could not yet check who may set it.
 static TENANT_WAS_SET: AtomicBool = AtomicBool::new(false);
@@ -238,7 +239,7 @@ pub fn declare() {
 /// the library was loaded. When PostgreSQL loads the library, it resets each setting that the session had no right to
 /// set. A session must not get the default tenant through a reset of the setting `queen.tenant`, because a superuser
 /// may have bound its login to another tenant.
-pub fn tenant() -> Result<u128> {
+pub fn tenant() -> Result<TenantId> {
     if TENANT_WAS_SET.load(Relaxed) {
         if was_refused("queen.tenant") {
             return Err(error(ErrorKind::PermissionDenied, "queen.tenant was set by a session that may not set it")
@@ -248,7 +249,7 @@ pub fn tenant() -> Result<u128> {
     }
     let Some(text) = TENANT.get() else { return Ok(DEFAULT_TENANT) };
     uuid::Uuid::parse_str(text)
-        .map(|u| u.as_u128())
+        .map(|u| TenantId::new(u.as_u128()))
         .map_err(|_| error(ErrorKind::InvalidId, "queen.tenant is not a UUID"))
 }
 

@@ -7,6 +7,7 @@ use crate::settings;
 use crate::tables::groups::subscription::QUEUE_MODE;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::names;
+use queen_core::types::TenantId;
 
 /// Maximum duration of a lease: seven days, in seconds.
 const MAX_LEASE_SECONDS: i32 = 7 * 24 * 3600;
@@ -60,7 +61,7 @@ pub fn lease_seconds(n: i32) -> Result<i32> {
 ///
 /// # Errors
 /// Returns `PermissionDenied` if `all_tenants` is true, but the current user may not set `queen.tenant`.
-pub fn tenant_unless_all(all_tenants: Option<bool>) -> Result<Option<u128>> {
+pub fn tenant_unless_all(all_tenants: Option<bool>) -> Result<Option<TenantId>> {
     match all_tenants {
         Some(true) if privilege::may_set(c"queen.tenant") => Ok(None),
         Some(true) => {

@@ -12,6 +12,7 @@ use queen_core::jobs::job_queue::Setup;
 use queen_core::options::QueueOptions;
 use queen_core::replay::actor_name;
 use queen_core::secrets::envelope::KeyRing;
+use queen_core::types::TenantId;
 use queen_core::{limits, names, similar_names};
 
 pub fn key_problems(call: &Call, _: NoArguments) -> Result<Datum> {
@@ -26,7 +27,7 @@ pub fn key_problems(call: &Call, _: NoArguments) -> Result<Datum> {
     rows.done()
 }
 
-fn missing_key(tenant: u128, ring: &KeyRing) -> Option<String> {
+fn missing_key(tenant: TenantId, ring: &KeyRing) -> Option<String> {
     if let Some((_, problem)) = cron::missing_keys(tenant).into_iter().next() {
         return Some(problem);
     }

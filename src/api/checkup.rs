@@ -16,6 +16,7 @@ use crate::tables::workers::worker_report;
 use pgrx::pg_sys::Datum;
 use queen_core::checkup::{self, Finding};
 use queen_core::id::PartitionTag;
+use queen_core::types::TenantId;
 
 pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
     let tables = Tables::default();
@@ -48,7 +49,7 @@ pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
 }
 
 /// If messages outlive their marks of `process_once`, returns the harm, and the days that would be enough for all groups.
-fn short_marks(tables: &Tables, tenant: u128, queues: &[Queue]) -> Option<(String, u32)> {
+fn short_marks(tables: &Tables, tenant: TenantId, queues: &[Queue]) -> Option<(String, u32)> {
     if mark_lifetime::follows_retention() {
         return None;
     }

@@ -21,6 +21,7 @@ use queen_core::jobs::job_queue;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::{self, PushItem, PushOptions};
+use queen_core::types::TenantId;
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -325,7 +326,7 @@ pub fn push_items(call: &Call, args: PushItemsArguments<'_>) -> Result<Datum> {
 /// Returns the push of an item, and the time for which it is scheduled.
 fn checked_item<'a>(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     item: PushItem<'a>,
     options: &PushOptions<'_>,
 ) -> Result<(Push<'a>, Option<i64>)> {

@@ -195,7 +195,7 @@ pub fn erase(call: &Call, args: EraseArguments<'_>) -> Result<Datum> {
 /// Returns the session's tenant, whose rows the SQL views of queen show. Queen's views call this function instead of
 /// reading the setting `queen.tenant`, so that they fail if the session had no right to set it.
 pub fn current_tenant(call: &Call, _: NoArguments) -> Result<Datum> {
-    Ok(call.value(Value::Uuid(settings::tenant()?)))
+    Ok(call.value(settings::tenant()?.into()))
 }
 
 pub fn actor(call: &Call, _: NoArguments) -> Result<Datum> {

@@ -10,7 +10,7 @@ use crate::pg::process::{cancel_timer, clock};
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use queen_core::{limits, names};
 use std::cell::Cell;
 
@@ -69,7 +69,7 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     wait.require_rights()?;
     thread_local! {
     /// Tenant and queues of the last wait, and their ids. Knowing them saves one of the two checks before the sleep.
-    static LAST: Cell<(u128, Vec<String>, Vec<QueueNo>)> = const { Cell::new((0, Vec::new(), Vec::new())) };
+    static LAST: Cell<(TenantId, Vec<String>, Vec<QueueNo>)> = const { Cell::new((TenantId::NIL, Vec::new(), Vec::new())) };
     }
     let mut qids = Some(LAST.take())
         .filter(|(tenant, names, _)| (tenant, names) == (&wait.tenant, &wait.queues))

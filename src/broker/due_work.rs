@@ -6,10 +6,11 @@ use crate::broker::produce::timer;
 use crate::broker::rights::caller;
 use crate::pg::process::clock;
 use crate::settings;
+use queen_core::types::TenantId;
 use std::time::Duration;
 
 /// Does a short part of it in the caller's transaction, for one tenant or all. Returns the time until the next call.
-pub fn run(tenant: Option<u128>) -> Duration {
+pub fn run(tenant: Option<TenantId>) -> Duration {
     let _caller = caller::enter_as_queen();
     if let step @ Some(_) = clock::step_since_last_call() {
         clock_steps::notice(step);

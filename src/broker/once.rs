@@ -11,11 +11,12 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::settle::processed_mark::Mark;
 use queen_core::request::AckItem;
+use queen_core::types::TenantId;
 use std::collections::HashSet;
 
 /// The marks for one call of a handler.
 pub struct Marks<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub consumer: &'a str,
     pub group: &'a str,
     pub message_ids: Vec<u128>,
@@ -65,7 +66,7 @@ pub fn finish(tables: &Tables, begun_in: u64, mut marks: Marks<'_>, completion: 
     Ok(())
 }
 
-fn complete(tables: &Tables, tenant: u128, completion: &Completion) -> Result<bool> {
+fn complete(tables: &Tables, tenant: TenantId, completion: &Completion) -> Result<bool> {
     Ok(match completion {
         Completion::Lease { id, messages } => lease::complete(tables, tenant, *id)? == *messages,
         Completion::Some(items) => {

@@ -17,13 +17,20 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::settle::processed_mark::{self, Mark};
 use queen_core::id::PartitionTag;
+use queen_core::types::TenantId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Refuses marks for the group of another service. A mark for all groups needs the right for a group with the consumer's name.
 ///
 /// A mark names no queue, so the right to any group of its own queues would let a service mark the messages of a shared queue
 /// for the other readers. Such queues are therefore searched for the messages.
-pub fn require_right(tables: &Tables, tenant: u128, consumer: &str, group: Option<&str>, ids: &[u128]) -> Result<()> {
+pub fn require_right(
+    tables: &Tables,
+    tenant: TenantId,
+    consumer: &str,
+    group: Option<&str>,
+    ids: &[u128],
+) -> Result<()> {
     let owner = group.unwrap_or(consumer);
     rights::require_group(owner)?;
     for name in rights::consumed_only_as_others(tables, tenant, owner)? {
@@ -71,7 +78,7 @@ pub fn mark_if_new(tables: &Tables, mark: Mark<'_>) -> bool {
 
 /// Excludes the calls that could insert a rival, and no others.
 fn lock(mark: Mark<'_>) -> [Option<Guard>; 2] {
-    let ids = [mark.tenant, mark.message_id].map(u128::to_le_bytes);
+    let ids = [mark.tenant.to_le_bytes(), mark.message_id.to_le_bytes()];
     let message = xxh3_64_with_seed(mark.consumer.as_bytes(), xxh3_64(ids.as_flattened()));
     let all_groups = Resource::ProcessedMark(message);
     let Some(group) = mark.group else { return [Guard::exclusive(all_groups, IfLocked::Wait), None] };

@@ -14,6 +14,7 @@ use crate::tables::groups::subscription::QUEUE_MODE;
 use queen_core::delivery::ack::{AckResult, Status, UNRESOLVABLE};
 use queen_core::options::Interface;
 use queen_core::request::{AckItem, Operation, PushItem, TransactionRequest};
+use queen_core::types::TenantId;
 use queen_core::{id, names};
 use std::collections::{BTreeMap, HashSet};
 
@@ -55,7 +56,7 @@ impl From<Error> for Undone {
 /// Runs the operations of a request in a subtransaction. Returns one result per operation: first for pushes and
 /// acknowledgments in request order, then for scheduled and cancelled messages.
 pub fn run(
-    tenant: u128,
+    tenant: TenantId,
     request: TransactionRequest<'_>,
     producer: Option<&str>,
     interface: Interface,
@@ -67,7 +68,7 @@ pub fn run(
 }
 
 fn run_operations(
-    tenant: u128,
+    tenant: TenantId,
     request: TransactionRequest<'_>,
     producer: Option<&str>,
     interface: Interface,
@@ -148,7 +149,7 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
 /// exactly one distinct lease id, an acknowledgment without a lease id gets that one.
 fn infer_lease(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     item: &AckItem,
     group: &str,
     required_leases: &[String],

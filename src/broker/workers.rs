@@ -17,6 +17,7 @@ use queen_core::jobs::claims::{self, Claim, OUTRANKED_LOOK_INTERVAL};
 use queen_core::jobs::cron::Cron;
 use queen_core::options::QueueOptions;
 use queen_core::segment::transaction_hash;
+use queen_core::types::TenantId;
 
 /// A schedule that no worker keeps any more ends after this many runs.
 const RUNS: i32 = 2;
@@ -63,7 +64,7 @@ impl Own {
 /// A report replaces the last one of its name and group, which services with different queues may share.
 pub fn require_right_to_report(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     worker: &str,
     group: &str,
     queues: &[&str],

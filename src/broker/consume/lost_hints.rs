@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, TenantId};
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
@@ -22,7 +22,7 @@ const GRACE: i64 = DAMAGED_RETRY_INTERVAL + 1_000_000;
 
 /// Checks the next partitions of all tenants. If `caller` is a tenant, the warnings name only its queues. The caller
 /// holds the lock of maintenance.
-pub fn heal(tables: &Tables, caller: Option<u128>) {
+pub fn heal(tables: &Tables, caller: Option<TenantId>) {
     // An old snapshot could not record where the check has stopped.
     if transaction::old_snapshot() {
         return;
@@ -105,7 +105,7 @@ fn heal_group(
     qid: QueueNo,
     group: &Subscription,
     mut pids: Vec<PartitionNo>,
-    caller: Option<u128>,
+    caller: Option<TenantId>,
 ) -> i64 {
     let Some((tenant, queue)) = queue::name_of(tables, qid) else { return 0 };
     let keep_unhinted = |pids: &mut _| delivery_hint::keep_unhinted(tables, group.gid, clock::now() + GRACE, pids);
@@ -144,7 +144,7 @@ struct DueMessage {
 }
 
 /// Returns `None` unless a pop that reached the partition would get a message, and no open transaction is using it.
-fn due_message(tables: &Tables, tenant: u128, gid: GroupNo, pid: PartitionNo) -> Option<DueMessage> {
+fn due_message(tables: &Tables, tenant: TenantId, gid: GroupNo, pid: PartitionNo) -> Option<DueMessage> {
     let mut rows = ConsumerRows::find(tables, tenant, gid, pid).ok()??;
     // A paused group needs its hints, too: for its counts, and when it is resumed.
     rows.group.paused = false;

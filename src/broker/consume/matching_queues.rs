@@ -15,7 +15,7 @@ use crate::tables::groups::first_poll::QueueFilter;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -36,7 +36,7 @@ struct Members {
 }
 
 /// Key of a cached list of queues: the tenant, the filter, the group's name, and whether it starts with new messages.
-type Key = (u128, QueueFilter, String, bool);
+type Key = (TenantId, QueueFilter, String, bool);
 
 #[derive(Default)]
 struct Cache {
@@ -86,7 +86,7 @@ impl Search<'_> {
     /// A consumer group's first pop subscribes it to all queues whose options `namespace` and `task` have the requested
     /// values. Each pop begins with a different queue, so that a busy queue does not delay the messages of other
     /// queues.
-    pub fn matching(&mut self, tenant: u128, namespace: Option<&str>, task: Option<&str>) -> Result<()> {
+    pub fn matching(&mut self, tenant: TenantId, namespace: Option<&str>, task: Option<&str>) -> Result<()> {
         let filter = QueueFilter {
             namespace: namespace.map(str::to_owned),
             task: task.map(str::to_owned),

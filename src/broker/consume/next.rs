@@ -15,6 +15,7 @@ use crate::tables::dead_letters::group_replay;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::options::Interface;
+use queen_core::types::TenantId;
 use std::cell::Cell;
 
 /// Time that a consumer reserves for acknowledging its messages before their lease ends, in microseconds.
@@ -37,7 +38,7 @@ thread_local! {
 }
 
 pub struct Next {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: String,
     pub group: String,
     pub start: Wish,

@@ -11,7 +11,7 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
 use queen_core::names;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 use std::cell::Cell;
 
 /// Maximum number of queue names that a pop compares to detect a misspelled name.
@@ -22,7 +22,7 @@ thread_local! {
 }
 
 /// Explains an empty pop with a NOTICE if the pop has created the queue, or if the queue's only partition is leased.
-pub fn explain_no_messages(tables: &Tables, search: &Search<'_>, tenant: u128, queue_name: &str) -> Result<()> {
+pub fn explain_no_messages(tables: &Tables, search: &Search<'_>, tenant: TenantId, queue_name: &str) -> Result<()> {
     if search.has_created_queue {
         report_new_queue(tables, tenant, queue_name);
     } else if !HAS_REPORTED_LEASED_PARTITION.get()
@@ -39,7 +39,7 @@ pub fn explain_no_messages(tables: &Tables, search: &Search<'_>, tenant: u128, q
 }
 
 /// Reports that a pop has created a queue, because the client may have misspelled the name of an existing queue.
-fn report_new_queue(tables: &Tables, tenant: u128, name: &str) {
+fn report_new_queue(tables: &Tables, tenant: TenantId, name: &str) {
     let others = queue::names(tables, tenant, MAX_COMPARED_QUEUES);
     let similar = names::nearest(
         name,
@@ -50,7 +50,7 @@ fn report_new_queue(tables: &Tables, tenant: u128, name: &str) {
 }
 
 /// Returns whether messages wait only because another consumer of the group has leased the queue's only partition.
-fn waits_for_only_partition(tables: &Tables, group: &str, tenant: u128, queue_name: &str) -> Result<bool> {
+fn waits_for_only_partition(tables: &Tables, group: &str, tenant: TenantId, queue_name: &str) -> Result<bool> {
     let Some(queue) = queue::find_recent(tables, tenant, queue_name)? else { return Ok(false) };
     let partitions = partition::after(tables, queue.qid, PartitionNo::NONE, 2);
     let ([only], Some(group)) = (partitions.as_slice(), subscription::find(tables, queue.qid, group)) else {

@@ -10,10 +10,10 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::missed_count;
 use queen_core::events::Subscriber;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, TenantId};
 
 pub struct EventPop<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: &'a str,
     pub group: &'a str,
     pub gid: GroupNo,

@@ -16,7 +16,7 @@ use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use std::iter::zip;
 
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
@@ -25,7 +25,7 @@ const EMPTY_POP_PAUSE_MS: i64 = 5;
 
 /// A consumer that waits. It owns the names, because the first commit may free the arguments of the procedure.
 pub struct Wait {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queues: Vec<String>,
     pub group: String,
     /// A [steady](clock::steady) time.
@@ -268,7 +268,7 @@ impl Wait {
 }
 
 /// Stores the tenant's scheduled messages that are due. Returns when to do that again.
-fn fire_timers(commits: &Commits, tenant: u128) -> i64 {
+fn fire_timers(commits: &Commits, tenant: TenantId) -> i64 {
     if !transaction::may_write() {
         return i64::MAX;
     }

@@ -13,6 +13,7 @@ use crate::tables::dead_letters::dlq_event;
 use crate::tables::queues::queue;
 use queen_core::id;
 use queen_core::options::QueueOptions;
+use queen_core::types::TenantId;
 use serde_json::json;
 use std::collections::HashSet;
 
@@ -20,7 +21,7 @@ pub fn deletable_with(options: &QueueOptions) -> Deletable {
     if options.require_discard_approval { Deletable::Decided } else { Deletable::All }
 }
 
-fn deletable_in(tenant: u128, name: &str) -> Result<Deletable> {
+fn deletable_in(tenant: TenantId, name: &str) -> Result<Deletable> {
     Ok(queue::find(&Tables::default(), tenant, name)?.map_or(Deletable::All, |queue| deletable_with(&queue.options)))
 }
 
@@ -44,7 +45,7 @@ fn free_keys(deleted: &Deleted) -> i64 {
 }
 
 /// Deletes the dead letters that consumer groups have for one message. Returns the number of deleted dead letters.
-pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Result<i64> {
+pub fn of_message(tenant: TenantId, partition_id: u128, transaction_id: &str) -> Result<i64> {
     // Read the queue's name for the audit log before the dead letters are deleted.
     let mut queue = None;
     let (any_status, first) =
@@ -66,7 +67,7 @@ pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Res
 }
 
 /// Deletes one dead letter and returns 1, or returns 0 if the dead letter does not exist.
-pub fn one(tenant: u128, dlq_id: u128) -> Result<i64> {
+pub fn one(tenant: TenantId, dlq_id: u128) -> Result<i64> {
     let Some(record) = dead_letter::find(tenant, dlq_id) else { return Ok(0) };
     let deleted = free_keys(&dead_letter::delete_row(tenant, dlq_id, deletable_in(tenant, &record.queue)?)?);
     if deleted > 0 {
@@ -80,7 +81,7 @@ pub fn one(tenant: u128, dlq_id: u128) -> Result<i64> {
 }
 
 /// Deletes the dead letters of a queue, or only those of one consumer group, and returns their number.
-pub fn of_queue(tenant: u128, queue: &str, group: Option<&str>) -> Result<i64> {
+pub fn of_queue(tenant: TenantId, queue: &str, group: Option<&str>) -> Result<i64> {
     reserve::release_if_full();
     let deleted = free_keys(&dead_letter::purge(tenant, queue, group, deletable_in(tenant, queue)?)?);
     dlq_event::note("purged", None, Some(queue), &json!({"records": deleted, "consumerGroup": group}));

@@ -38,7 +38,7 @@ use queen_core::replay::replay_headers;
 use queen_core::secrets::mask;
 use queen_core::secrets::redact::{AllowedPaths, redact};
 use queen_core::segment::{Frame, OwnedFrame};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 use queen_core::{id, names};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -277,7 +277,7 @@ fn store_blocking(tables: &Tables, record: &mut Record) -> Result<bool> {
 }
 
 /// Returns whether the broker itself has pushed a message, as a replay or as a copy of a dead letter.
-fn is_by_broker(tenant: u128, frame: &Frame<'_>, transaction_id: &str, stored_at: i64) -> bool {
+fn is_by_broker(tenant: TenantId, frame: &Frame<'_>, transaction_id: &str, stored_at: i64) -> bool {
     frame.by_broker
         || original::is_replay(tenant, frame, stored_at)
         || (transaction_id.starts_with(COPY_PREFIX) && original::lacks_flag(stored_at))

@@ -12,6 +12,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
 use queen_core::id;
+use queen_core::types::TenantId;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -22,7 +23,7 @@ const BATCH_LETTERS: usize = 256;
 const BATCH_BYTES: usize = 2 << 20;
 
 /// Returns the answer of `dlq_move_v1`.
-pub fn move_one(tenant: u128, dlq_id: u128, to: Destination<'_>) -> Result<Value> {
+pub fn move_one(tenant: TenantId, dlq_id: u128, to: Destination<'_>) -> Result<Value> {
     let unmoved = |result: &str| Ok(json!({"result": result, "dlqId": id::format(dlq_id)}));
     let Some(record) = dead_letter::lock(tenant, dlq_id) else { return unmoved("gone") };
     operate::require_for_dead_letter(&record.queue, &record.group)?;
@@ -51,7 +52,7 @@ pub struct Counts {
 }
 
 /// Moves the pending dead letters that match a plan's filter back into their partitions.
-pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
+pub fn move_all(tenant: TenantId, filter: &Value) -> Result<Counts> {
     operate::require_for_filter(filter)?;
     let (ids, sizes): (Vec<_>, Vec<_>) =
         dead_letter_place::lock_in_order(tenant, &filter.to_string()).into_iter().unzip();
@@ -78,7 +79,7 @@ pub fn move_all(tenant: u128, filter: &Value) -> Result<Counts> {
 }
 
 struct Mover {
-    tenant: u128,
+    tenant: TenantId,
     overtaken: HashSet<u128>,
     counts: Counts,
     decisions: Decisions,

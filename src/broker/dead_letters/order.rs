@@ -21,6 +21,7 @@ use queen_core::defaults::Rule;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::replay::replay_headers::has_replay_prefix;
+use queen_core::types::TenantId;
 use serde_json::Value;
 
 /// The partitions of one call share so many handled messages that are counted one by one.
@@ -60,7 +61,7 @@ fn count_without_dead(dead: &[i64], after: i64, upto: i64) -> i64 {
 }
 
 /// Returns the overtaken ones of these dead letters, each with the number of newer messages.
-pub fn overtaken(tenant: u128, ids: &[u128]) -> Result<Vec<(u128, i64)>> {
+pub fn overtaken(tenant: TenantId, ids: &[u128]) -> Result<Vec<(u128, i64)>> {
     let (tables, places) = (Tables::default(), dead_letter_place::of(ids));
     let keys: Vec<_> = places.chunk_by(|a, b| (a.partition_id, &a.group) == (b.partition_id, &b.group)).collect();
     // One handled original has overtaken everything before it, so the budget limits only the precision of the counts.
@@ -128,7 +129,7 @@ pub fn report(warning: Option<&str>, answer: &mut Value) {
 }
 
 /// Returns `None` unless the dead letter's group reads its partition in order.
-fn ordered_reader(tables: &Tables, tenant: u128, letter: &Place) -> Result<Option<(ConsumerRows, Cursor)>> {
+fn ordered_reader(tables: &Tables, tenant: TenantId, letter: &Place) -> Result<Option<(ConsumerRows, Cursor)>> {
     let Some((partition, queue)) = partition_of(tables, tenant, letter.partition_id)? else { return Ok(None) };
     let Some(group) = subscription::find(tables, queue.qid, &letter.group) else { return Ok(None) };
     let rows = ConsumerRows { queue, partition, group };

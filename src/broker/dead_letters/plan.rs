@@ -11,6 +11,7 @@ use crate::settings;
 use crate::tables::database::hold;
 use crate::tables::dead_letters::{discard_request, planned_repair, replay_item, replay_plan};
 use queen_core::replay::replay_plan::{Plan, State, Step};
+use queen_core::types::TenantId;
 use queen_core::{id, limits};
 use serde_json::{Value, json};
 
@@ -57,7 +58,7 @@ pub struct Batch {
 /// One transaction commits both the replayed messages and the progress of the replay plan, so no message is lost or
 /// replayed twice. Several sessions can run replay plans at the same time, because each session locks the plan that it
 /// runs.
-pub fn run_due_plan(tenant: Option<u128>) -> Batch {
+pub fn run_due_plan(tenant: Option<TenantId>) -> Batch {
     if hold::begin_work().is_err() {
         return Batch { handled: 0, wait_ms: None };
     }
@@ -98,7 +99,7 @@ pub fn tidy() {
 }
 
 /// Ends the expired replay plans of a tenant, or of all tenants if `tenant` is `None`.
-fn end_expired_plans(tenant: Option<u128>) {
+fn end_expired_plans(tenant: Option<TenantId>) {
     for mut plan in replay_plan::lock_expired(tenant, clock::now()) {
         plan.state = State::Expired;
         replay_plan::save(&plan, "queen", "expired", json!({}));

@@ -3,7 +3,7 @@
 use crate::broker::groups::subscribe;
 use crate::broker::rights;
 use crate::pg::process::interrupts;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, TenantId};
 
 use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
@@ -27,7 +27,7 @@ use queen_core::id;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub fn cancel(tenant: u128, flow: &Found) -> Result<Tally> {
+pub fn cancel(tenant: TenantId, flow: &Found) -> Result<Tally> {
     own_pushes::store_all()?;
     // A member that adds others locks its flows in any order.
     let tally = yielding(|| {
@@ -51,7 +51,7 @@ pub fn cancel(tenant: u128, flow: &Found) -> Result<Tally> {
 
 struct Cancellation<'a> {
     tables: &'a Tables,
-    tenant: u128,
+    tenant: TenantId,
     tally: Tally,
     /// The ids to cancel, by queue and group.
     jobs: BTreeMap<(String, Option<String>), BTreeSet<u128>>,

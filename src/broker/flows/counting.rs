@@ -22,6 +22,7 @@ use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::jobs::stall::STALL_TIME;
 use queen_core::options::Interface;
+use queen_core::types::TenantId;
 use std::cell::LazyCell;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Counts due flows for one turn, in the caller's transaction. Returns when to call again, or `None` without flows.
-pub fn take_turn(tenant: Option<u128>) -> Option<Duration> {
+pub fn take_turn(tenant: Option<TenantId>) -> Option<Duration> {
     let until_next = || {
         let wait = Duration::from_micros(flow_turn::next_check(tenant)?.saturating_sub(clock::now()).max(0) as u64);
         Some(wait.min(parking::time_to_next_look()))
@@ -61,7 +62,7 @@ pub fn take_turn(tenant: Option<u128>) -> Option<Duration> {
 }
 
 /// Returns the least pause before the next turn.
-fn count_due(tenant: Option<u128>, reached: &[(Tid, u128)]) -> Result<Duration> {
+fn count_due(tenant: Option<TenantId>, reached: &[(Tid, u128)]) -> Result<Duration> {
     let (tables, parking) = (Tables::default(), Parking::now());
     parking::wake(&tables, reached);
     let began = clock::steady();
@@ -155,7 +156,7 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
 }
 
 /// Returns whether a flow is about to push its last job to the queue, because each of its members runs or has ended.
-pub fn is_last_job_near(tables: &Tables, tenant: u128, queue: &str) -> bool {
+pub fn is_last_job_near(tables: &Tables, tenant: TenantId, queue: &str) -> bool {
     let mut queues = Lookouts::new(tables);
     flow::awaited_by(tenant, queue).into_iter().any(|flow_id| {
         let keeps_members = LazyCell::new(|| flow::find(tenant, flow_id).is_some_and(|flow| flow.keeps_members));

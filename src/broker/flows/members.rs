@@ -16,6 +16,7 @@ use crate::tables::outcomes::message_fate;
 use queen_core::id;
 use queen_core::jobs::lifecycle::{Report, Stage, Subject};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::TenantId;
 use std::collections::HashMap;
 
 /// Number of replays that a flow notices in one turn.
@@ -25,7 +26,7 @@ const MAX_REPLAYS: usize = 2000;
 const MAX_FAILED: usize = 20;
 
 /// Finds a flow by its id, or by that of a replay of its last job.
-pub fn find_flow(tenant: u128, asked: u128) -> Result<Found> {
+pub fn find_flow(tenant: TenantId, asked: u128) -> Result<Found> {
     let mut message_id = asked;
     loop {
         if let Some(found) = flow::find(tenant, message_id) {

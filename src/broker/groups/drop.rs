@@ -21,6 +21,7 @@ use crate::tables::groups::{first_wait, group_activity};
 use crate::tables::outcomes::group_offsets;
 use crate::tables::queues::queue;
 use crate::tables::workers::worker_report;
+use queen_core::types::TenantId;
 
 /// The part of a consumer group that is kept when the group is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub enum Remains {
 /// Drops the groups with this name in all queues, or only in one queue.
 pub fn drop_group(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     group_name: &str,
     only_queue: Option<&str>,
     remains: Remains,
@@ -84,7 +85,7 @@ pub fn drop_group(
 /// Says what the groups lose, and what a drop does not do: it stops no worker, and forgets no processed message.
 fn warnings(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     queues: &[queue::Queue],
     groups: &[Subscription],
     remains: Remains,

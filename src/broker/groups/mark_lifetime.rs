@@ -10,7 +10,7 @@ use crate::tables::database::compatible_release;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::defaults::Rule;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use std::collections::{BTreeSet, HashMap};
 
 const SECONDS_PER_DAY: u32 = 86_400;
@@ -56,7 +56,7 @@ pub fn follows_retention() -> bool {
 
 /// The lifetimes of marks, by tenant.
 #[derive(Default)]
-pub struct Lifetimes(HashMap<u128, OfTenant>);
+pub struct Lifetimes(HashMap<TenantId, OfTenant>);
 
 struct OfTenant {
     longest: Lifetime,
@@ -87,7 +87,7 @@ impl Lifetimes {
         lifetimes
     }
 
-    fn add(&mut self, tables: &Tables, tenant: u128, qid: QueueNo, retention: Lifetime) {
+    fn add(&mut self, tables: &Tables, tenant: TenantId, qid: QueueNo, retention: Lifetime) {
         interrupts::check();
         let lifetime = retention.max(Lifetime::shortest());
         let known = self.0.entry(tenant).or_insert_with(|| OfTenant { longest: lifetime, groups: HashMap::new() });
@@ -98,11 +98,11 @@ impl Lifetimes {
         }
     }
 
-    pub fn has_group(&self, tenant: u128, group: &str) -> bool {
+    pub fn has_group(&self, tenant: TenantId, group: &str) -> bool {
         self.0.get(&tenant).is_some_and(|known| known.groups.contains_key(group))
     }
 
-    pub fn of_group(&self, tenant: u128, group: &str) -> Lifetime {
+    pub fn of_group(&self, tenant: TenantId, group: &str) -> Lifetime {
         self.0.get(&tenant).map_or_else(Lifetime::shortest, |known| *known.groups.get(group).unwrap_or(&known.longest))
     }
 

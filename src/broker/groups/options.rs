@@ -15,11 +15,17 @@ use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::names;
 use queen_core::options::{GroupOptions, Interface, QueueOptions};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 use serde_json::{Map, Value, json};
 
 /// Returns a queue and its group, and keeps others from changing the options of either. Creates what is missing.
-pub fn lock(tables: &Tables, tenant: u128, queue: &str, group: &str, start: Start) -> Result<(Queue, Subscription)> {
+pub fn lock(
+    tables: &Tables,
+    tenant: TenantId,
+    queue: &str,
+    group: &str,
+    start: Start,
+) -> Result<(Queue, Subscription)> {
     queue::lock_name(tables, tenant, queue);
     let queue = queue::find_or_create(tables, tenant, queue, Interface::Sql)?;
     let group = subscribe::for_options(tables, &queue, group, start);
@@ -27,7 +33,7 @@ pub fn lock(tables: &Tables, tenant: u128, queue: &str, group: &str, start: Star
 }
 
 /// Takes the locks of [`lock`] for a pop, which never waits. Creates nothing.
-pub fn try_lock(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Result<bool> {
+pub fn try_lock(tables: &Tables, tenant: TenantId, queue: &str, group: &str) -> Result<bool> {
     Ok(queue::try_lock_name(tables, tenant, queue)
         && queue::find(tables, tenant, queue)?.is_none_or(|queue| subscription::try_lock_group(queue.qid, group)))
 }

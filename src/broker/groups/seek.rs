@@ -24,7 +24,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::overlap;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 
 #[derive(Clone, Copy)]
 pub enum Target {
@@ -224,7 +224,7 @@ pub(super) fn committed_after(tables: &Tables, pid: PartitionNo, target: Target,
 
 /// Calls [`set_start`] for the group in every queue of the tenant. Returns the number of queues to which the group is
 /// subscribed.
-pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, start_at: i64) -> Result<i64> {
+pub fn set_start_in_all_queues(tables: &Tables, tenant: TenantId, group_name: &str, start_at: i64) -> Result<i64> {
     let mut changed = 0;
     for queue in queue::of_tenant(tables, tenant)? {
         // Skip queues to which the group is not subscribed, because changing the time from which the group gets

@@ -22,7 +22,7 @@ use crate::tables::storage::overlap::{self, End};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::stored_time;
 use queen_core::defaults::Rule;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 
 /// Where a pop wants its group to start, if it creates that.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ impl Wish {
 
 /// Records that a consumer asks for a queue in which its group does not exist. A transaction that cannot write records
 /// nothing.
-pub fn note_wait(tables: &Tables, tenant: u128, queue_name: &str, group: &str, at: i64) {
+pub fn note_wait(tables: &Tables, tenant: TenantId, queue_name: &str, group: &str, at: i64) {
     if group == QUEUE_MODE || !transaction::may_write() {
         return;
     }
@@ -72,13 +72,13 @@ pub fn note_wait(tables: &Tables, tenant: u128, queue_name: &str, group: &str, a
 }
 
 /// Records the group's first pop with a filter, after the caller has subscribed it to the matching queues.
-pub fn note_poll(tables: &Tables, tenant: u128, group: &str, poll: &Poll) {
+pub fn note_poll(tables: &Tables, tenant: TenantId, group: &str, poll: &Poll) {
     first_poll::insert(tables, tenant, group, poll);
     transaction::require_durable();
 }
 
 /// If this is the group's first pop with the filter, returns what [`note_poll`] must record.
-pub fn begin_poll(tables: &Tables, tenant: u128, group: &str, filter: &QueueFilter, at: i64) -> Option<Poll> {
+pub fn begin_poll(tables: &Tables, tenant: TenantId, group: &str, filter: &QueueFilter, at: i64) -> Option<Poll> {
     let is_known = || first_poll::of_group(tables, tenant, group).iter().any(|poll| poll.filter == *filter);
     (transaction::may_write() && !is_known()).then(|| {
         let newest = queue::newest(tables);
@@ -153,7 +153,7 @@ pub(super) fn forget_queue(tables: &Tables, queue: &Queue, group: &str) -> Resul
     Ok(())
 }
 
-pub(super) fn forget_polls(tables: &Tables, tenant: u128, group: &str) {
+pub(super) fn forget_polls(tables: &Tables, tenant: TenantId, group: &str) {
     first_poll::remove(tables, tenant, group);
     // A backend that has cached its queues would not record its next pop.
     list_changed();

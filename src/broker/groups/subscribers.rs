@@ -17,12 +17,12 @@ use queen_core::events::{StartAt, Subscriber};
 use queen_core::jobs::job_queue::Answer;
 use queen_core::jobs::worker_report::Details;
 use queen_core::options::GroupOptions;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, TenantId};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-pub fn declare(tables: &Tables, tenant: u128, queue: &str, group: &str, subscriber: &Subscriber) -> Result<Answer> {
+pub fn declare(tables: &Tables, tenant: TenantId, queue: &str, group: &str, subscriber: &Subscriber) -> Result<Answer> {
     Caller::new(tables, tenant, queue, group).declare(subscriber, Some(std::process::id() as i32))
 }
 
@@ -30,7 +30,7 @@ pub fn declare(tables: &Tables, tenant: u128, queue: &str, group: &str, subscrib
 /// after a drop, or returns `None` if that would wait.
 pub fn before_pop(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     queue: &str,
     group: &str,
     subscriber: &mut Subscriber,
@@ -58,7 +58,7 @@ pub fn before_pop(
 /// Keeps the claim of a worker alive, or ends it. Does nothing for a group without subscribers.
 pub fn after_report(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     queue: &str,
     group: &str,
     worker: &str,
@@ -109,14 +109,14 @@ impl Group {
 /// A session of a subscriber.
 struct Caller<'a> {
     tables: &'a Tables,
-    tenant: u128,
+    tenant: TenantId,
     queue: &'a str,
     group: &'a str,
     application: String,
 }
 
 impl<'a> Caller<'a> {
-    fn new(tables: &'a Tables, tenant: u128, queue: &'a str, group: &'a str) -> Self {
+    fn new(tables: &'a Tables, tenant: TenantId, queue: &'a str, group: &'a str) -> Self {
         Self { tables, tenant, queue, group, application: guc::application_name() }
     }
 

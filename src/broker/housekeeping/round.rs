@@ -35,7 +35,7 @@ use crate::tables::queues::{queue, queue_grant};
 use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, TenantId};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -149,7 +149,7 @@ pub fn step_of(length: Duration) -> Duration {
 
 /// Runs all maintenance for a tenant's queues in the caller's transaction, even if it is not due yet. Returns `None` if
 /// another session is running maintenance, or during a [`hold`].
-pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)>> {
+pub fn run_all(tables: &Tables, tenant: TenantId) -> Result<Option<(Removed, Tidied)>> {
     let Ok(scope) = Scope::begin().inspect_err(|hold| report::warning!("maintenance is skipped, because {hold}"))
     else {
         return Ok(None);

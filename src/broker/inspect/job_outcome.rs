@@ -23,6 +23,7 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::{self, Asker, Evidence, Report, Source, Stage, Subject};
 use queen_core::jobs::outcome::{Outcome, SHOW_PAYLOAD};
 use queen_core::secrets::mask::CAUSED_BY;
+use queen_core::types::TenantId;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +60,7 @@ fn subject(job: &Job) -> Subject {
 
 struct Database<'a> {
     tables: &'a Tables,
-    tenant: u128,
+    tenant: TenantId,
     asker: Asker,
     /// The queues and groups on the job's way.
     visited: RefCell<BTreeSet<(String, Option<String>)>>,

@@ -9,6 +9,7 @@ use crate::tables::groups::{event_type, ignored_event};
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::events::{ALL_TYPES, Route, Subscriber, type_of};
 use queen_core::names::{MAX_SHOWN_CHARS, cut};
+use queen_core::types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -18,7 +19,13 @@ const MAX_BYTES: usize = 16 << 20;
 
 /// Returns a note for each new type that has such events. Call it before the declaration, which locks the group and
 /// changes its types.
-pub fn notes(tables: &Tables, tenant: u128, queue: &str, group: &str, subscriber: &Subscriber) -> Result<Vec<String>> {
+pub fn notes(
+    tables: &Tables,
+    tenant: TenantId,
+    queue: &str,
+    group: &str,
+    subscriber: &Subscriber,
+) -> Result<Vec<String>> {
     let Some(queue) = queue::find(tables, tenant, queue)? else { return Ok(Vec::new()) };
     let group = subscription::find(tables, queue.qid, group);
     Ok(group.map(|group| of_group(tables, &queue, &group, subscriber)).unwrap_or_default())

@@ -16,7 +16,7 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::{overlap, partition};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 
 pub struct Problem {
     pub partition_id: Option<u128>,
@@ -27,7 +27,12 @@ pub struct Problem {
 
 /// Searches one queue, or all queues of the tenant, for problems such as damaged or missing messages, and passes each
 /// problem to the callback `report`.
-pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut report: impl FnMut(Problem)) -> Result<()> {
+pub fn verify(
+    tables: &Tables,
+    tenant: TenantId,
+    only_queue: Option<&str>,
+    mut report: impl FnMut(Problem),
+) -> Result<()> {
     let misshapen = table_shape::problems();
     let can_read = misshapen.is_empty();
     for problem in if can_read { table_shape::missing_indexes() } else { misshapen } {
@@ -62,7 +67,7 @@ pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut repor
 }
 
 /// Leaves out messages and schedules, of which each gets a problem of its own.
-fn missing_keys(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
+fn missing_keys(tenant: TenantId, queue: Option<&str>) -> Vec<Problem> {
     if required_keys().is_err() {
         return Vec::new();
     }
@@ -76,7 +81,7 @@ fn missing_keys(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
     })
 }
 
-fn wrong_summaries(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
+fn wrong_summaries(tenant: TenantId, queue: Option<&str>) -> Vec<Problem> {
     // An old snapshot can show this transaction's append without an earlier one, which has made the partition active.
     let statement =
         "SELECT * FROM queen.verify_summaries($1, $2) WHERE NOT $3 OR pg_current_xact_id_if_assigned() IS NULL";
@@ -86,7 +91,7 @@ fn wrong_summaries(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
     })
 }
 
-fn compare_tables(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
+fn compare_tables(tenant: TenantId, queue: Option<&str>) -> Vec<Problem> {
     let statement = "SELECT * FROM queen.verify_tables($1, $2)";
     let args = [spi::uuid(tenant).into(), queue.into()];
     spi::select("comparing tables with their indexes", statement, &args, |row| {

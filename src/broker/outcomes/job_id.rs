@@ -12,11 +12,11 @@ use crate::tables::outcomes::message_fate::{self, Event};
 use crate::tables::produce::job_alias;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 
 #[derive(Clone)]
 pub struct Job {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: String,
     pub message_id: u128,
     /// `None` if the caller has named none, or if the queue of a replay lacks that group.
@@ -31,7 +31,7 @@ pub enum Replacements {
 }
 
 impl Job {
-    pub fn new(tenant: u128, queue: &str, message_id: u128, group: Option<&str>) -> Self {
+    pub fn new(tenant: TenantId, queue: &str, message_id: u128, group: Option<&str>) -> Self {
         Self { tenant, queue: queue.to_owned(), message_id, group: group.map(str::to_owned) }
     }
 

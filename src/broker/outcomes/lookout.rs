@@ -13,6 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::{self, Stored};
 use queen_core::jobs::lifecycle::Stage;
+use queen_core::types::TenantId;
 use std::collections::HashMap;
 
 /// Looks at many messages of one queue, within a short time.
@@ -104,7 +105,7 @@ impl<'a> Lookouts<'a> {
         Lookouts { tables, by_name: HashMap::new() }
     }
 
-    pub fn of(&mut self, tenant: u128, name: &str) -> Result<Option<&mut Lookout<'a>>> {
+    pub fn of(&mut self, tenant: TenantId, name: &str) -> Result<Option<&mut Lookout<'a>>> {
         if !self.by_name.contains_key(name) {
             let lookout = queue::find(self.tables, tenant, name)?.map(|queue| Lookout::new(self.tables, queue));
             self.by_name.insert(name.to_owned(), lookout);

@@ -11,6 +11,7 @@ use crate::tables::produce::cron::Key;
 use crate::tables::queues::queue;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::TenantId;
 
 /// Number of runs that a schedule keeps, besides the last completed one.
 const KEPT_RUNS: usize = 10;
@@ -42,7 +43,7 @@ pub fn is_last_unfinished(tables: &Tables, key: Key<'_>, last_due: Option<u128>)
 }
 
 /// Returns how far a run is for all groups that read it, or how far its replay is. Returns `None` if nothing tells.
-pub fn stage(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Option<Stage> {
+pub fn stage(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Option<Stage> {
     let stored = |queue: &str, message_id| {
         Lookout::new(tables, queue::find(tables, tenant, queue).ok()??).stage(message_id, None).ok()?
     };
@@ -68,7 +69,7 @@ fn is_death(stage: &Stage) -> bool {
 }
 
 /// Returns whether the message may have failed for a group that has no replay of it.
-fn has_unanswered_failure(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> bool {
+fn has_unanswered_failure(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> bool {
     let Ok(Some(found)) = queue::find(tables, tenant, queue) else { return false };
     let groups = subscription::of_queue(tables, found.qid);
     let mut lookout = Lookout::new(tables, found);

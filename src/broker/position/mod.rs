@@ -36,7 +36,7 @@ use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::{ConcurrencyLimits, QueueOptions};
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, TenantId};
 use std::rc::Rc;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
@@ -61,14 +61,14 @@ pub struct ConsumerRows {
 
 impl ConsumerRows {
     /// Returns `None` if the group or the partition does not exist, or belongs to another tenant.
-    pub fn find(tables: &Tables, tenant: u128, gid: GroupNo, pid: PartitionNo) -> Result<Option<Self>> {
+    pub fn find(tables: &Tables, tenant: TenantId, gid: GroupNo, pid: PartitionNo) -> Result<Option<Self>> {
         let Some(partition) = partition::by_pid(tables, pid) else { return Ok(None) };
         let queue = queue::by_qid(tables, partition.qid)?.filter(|queue| queue.tenant == tenant);
         Ok(queue.zip(subscription::by_gid(tables, gid)).map(|(queue, group)| Self { queue, partition, group }))
     }
 
     /// Like [`Self::find`], for the ids to which a client's lease has led. Refuses a service that may not consume there.
-    pub fn of_lease(tables: &Tables, tenant: u128, gid: GroupNo, pid: PartitionNo) -> Result<Option<Self>> {
+    pub fn of_lease(tables: &Tables, tenant: TenantId, gid: GroupNo, pid: PartitionNo) -> Result<Option<Self>> {
         let found = Self::find(tables, tenant, gid, pid);
         if let Ok(Some(rows)) = &found {
             rights::require_for_lease(&rows.queue.name, &rows.group.name)?;

@@ -24,6 +24,7 @@ use crate::tables::produce::timer::Timer;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::jobs::cron::{self, Cron};
+use queen_core::types::TenantId;
 use queen_core::{headers, id, names};
 use serde_json::json;
 
@@ -376,7 +377,7 @@ fn go_on(key: Key<'_>, schedule: &Schedule) {
 }
 
 /// Returns queue and problem for each schedule of the tenant that the configured keys cannot decrypt.
-pub fn missing_keys(tenant: u128) -> Vec<(String, String)> {
+pub fn missing_keys(tenant: TenantId) -> Vec<(String, String)> {
     let ring = settings::key_ring().unwrap_or_default();
     let unreadable = table::encrypted(tenant).into_iter().filter(|(_, _, payload)| ring.decrypt(payload).is_none());
     let describe = |(queue, name, _): (String, String, String)| {

@@ -17,6 +17,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::id;
 use queen_core::jobs::flow::member_headers;
+use queen_core::types::TenantId;
 
 /// Opens a flow that ends with `last`. Returns its id, which is also the message id of that job.
 pub fn open(tables: &Tables, mut last: Push<'_>, settings: Settings<'_>) -> Result<u128> {
@@ -43,14 +44,14 @@ pub fn open(tables: &Tables, mut last: Push<'_>, settings: Settings<'_>) -> Resu
 }
 
 /// Lets a flow end when all its members have. Returns `false` if it was sealed before.
-pub fn seal(tenant: u128, flow_id: u128) -> Result<bool> {
+pub fn seal(tenant: TenantId, flow_id: u128) -> Result<bool> {
     keep(tenant, flow_id)?;
     transaction::wake_worker_at(clock::now());
     Ok(flow::seal(flow_id))
 }
 
 /// Turns options on, before the first member.
-pub fn configure(tables: &Tables, tenant: u128, flow_id: u128, options: Options) -> Result<()> {
+pub fn configure(tables: &Tables, tenant: TenantId, flow_id: u128, options: Options) -> Result<()> {
     rights::require_for_flow(&flow::find(tenant, flow_id).ok_or_else(|| unknown(flow_id))?.queue)?;
     if flow::turn_on(flow_id, options) && watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, 1).is_empty() {
         return Ok(());
@@ -59,7 +60,7 @@ pub fn configure(tables: &Tables, tenant: u128, flow_id: u128, options: Options)
     Err(error(ErrorKind::InvalidArgument, problem).with_hint("Call queen.configure_flow right after queen.open_flow."))
 }
 
-fn keep(tenant: u128, flow_id: u128) -> Result<Kept> {
+fn keep(tenant: TenantId, flow_id: u128) -> Result<Kept> {
     let kept = flow::keep(tenant, flow_id).ok_or_else(|| unknown(flow_id))?;
     rights::require_for_flow(&kept.queue)?;
     Ok(kept)
@@ -80,14 +81,14 @@ pub enum Member {
 
 /// A flow that cannot end before this transaction does.
 pub struct Joined {
-    tenant: u128,
+    tenant: TenantId,
     pub flow_id: u128,
     group: Option<String>,
     keeps_members: bool,
 }
 
 impl Joined {
-    pub fn lock(tenant: u128, flow_id: u128) -> Result<Self> {
+    pub fn lock(tenant: TenantId, flow_id: u128) -> Result<Self> {
         let Kept { has_ended, group, keeps_members, .. } = keep(tenant, flow_id)?;
         if has_ended {
             let problem =

@@ -5,6 +5,7 @@ use crate::tables::storage::partition;
 use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;
 use queen_core::segment::NewFrame;
+use queen_core::types::TenantId;
 use std::borrow::Cow;
 use std::cell::RefCell;
 
@@ -25,7 +26,7 @@ pub fn new_message_ids_in(partition: &str, at: i64, n: u64) -> u128 {
 
 #[derive(Clone)]
 pub struct Push<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: Cow<'a, str>,
     pub partition: Cow<'a, str>,
     pub payload: Cow<'a, str>,
@@ -47,7 +48,7 @@ pub struct Push<'a> {
 impl<'a> Push<'a> {
     /// Creates a push that counts as made through SQL rather than HTTP, with all optional fields set to `None`.
     pub fn new(
-        tenant: u128,
+        tenant: TenantId,
         queue: impl Into<Cow<'a, str>>,
         partition: impl Into<Cow<'a, str>>,
         payload: &'a str,
@@ -84,7 +85,7 @@ impl<'a> Push<'a> {
 
     /// Returns tenant, queue and partition of the message. Messages with the same tenant, queue and partition are
     /// stored together.
-    pub fn destination(&self) -> (u128, &str, &str) {
+    pub fn destination(&self) -> (TenantId, &str, &str) {
         (self.tenant, &self.queue, &self.partition)
     }
 }

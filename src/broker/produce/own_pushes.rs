@@ -15,6 +15,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::JobFilter;
+use queen_core::types::TenantId;
 
 /// For a call that may concern any push or timer. Returns the number of stored messages.
 pub fn store_all() -> Result<i64> {
@@ -22,7 +23,7 @@ pub fn store_all() -> Result<i64> {
 }
 
 /// For a call that settles one message, or deletes its timer. Other groups must still get the message, so it is stored.
-pub fn before_settling(tenant: u128, queue: &str, message_id: u128) -> Result<()> {
+pub fn before_settling(tenant: TenantId, queue: &str, message_id: u128) -> Result<()> {
     if pending::contains(tenant, queue, message_id) {
         store_all()?;
     }
@@ -31,7 +32,7 @@ pub fn before_settling(tenant: u128, queue: &str, message_id: u128) -> Result<()
 }
 
 /// For a call that settles the waiting jobs that match a filter.
-pub fn before_settling_matches(tables: &Tables, tenant: u128, queue: &str, filter: &JobFilter) -> Result<()> {
+pub fn before_settling_matches(tables: &Tables, tenant: TenantId, queue: &str, filter: &JobFilter) -> Result<()> {
     store_if_any(tenant, queue, |push| {
         let is_beyond = |last| {
             let stored = stored_partition(tables, push)?;
@@ -47,7 +48,7 @@ pub fn before_settling_matches(tables: &Tables, tenant: u128, queue: &str, filte
 
 /// For a call that moves a group to a time, in one partition or in all. It never skips a pending push: programs push a
 /// snapshot and seek to the end in one transaction, and would lose that message.
-pub fn before_seek(tables: &Tables, tenant: u128, queue: &str, only: Option<&str>, time: i64) -> Result<()> {
+pub fn before_seek(tables: &Tables, tenant: TenantId, queue: &str, only: Option<&str>, time: i64) -> Result<()> {
     store_if_any(tenant, queue, |push| {
         // The seek would fail without its queue or partition.
         let creates_target = || match only {
@@ -61,13 +62,13 @@ pub fn before_seek(tables: &Tables, tenant: u128, queue: &str, only: Option<&str
 }
 
 /// For a call that forgets what a group has settled.
-pub fn before_group_drop(tables: &Tables, tenant: u128, queue: &str) -> Result<()> {
+pub fn before_group_drop(tables: &Tables, tenant: TenantId, queue: &str) -> Result<()> {
     store_if_any(tenant, queue, |push| reuses_unique_key(tables, push))
 }
 
 /// For a call that deletes the messages and timers of a queue, or of one partition. No duplicate stays pending there, because
 /// the commit would find its original gone, and store it.
-pub fn before_deleting(tenant: u128, queue: &str, only: Option<&str>) -> Result<()> {
+pub fn before_deleting(tenant: TenantId, queue: &str, only: Option<&str>) -> Result<()> {
     pending_timers::write_all();
     let is_deleted = |push: &Push<'_>| {
         (push.tenant, &*push.queue) == (tenant, queue) && only.is_none_or(|name| name == push.partition)
@@ -78,7 +79,7 @@ pub fn before_deleting(tenant: u128, queue: &str, only: Option<&str>) -> Result<
     Ok(())
 }
 
-fn store_if_any(tenant: u128, queue: &str, is_concerned: impl Fn(&Push<'_>) -> Result<bool>) -> Result<()> {
+fn store_if_any(tenant: TenantId, queue: &str, is_concerned: impl Fn(&Push<'_>) -> Result<bool>) -> Result<()> {
     if pending::any(tenant, queue, is_concerned)? {
         store_all()?;
     }

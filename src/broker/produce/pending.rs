@@ -16,6 +16,7 @@ use crate::tables::flows::flow_wait;
 use crate::tables::flows::watched_job;
 use crate::tables::produce::job_alias::Alias;
 use foldhash::HashMap;
+use queen_core::types::TenantId;
 use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -26,7 +27,7 @@ const RESERVED_IDS: u64 = 1 << 20;
 const MAX_RESERVATIONS: usize = 10_000;
 
 /// Tenant, queue and partition.
-type Destination = (u128, String, String);
+type Destination = (TenantId, String, String);
 /// The next id of a block, and how many are left.
 type Ids = (u128, u64);
 
@@ -239,7 +240,7 @@ pub fn has_key_of(push: &Push<'_>) -> bool {
 }
 
 /// Returns whether `is_wanted` accepts one of the pending pushes to a queue.
-pub(super) fn any(tenant: u128, queue: &str, is_wanted: impl Fn(&Push<'_>) -> Result<bool>) -> Result<bool> {
+pub(super) fn any(tenant: TenantId, queue: &str, is_wanted: impl Fn(&Push<'_>) -> Result<bool>) -> Result<bool> {
     if is_empty() {
         return Ok(false);
     }
@@ -262,12 +263,12 @@ pub fn is_empty() -> bool {
 }
 
 /// Returns whether this transaction has pushed the message, and has not stored it yet.
-pub fn contains(tenant: u128, queue: &str, message_id: u128) -> bool {
+pub fn contains(tenant: TenantId, queue: &str, message_id: u128) -> bool {
     content(tenant, queue, message_id).is_some()
 }
 
 /// Returns the payload and the headers of such a message.
-pub fn content(tenant: u128, queue: &str, message_id: u128) -> Option<(String, Option<String>)> {
+pub fn content(tenant: TenantId, queue: &str, message_id: u128) -> Option<(String, Option<String>)> {
     PENDING.with_borrow_mut(|p| {
         let near = (p.appended < p.log.end()).then(|| p.index.near_id(&mut p.log, message_id))??;
         let (mut position, mut buffer) = (near.start.max(p.appended), Vec::new());
@@ -473,7 +474,7 @@ fn finish(
 /// Counts duplicate pushes in the statistics of their queues. A client is not told about a duplicate that is detected
 /// after its push has returned, so its id leads to the original.
 pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]) -> Result<()> {
-    let mut duplicates: HashMap<(u128, &str), i64> = HashMap::default();
+    let mut duplicates: HashMap<(TenantId, &str), i64> = HashMap::default();
     for (push, result) in pushes.iter().zip(results) {
         if result.duplicate {
             *duplicates.entry((push.tenant, &push.queue)).or_default() += 1;

@@ -11,6 +11,7 @@ use crate::pg::process::{interrupts, out_of_memory};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::sorter::Sorter;
 use crate::tables::produce::timer::{self, NewTimer, Timer};
+use queen_core::types::TenantId;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -119,12 +120,12 @@ fn newest(hash: u64, is_wanted: impl Fn(&NewTimer<'_>) -> bool) -> Option<Timer>
 }
 
 /// Returns the timer that the commit will leave under this key.
-pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
+pub fn find(tenant: TenantId, queue: &str, key: &str) -> Option<Timer> {
     newest(hash((tenant, queue, key)), |timer| (timer.tenant, timer.queue, timer.key) == (tenant, queue, Some(key)))
 }
 
 /// Returns the unwritten timer with this message id, or the one that will replace it.
-pub fn find_message(tenant: u128, queue: &str, message_id: u128) -> Option<Timer> {
+pub fn find_message(tenant: TenantId, queue: &str, message_id: u128) -> Option<Timer> {
     let is_wanted = |timer: &NewTimer<'_>| (timer.tenant, timer.queue, timer.message_id) == (tenant, queue, message_id);
     find(tenant, queue, &newest(hash(message_id), is_wanted)?.key)
 }
@@ -134,7 +135,7 @@ pub fn is_empty() -> bool {
 }
 
 /// Must be called before the timer with this key is deleted.
-pub fn write_for_key(tenant: u128, queue: &str, key: &str) {
+pub fn write_for_key(tenant: TenantId, queue: &str, key: &str) {
     if !is_empty() && (find(tenant, queue, key).is_some() || timer::exists_now(&Tables::default(), tenant, queue, key))
     {
         write_all();
@@ -142,7 +143,7 @@ pub fn write_for_key(tenant: u128, queue: &str, key: &str) {
 }
 
 /// Must be called before the timer with this message id is changed.
-pub fn write_for_message(tenant: u128, queue: &str, message_id: u128) {
+pub fn write_for_message(tenant: TenantId, queue: &str, message_id: u128) {
     if !is_empty()
         && (find_message(tenant, queue, message_id).is_some() || timer::has_message(tenant, queue, message_id))
     {

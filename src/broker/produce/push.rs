@@ -17,6 +17,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::options::Interface;
 use queen_core::request::PushItem;
+use queen_core::types::TenantId;
 use queen_core::{deadline, limits, names};
 use std::collections::HashSet;
 
@@ -120,7 +121,7 @@ fn still_holds_key(tables: &Tables, queue: Option<&Queue>, earlier: &Earlier, pu
 /// If an item is invalid, the error text begins with the item's position in `items`.
 pub fn push_now<'a>(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     items: Vec<PushItem<'a>>,
     interface: Interface,
 ) -> Result<Vec<(Push<'a>, Pushed)>> {
@@ -137,7 +138,7 @@ pub fn push_now<'a>(
 }
 
 /// Validates a client's message, and converts it to a [`Push`]. Every way to push or schedule a message begins here.
-pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface: Interface) -> Result<Push<'a>> {
+pub fn checked<'a>(tables: &Tables, tenant: TenantId, item: PushItem<'a>, interface: Interface) -> Result<Push<'a>> {
     names::check_queue(&item.queue)?;
     rights::require_for_message(tenant, &item.queue)?;
     names::check_partition(&item.partition)?;

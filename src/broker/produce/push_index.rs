@@ -3,6 +3,7 @@
 use crate::broker::produce::message::Push;
 use crate::broker::produce::push_log::PushLog;
 use crate::pg::process::interrupts;
+use queen_core::types::TenantId;
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -33,7 +34,7 @@ fn destination_of(push: &Push<'_>) -> u64 {
     foldhash::quality::FixedState::default().hash_one(push.destination())
 }
 
-fn hash_of_queue(tenant: u128, queue: &str) -> u64 {
+fn hash_of_queue(tenant: TenantId, queue: &str) -> u64 {
     foldhash::quality::FixedState::default().hash_one((tenant, queue))
 }
 
@@ -77,7 +78,7 @@ impl PushIndex {
     }
 
     /// Returns the positions from `start` on that are not taken, and may have pushes for this queue.
-    pub fn of_queue(&mut self, log: &mut PushLog, tenant: u128, queue: &str, start: u64) -> Vec<Range<u64>> {
+    pub fn of_queue(&mut self, log: &mut PushLog, tenant: TenantId, queue: &str, start: u64) -> Vec<Range<u64>> {
         self.catch_up(log);
         let queue = hash_of_queue(tenant, queue);
         let runs = (self.run_at(start)..self.runs.len()).filter(|&n| self.runs[n].queue == queue && self.is_listed(n));

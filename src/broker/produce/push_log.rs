@@ -8,6 +8,7 @@ use crate::pg::process::temp_file::TempFile;
 use crate::settings;
 use queen_core::options::Interface;
 use queen_core::secrets::file_cipher::FileCipher;
+use queen_core::types::TenantId;
 use std::borrow::Cow;
 use std::ops::Range;
 use std::rc::Rc;
@@ -152,8 +153,9 @@ fn texts_of<'a>(push: &'a Push<'_>) -> [Option<&'a str>; TEXTS] {
 
 fn header_of(push: &Push<'_>, id: u128, texts: &[Option<&str>; TEXTS]) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
-    for (place, number) in header.as_chunks_mut().0.iter_mut().zip([push.tenant, id, push.trace_id.unwrap_or(0)]) {
-        *place = number.to_le_bytes();
+    let ids = [push.tenant.to_le_bytes(), id.to_le_bytes(), push.trace_id.unwrap_or_default().to_le_bytes()];
+    for (place, id) in header.as_chunks_mut().0.iter_mut().zip(ids) {
+        *place = id;
     }
     let flags = [
         (HAS_TRACE_ID, push.trace_id.is_some()),
@@ -185,22 +187,22 @@ fn decode(record: &[u8], count: usize) -> (Push<'_>, &[u8]) {
         let text = std::str::from_utf8(text);
         Some(Cow::Borrowed(text.unwrap_or_else(|_| pgrx::error!("the temporary file with the pushes is damaged"))))
     });
-    let number = |n: usize| u128::from_le_bytes(record.as_chunks().0[n]);
+    let id_bytes = |n: usize| record.as_chunks().0[n];
     let has = |flag: u8| record[FLAGS_AT] & flag != 0;
     let push = Push {
-        tenant: number(0),
+        tenant: TenantId::from_le_bytes(id_bytes(0)),
         queue: queue.unwrap_or_default(),
         partition: partition.unwrap_or_default(),
         payload: payload.unwrap_or_default(),
         transaction_id,
         unique_until: (has(UNTIL_SETTLED).then_some(UniqueUntil::Settled))
             .or(has(UNTIL_STARTED).then_some(UniqueUntil::Started)),
-        trace_id: has(HAS_TRACE_ID).then(|| number(2)),
+        trace_id: has(HAS_TRACE_ID).then(|| u128::from_le_bytes(id_bytes(2))),
         headers,
         producer,
         by_broker: has(BY_BROKER),
         interface: if has(FROM_HTTP) { Interface::QueenMq } else { Interface::Sql },
-        id: Some(number(1)),
+        id: Some(u128::from_le_bytes(id_bytes(1))),
     };
     (push, rest)
 }

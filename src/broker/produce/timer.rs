@@ -33,6 +33,7 @@ use queen_core::defaults::Rule;
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::request::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
+use queen_core::types::TenantId;
 use queen_core::{id, names};
 use std::cell::Cell;
 use std::time::Duration;
@@ -260,7 +261,7 @@ pub struct Applied {
 /// Returns `TimersBadRequest` if an operation is invalid, and passes on the other errors of [`schedule`].
 pub fn apply(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     operations: Vec<TimerOperation<'_>>,
     producer: Option<&str>,
     interface: Interface,
@@ -286,7 +287,7 @@ pub fn apply(
 
 fn apply_one(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     operation: TimerOperation<'_>,
     producer: Option<&str>,
     interface: Interface,
@@ -329,13 +330,13 @@ fn apply_one(
 }
 
 /// Cancels the timer with this key, like [`timer::delete`], even if it is not written yet.
-pub fn cancel(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
+pub fn cancel(tenant: TenantId, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     pending_timers::write_for_key(tenant, queue, key);
     timer::delete(tenant, queue, key, only)
 }
 
 /// Returns the timer with this key, even if it is not written yet.
-pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
+pub fn find(tenant: TenantId, queue: &str, key: &str) -> Option<Timer> {
     pending_timers::find(tenant, queue, key).or_else(|| timer::find(tenant, queue, key))
 }
 
@@ -346,7 +347,7 @@ pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
 /// Only one session at a time appends scheduled messages, so that each partition gets its messages in the order of
 /// their due times. Tenants get equal shares of each batch, and so do a tenant's queues, so that a backlog delays no
 /// one else.
-pub fn fire(tenant: Option<u128>) -> Duration {
+pub fn fire(tenant: Option<TenantId>) -> Duration {
     if !settings::fire_timers() {
         return MAX_INTERVAL;
     }
@@ -361,7 +362,7 @@ pub fn fire(tenant: Option<u128>) -> Duration {
     SEARCH_START.set(search.end(earliest, clock::now()));
 
     let due = demand.iter().filter(|tenant| tenant.due.is_some()).map(|tenant| tenant.tenant);
-    let due: Vec<u128> = due.take(MAX_BATCH).collect();
+    let due: Vec<TenantId> = due.take(MAX_BATCH).collect();
     if !due.is_empty() {
         if hold::begin_work().is_err() {
             return hold::RETRY_INTERVAL;
@@ -446,7 +447,7 @@ fn store(timers: &[Timer]) -> std::result::Result<(), String> {
 }
 
 /// Returns the payload of the timer with this key. Without its encryption key, it stays encrypted.
-pub fn plain_payload(tables: &Tables, tenant: u128, queue: &str, key: &str) -> Option<String> {
+pub fn plain_payload(tables: &Tables, tenant: TenantId, queue: &str, key: &str) -> Option<String> {
     let (payload, is_encrypted) = match pending_timers::find(tenant, queue, key) {
         Some(timer) => (timer.payload, timer.is_encrypted),
         None => timer::payload_now(tables, tenant, queue, key)?,
@@ -455,7 +456,7 @@ pub fn plain_payload(tables: &Tables, tenant: u128, queue: &str, key: &str) -> O
 }
 
 /// Appends the message with this id now, if a prepared transaction has put it off.
-pub fn store_if_put_off(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Result<()> {
+pub fn store_if_put_off(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Result<()> {
     let Some(timer) = timer::take_put_off(tenant, queue, message_id) else { return Ok(()) };
     let pushes = [as_push(&timer, &Opener::new())?];
     count_duplicates(tables, &pushes, &append(tables, &pushes, TransactionPhase::Running)?)

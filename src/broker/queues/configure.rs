@@ -4,6 +4,7 @@ use crate::broker::groups::blocking;
 use crate::broker::groups::{activity, options as group_options};
 use crate::broker::position;
 use queen_core::defaults::Rule;
+use queen_core::types::TenantId;
 
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::commit::transaction;
@@ -29,7 +30,7 @@ pub enum Governance {
 /// of the queue. The default options depend on `interface` (SQL or the HTTP API).
 pub fn configure(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     name: &str,
     changes: &str,
     mode: Mode,
@@ -112,7 +113,7 @@ fn adapt_groups(tables: &Tables, queue: &Queue, options: &QueueOptions, setup: &
 /// Creates a queue whose name the caller has locked.
 pub(super) fn create(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     name: &str,
     defaults: &QueueOptions,
     options: &QueueOptions,

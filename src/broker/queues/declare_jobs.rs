@@ -15,11 +15,12 @@ use crate::tables::groups::{first_wait, subscription};
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Neighbour, Settings, Setup};
 use queen_core::options::{GroupOptions, Interface, Parallel, QueueOptions};
+use queen_core::types::TenantId;
 
 /// For a missing queue, returns what a new one gets.
 fn options_and_setup(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     name: &str,
     found: Option<&Queue>,
 ) -> Result<(QueueOptions, Setup)> {
@@ -33,7 +34,7 @@ fn options_and_setup(
 /// Calls `visit` with the queue as the worker of a group finds it.
 fn with_queue<T>(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     name: &str,
     group: &str,
     visit: impl FnOnce(Option<&Queue>, JobQueue<'_>) -> Result<T>,
@@ -55,7 +56,7 @@ fn with_queue<T>(
 /// Returns the answer of `queen.job_setup`.
 pub fn describe(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     name: &str,
     group: &str,
     settings: &Settings,
@@ -73,7 +74,13 @@ pub fn describe(
 }
 
 /// Declares for a worker that starts, and tells it which jobs a new group repeats.
-pub fn declare_at_start(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
+pub fn declare_at_start(
+    tables: &Tables,
+    tenant: TenantId,
+    name: &str,
+    group: &str,
+    settings: &Settings,
+) -> Result<Answer> {
     queue::lock_name(tables, tenant, name);
     let history = queue::find(tables, tenant, name)?.and_then(|queue| new_group::of_worker(tables, &queue, group));
     let mut answer = declare(tables, tenant, name, group, settings)?;
@@ -87,14 +94,14 @@ pub fn declare_at_start(tables: &Tables, tenant: u128, name: &str, group: &str, 
     Ok(answer)
 }
 
-fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
+fn declare(tables: &Tables, tenant: TenantId, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
     queue::lock_name(tables, tenant, name);
     with_queue(tables, tenant, name, group, |found, before| set_up(tables, tenant, found, &before, group, settings))
 }
 
 fn set_up(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     found: Option<&Queue>,
     before: &JobQueue<'_>,
     group: &str,
@@ -129,7 +136,7 @@ fn set_up(
 /// a lease, or `None` if the worker must not pop yet.
 pub fn before_pop(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     name: &str,
     group: &str,
     settings: Option<&str>,
@@ -165,7 +172,7 @@ pub fn before_pop(
 }
 
 /// Returns the groups other than `group` that read the queue, and then one that waits for it.
-fn neighbours(tables: &Tables, tenant: u128, name: &str, found: Option<&Queue>, group: &str) -> Vec<Neighbour> {
+fn neighbours(tables: &Tables, tenant: TenantId, name: &str, found: Option<&Queue>, group: &str) -> Vec<Neighbour> {
     let groups = found.into_iter().flat_map(|queue| subscription::of_queue(tables, queue.qid));
     let readers = groups
         .filter(|other| other.name != group)
@@ -175,7 +182,7 @@ fn neighbours(tables: &Tables, tenant: u128, name: &str, found: Option<&Queue>, 
 }
 
 /// Stores a worker's rate limit in a queue whose name the caller has locked. Creates a missing queue.
-pub fn declare_rate(tables: &Tables, tenant: u128, name: &str, limit: i32, seconds: i32) -> Result<()> {
+pub fn declare_rate(tables: &Tables, tenant: TenantId, name: &str, limit: i32, seconds: i32) -> Result<()> {
     let found = queue::find(tables, tenant, name)?;
     let (before, mut setup) = options_and_setup(tables, tenant, name, found.as_ref())?;
     let changes = serde_json::json!({"rateLimit": limit, "ratePeriodSeconds": seconds}).to_string();

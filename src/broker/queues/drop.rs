@@ -24,12 +24,12 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{erased_messages, removed_messages};
 use crate::tables::storage::{partition, queue_summary};
 use queen_core::options::Interface;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
 /// timer is scheduled for it. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE transaction, whose
 /// snapshot hides new messages.
-pub fn drop_queue(tenant: u128, name: &str) -> Result<bool> {
+pub fn drop_queue(tenant: TenantId, name: &str) -> Result<bool> {
     if transaction::old_snapshot() {
         let message = "drop_queue cannot run in a REPEATABLE READ or SERIALIZABLE transaction";
         return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
@@ -39,7 +39,7 @@ pub fn drop_queue(tenant: u128, name: &str) -> Result<bool> {
     yielding(|| drop_by_name(&Tables::default(), tenant, name))
 }
 
-fn drop_by_name(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
+fn drop_by_name(tables: &Tables, tenant: TenantId, name: &str) -> Result<bool> {
     own_pushes::before_deleting(tenant, name, None)?;
     if cron::any_of_queue(tenant, name) {
         cron::take_turn(tenant);

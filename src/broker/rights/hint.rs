@@ -7,10 +7,11 @@ use crate::pg::calls::roles::Role;
 use crate::settings;
 use crate::tables::queues::queue_grant;
 use queen_core::id;
+use queen_core::types::TenantId;
 use std::collections::BTreeSet;
 
 thread_local! {
-    static PARENTS: Cache<(Role, u128), Option<Role>> = const { Cache::new() };
+    static PARENTS: Cache<(Role, TenantId), Option<Role>> = const { Cache::new() };
 }
 
 /// Returns the refusal of a role. `refusal_of` makes one from a role's name.
@@ -35,7 +36,7 @@ pub fn refuse(role: Role, refusal_of: impl Fn(&str) -> Error) -> Error {
 
 /// Returns the one role through which a login has all its grants, which may be the login. A role that another role with
 /// grants inherits does not count: several services share it, and all would get the right.
-fn service_of(login: Role, tenant: u128) -> Option<Role> {
+fn service_of(login: Role, tenant: TenantId) -> Option<Role> {
     let mut holders: BTreeSet<Role> = queue_grant::of_tenant(tenant).into_iter().map(|(role, _)| role).collect();
     holders.retain(|&role| !role.is_superuser() && !caller::is_role_of_all_services(role));
     let (own, others): (Vec<Role>, Vec<Role>) = holders.into_iter().partition(|&role| login.inherits(role));

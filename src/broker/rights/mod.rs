@@ -19,7 +19,7 @@ use hint::refuse;
 use queen_core::names;
 pub use queen_core::rights::Right;
 use queen_core::rights::{Grant, Need};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, TenantId};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -27,13 +27,13 @@ use std::rc::Rc;
 pub const READ: &[Right] = &[Right::Consume, Right::Push];
 
 /// The [generation] of the rights, a role and its tenant.
-type Pusher = (u64, Role, u128);
+type Pusher = (u64, Role, TenantId);
 
 thread_local! {
     static LAST_PUSH: RefCell<Option<(Pusher, String)>> = const { RefCell::new(None) };
-    static GRANTS: Cache<(Role, u128), Rc<[Grant]>> = const { Cache::new() };
+    static GRANTS: Cache<(Role, TenantId), Rc<[Grant]>> = const { Cache::new() };
     static GROUP_NAMES: Cache<GroupNo, Rc<str>> = const { Cache::new() };
-    static QUEUES_OF_OTHERS: Cache<(Role, u128, String), Vec<String>> = const { Cache::new() };
+    static QUEUES_OF_OTHERS: Cache<(Role, TenantId, String), Vec<String>> = const { Cache::new() };
 }
 
 /// Returns a number that rises whenever the rights of a service may have changed.
@@ -98,7 +98,7 @@ pub fn require_push(queue: &str) -> Result<()> {
 }
 
 /// Like [`require_push`], but the messages of a batch share one search of the grants. `tenant` is the session's.
-pub fn require_for_message(tenant: u128, queue: &str) -> Result<()> {
+pub fn require_for_message(tenant: TenantId, queue: &str) -> Result<()> {
     let Some(limit) = caller::limit().filter(|limit| limit.except != Some(Right::Push)) else { return Ok(()) };
     let pusher = (generation(), limit.role, tenant);
     if !LAST_PUSH.with_borrow(|last| last.as_ref().is_some_and(|(by, to)| *by == pusher && to == queue)) {
@@ -144,7 +144,7 @@ pub fn require_group(group: &str) -> Result<Option<Vec<String>>> {
 }
 
 /// Returns the queues that a service may consume, but not as this group.
-pub fn consumed_only_as_others(tables: &Tables, tenant: u128, group: &str) -> Result<Vec<String>> {
+pub fn consumed_only_as_others(tables: &Tables, tenant: TenantId, group: &str) -> Result<Vec<String>> {
     let Some(role) = caller::service() else { return Ok(Vec::new()) };
     let generation = generation() + invalidation::list_generation();
     let grants = grants_of(role)?;

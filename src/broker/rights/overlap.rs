@@ -5,12 +5,13 @@ use crate::pg::calls::roles::Role;
 use crate::pg::process::report;
 use crate::tables::queues::queue_grant;
 use queen_core::rights::{ALL, Grant, Right, matches};
+use queen_core::types::TenantId;
 use std::collections::BTreeMap;
 
 const MAX_NAMED_ROLES: usize = 5;
 
 /// Warns once for each other service. The order of two grants makes no difference.
-pub fn warn(tenant: u128, role: Role, granted: &[Grant]) {
+pub fn warn(tenant: TenantId, role: Role, granted: &[Grant]) {
     let mut by_role = BTreeMap::new();
     for (other, theirs) in queue_grant::of_tenant(tenant) {
         if let Some(ours) = granted.iter().find(|ours| overlap(ours, &theirs))

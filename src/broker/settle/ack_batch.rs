@@ -12,7 +12,7 @@ use crate::tables::storage::partition;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE};
 use queen_core::names;
 use queen_core::request::{AckItem, AckRequest};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 use std::collections::BTreeMap;
 
 pub struct Acknowledged {
@@ -38,7 +38,7 @@ struct LeaseAcks<'a> {
 /// messages are each locked in order of group name, then of numeric partition id.
 pub fn settle_all(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     requests: &[(&str, &[AckItem])],
     name_request: impl Fn(usize, Error) -> Error,
 ) -> Result<Vec<Vec<Acknowledged>>> {
@@ -161,13 +161,13 @@ fn parse_uuid(text: &str) -> Option<u128> {
 }
 
 /// Applies acknowledgments for one consumer group.
-pub fn settle_batch(tables: &Tables, tenant: u128, group: &str, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
+pub fn settle_batch(tables: &Tables, tenant: TenantId, group: &str, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
     Ok(settle_all(tables, tenant, &[(group, items)], |_, e| e)?.pop().unwrap_or_default())
 }
 
 /// Applies acknowledgments of a request that names no consumer group. Uses the group that holds the first valid lease
 /// in the request, or the default group `__QUEUE_MODE__` if no lease is valid.
-pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
+pub fn settle_batch_by_lease(tables: &Tables, tenant: TenantId, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
     let group = items.iter().find_map(|item| {
         let (pid, _, lease) = cursor_of(tables, item).ok()?;
         lease::group_of(tables, pid, lease?).map(|group| group.name)
@@ -188,7 +188,7 @@ pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -
 
 /// Applies the acknowledgments of several requests, with the same results as if each request were applied after the one
 /// before it. An error names the index of the request that has caused it.
-pub fn settle_requests(tables: &Tables, tenant: u128, requests: &[AckRequest]) -> Result<Vec<Vec<Acknowledged>>> {
+pub fn settle_requests(tables: &Tables, tenant: TenantId, requests: &[AckRequest]) -> Result<Vec<Vec<Acknowledged>>> {
     let name_request = |n: usize, mut e: Error| {
         e.message = format!("request {n}: {}", e.message);
         e

@@ -15,6 +15,7 @@ use crate::tables::groups::subscription;
 use crate::tables::storage::stored_time;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE, Status};
 use queen_core::id;
+use queen_core::types::TenantId;
 
 pub const NO_CONSUMER: &str = "consumer not found";
 pub const NO_PARTITION: &str = "partition not found";
@@ -22,7 +23,7 @@ pub const NO_PARTITION: &str = "partition not found";
 /// Finds a group and a partition as clients name them, or the reason why their acknowledgments are refused.
 pub fn find(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     partition_id: u128,
     group: &str,
 ) -> Result<std::result::Result<ConsumerRows, &'static str>> {

@@ -24,6 +24,7 @@ use crate::tables::produce::{job_alias, timer};
 use crate::tables::queues::queue;
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::TenantId;
 use serde_json::json;
 
 /// The outcome of [`cancel`].
@@ -92,7 +93,13 @@ fn cancel_job(tables: &Tables, job: &Job) -> Result<CancelResult> {
     })
 }
 
-fn cancel_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
+fn cancel_message(
+    tables: &Tables,
+    tenant: TenantId,
+    queue: &str,
+    message_id: u128,
+    group: &str,
+) -> Result<CancelResult> {
     rights::require_by_id("message", &[Right::Push], queue, None)?;
     own_pushes::before_settling(tenant, queue, message_id)?;
     store_if_put_off(tables, tenant, queue, message_id)?;

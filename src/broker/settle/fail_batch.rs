@@ -15,13 +15,20 @@ use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::Status;
 use queen_core::request::AckItem;
+use queen_core::types::TenantId;
 use std::collections::HashSet;
 
 /// The lease must not end between the first dead letter and its completion.
 const EXTENSION_SECONDS: i32 = 86_400;
 
 /// Files the messages whose originals have these ids, and completes the others. Returns the number of dead letters.
-pub fn file_all(tables: &Tables, tenant: u128, lease: u128, original_ids: &[u128], report: &AckItem) -> Result<i64> {
+pub fn file_all(
+    tables: &Tables,
+    tenant: TenantId,
+    lease: u128,
+    original_ids: &[u128],
+    report: &AckItem,
+) -> Result<i64> {
     let ack = Ack { status: Status::DeadLetter, ..ack_batch::ack_of(report) };
     let mut unfiled: HashSet<u128> = original_ids.iter().copied().collect();
     let wanted = unfiled.len();

@@ -14,12 +14,12 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::position::{cursor, delivery};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, TenantId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// Returns the number of completed messages for each lease that had not ended.
-pub fn complete(tables: &Tables, tenant: u128, leases: &BTreeSet<u128>) -> Result<BTreeMap<u128, i64>> {
+pub fn complete(tables: &Tables, tenant: TenantId, leases: &BTreeSet<u128>) -> Result<BTreeMap<u128, i64>> {
     let mut completion = Completion { tables, tenant, groups: BTreeMap::new(), messages: BTreeMap::new() };
     completion.complete_ordered(leases)?;
     let may_be_parallel = |lease: &u128| !matches!(last_lease::partitions_of(*lease), LeasedFrom::OneOrdered { .. });
@@ -43,7 +43,7 @@ impl Group {
 
 struct Completion<'a> {
     tables: &'a Tables,
-    tenant: u128,
+    tenant: TenantId,
     groups: BTreeMap<GroupNo, Rc<Group>>,
     messages: BTreeMap<u128, i64>,
 }

@@ -23,7 +23,7 @@ use crate::tables::queues::queue;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
 use queen_core::options::QueueOptions;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -239,7 +239,7 @@ fn result_of_other(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Result<AckResult> 
 /// the row's messages again.
 fn change_lease(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     lease: u128,
     if_locked: IfLocked,
     mut change: impl FnMut(&Consumer<'_>, &mut Delivery),
@@ -281,14 +281,14 @@ fn change_lease(
 }
 
 /// Completes all messages of a lease, and returns their number.
-pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
+pub(super) fn complete_lease(tables: &Tables, tenant: TenantId, lease: u128) -> Result<i64> {
     let completed = change_lease(tables, tenant, lease, IfLocked::Wait, |consumer, one| delete(consumer, one))?;
     Ok(completed.iter().map(Delivery::messages).sum())
 }
 
 /// Completes a lease whose only row this session has stored, without searching an index. Changes nothing and returns
 /// `false` if that takes more than deleting the row.
-pub(super) fn try_complete(tables: &Tables, tenant: u128, qid: QueueNo, stored: &Delivery) -> Result<bool> {
+pub(super) fn try_complete(tables: &Tables, tenant: TenantId, qid: QueueNo, stored: &Delivery) -> Result<bool> {
     let queue = queue::by_qid(tables, qid)?.filter(|queue| {
         queue.tenant == tenant
             && !has_limit(&queue.options)
@@ -302,7 +302,7 @@ pub(super) fn try_complete(tables: &Tables, tenant: u128, qid: QueueNo, stored: 
 }
 
 /// Ends a lease, so that its messages can be delivered again. Returns how many partitions it covered.
-pub(super) fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
+pub(super) fn release_lease(tables: &Tables, tenant: TenantId, lease: u128) -> Result<i64> {
     let released = change_lease(tables, tenant, lease, IfLocked::Wait, |consumer, delivery| {
         delete(consumer, delivery);
         give_back(consumer, &Delivery { lease: None, due_at: clock::now(), ..*delivery });
@@ -312,7 +312,7 @@ pub(super) fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Resul
 
 /// Extends a lease until at least `end`, and returns its deliveries. Does not wait for a transaction that has locked one,
 /// because that may stay open for long. Until it ends, no other consumer gets these messages.
-pub(super) fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) -> Result<Vec<Delivery>> {
+pub(super) fn renew_lease(tables: &Tables, tenant: TenantId, lease: u128, end: i64) -> Result<Vec<Delivery>> {
     let repeats = LazyCell::new(|| transaction::count_repeated_renewal(lease));
     let renewed = change_lease(tables, tenant, lease, IfLocked::Skip, |consumer, delivery| {
         if end > delivery.due_at {

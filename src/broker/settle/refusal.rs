@@ -10,11 +10,12 @@ use crate::tables::settle::refused_job;
 use crate::tables::workers::worker_report;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
+use queen_core::types::TenantId;
 
 /// Returns whether a worker other than the asking one can run a job of this type.
 pub fn has_handler(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     queue: &str,
     group: &str,
     job_type: &str,

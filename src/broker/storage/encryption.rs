@@ -8,7 +8,7 @@ use crate::tables::queues::queue;
 use queen_core::options::QueueOptions;
 use queen_core::payload::check_json;
 use queen_core::secrets::envelope::{KeyRing, is_envelope};
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -93,7 +93,7 @@ pub fn note_missing_key(qid: QueueNo) {
 }
 
 /// Returns the tenant's queues in which a pop or a timer has failed because `ring` lacks a key.
-pub fn queues_that_wait_for_a_key(tenant: u128, ring: &KeyRing) -> Vec<String> {
+pub fn queues_that_wait_for_a_key(tenant: TenantId, ring: &KeyRing) -> Vec<String> {
     let tables = Tables::default();
     let queues = missing_keys::recent(state_of_keys(ring)).filter_map(|qid| queue::name_of(&tables, qid));
     queues.filter(|(owner, _)| *owner == tenant).map(|(_, name)| name).collect()

@@ -12,6 +12,7 @@ use queen_core::headers::Headers;
 use queen_core::input;
 use queen_core::replay::replay_headers::{CAUSATION_ID, ORIGINAL_TRANSACTION_ID, has_replay_prefix};
 use queen_core::segment::Frame;
+use queen_core::types::TenantId;
 
 /// The ids that a message keeps through replays and repairs.
 pub struct Original {
@@ -24,13 +25,13 @@ pub fn lacks_flag(stored_at: i64) -> bool {
     version_history::updated_from("0.0.1").is_some_and(|updated_at| stored_at < updated_at)
 }
 
-pub fn is_replay(tenant: u128, frame: &Frame<'_>, stored_at: i64) -> bool {
+pub fn is_replay(tenant: TenantId, frame: &Frame<'_>, stored_at: i64) -> bool {
     has_replay_prefix(&frame.transaction_id_text())
         && (frame.by_broker || (lacks_flag(stored_at) && dlq_event::has_replay(tenant, frame.id)))
 }
 
 /// A message that is no replay is its own original.
-pub fn of(tenant: u128, frame: &Frame<'_>, stored_at: i64) -> Original {
+pub fn of(tenant: TenantId, frame: &Frame<'_>, stored_at: i64) -> Original {
     let headers = frame.headers.filter(|_| is_replay(tenant, frame, stored_at));
     let headers = headers.and_then(|raw| Headers::parse(str::from_utf8(raw).ok()?)).unwrap_or_default();
     let named_id = headers.get(CAUSATION_ID).and_then(|text| input::id::read(&text).ok());
@@ -43,7 +44,7 @@ pub fn of(tenant: u128, frame: &Frame<'_>, stored_at: i64) -> Original {
 }
 
 /// Returns `None` if no message is stored there.
-pub fn at(tables: &Tables, tenant: u128, partition_id: u128, offset: i64) -> Result<Option<Original>> {
+pub fn at(tables: &Tables, tenant: TenantId, partition_id: u128, offset: i64) -> Result<Option<Original>> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(None) };
     rights::require_for_partition(&queue.name, None)?;
     let Some(stored) = segment::holding(tables, partition.pid, offset) else { return Ok(None) };

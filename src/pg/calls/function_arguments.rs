@@ -9,6 +9,7 @@ use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::values::datum::{Bigint, Value, bytes_of, uuid_of};
 use crate::pg::values::jsonb;
 use pgrx::pg_sys::{self, Datum, NullableDatum, Oid};
+use queen_core::types::Id;
 
 /// Declares a struct with the arguments of a SQL function, in the order of the SQL declaration.
 ///
@@ -173,6 +174,14 @@ impl ArgumentType<'_> for u128 {
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is a uuid.
         Ok(unsafe { uuid_of(datum) })
+    }
+}
+
+impl<Of> ArgumentType<'_> for Id<Of> {
+    const SQL_NAME: &'static str = "uuid";
+    unsafe fn from_datum(datum: Datum) -> Result<Self> {
+        // SAFETY: the caller guarantees that `datum` is a uuid.
+        Ok(Id::new(unsafe { uuid_of(datum) }))
     }
 }
 

@@ -6,7 +6,7 @@ use crate::pg::process::database;
 use crate::pg::shared::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::values::row::IfLocked;
 use pgrx::pg_sys;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, TenantId};
 
 /// The value of the field `locktag_field4` in all advisory locks of this extension. PostgreSQL's functions such as
 /// `pg_advisory_lock` set `locktag_field4` to 1 or 2, so their locks never conflict with those of this extension.
@@ -58,13 +58,13 @@ pub enum Resource {
     /// The exclusive right to add scheduled messages to their queues when their time has come.
     Timers,
     /// Shows that a transaction changes schedules of a tenant: each calls [`exclude_sharers`].
-    Schedules(u128),
+    Schedules(TenantId),
     /// The [optional turn](crate::pg::calls::optional_turn) to change the schedules of a tenant.
-    SchedulesTurn(u128),
+    SchedulesTurn(TenantId),
     /// A place in the line for that turn.
-    SchedulesLine(u128, u8),
+    SchedulesLine(TenantId, u8),
     /// Like `Schedules`, for a transaction that has asked to have that turn alone.
-    SchedulesAlone(u128),
+    SchedulesAlone(TenantId),
     /// The exclusive right to compact the dead letter statistics, by summing up many rows of counts into one.
     Tally,
     /// Keeps background work and a restore apart. Background work takes this lock in shared mode, and each transaction
@@ -91,7 +91,8 @@ impl Resource {
 
 fn key(what: &Resource) -> u64 {
     let mix = |kind: u64, a: u64| (a ^ (kind << 60)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(17);
-    let of_tenant = |tenant: u128, kind: u64| mix(4, ((tenant >> 64) as u64 ^ tenant as u64) << 8 | kind);
+    let of_tenant =
+        |tenant: TenantId, kind: u64| mix(4, ((tenant.raw() >> 64) as u64 ^ tenant.raw() as u64) << 8 | kind);
     match *what {
         Resource::Queue(hash) => mix(0, hash),
         Resource::Partitions(qid) => mix(1, qid.raw() as u64),

@@ -10,6 +10,7 @@ use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Origin, Row, Tid, block_of};
 use foldhash::HashMap;
 use pgrx::pg_sys::{self, Datum};
+use queen_core::types::UuidBits;
 use std::cell::RefCell;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -34,8 +35,8 @@ impl<'a> KeyColumn<'a> {
         Self::Int8(Column::at(column.position()), number.to_bigint())
     }
 
-    pub fn uuid(column: Column<u128>, id: u128) -> Self {
-        Self::Uuid(column, id)
+    pub fn uuid<T: UuidBits>(column: Column<T>, id: T) -> Self {
+        Self::Uuid(Column::at(column.position()), id.bits())
     }
 
     fn value(self) -> Value<'a> {

@@ -3,6 +3,7 @@
 
 use crate::pg::values::datum::{Bigint, bytes_of, uuid_of};
 use pgrx::pg_sys::Datum;
+use queen_core::types::Id;
 use std::marker::PhantomData;
 
 /// A column of a table. `T` must fit its SQL type, and must be an `Option` if a row that is read can have NULL in it.
@@ -80,6 +81,14 @@ impl FromColumn for u128 {
     unsafe fn read<'row>(datum: Datum, _: bool) -> Self::Value<'row> {
         // SAFETY: the caller guarantees a uuid.
         unsafe { uuid_of(datum) }
+    }
+}
+
+impl<Of> FromColumn for Id<Of> {
+    type Value<'row> = Self;
+    unsafe fn read<'row>(datum: Datum, _: bool) -> Self::Value<'row> {
+        // SAFETY: the caller guarantees a uuid.
+        Self::new(unsafe { uuid_of(datum) })
     }
 }
 

@@ -4,7 +4,7 @@
 use crate::pg::values::jsonb;
 use crate::pg::values::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
-use queen_core::types::Number;
+use queen_core::types::{Id, Number, UuidBits};
 
 /// A value of a table column, of an index condition, or of a SQL function's result.
 #[derive(Clone, Copy, Debug)]
@@ -63,9 +63,9 @@ impl Value<'_> {
         items.iter().map(|item| item.to_bigint()).collect::<Vec<_>>().into_datum().map_or(Value::Null, Value::Raw)
     }
 
-    pub fn uuids(items: &[u128]) -> Value<'static> {
+    pub fn uuids(items: &[impl UuidBits]) -> Value<'static> {
         use pgrx::IntoDatum;
-        let items: Vec<pgrx::Uuid> = items.iter().map(|id| pgrx::Uuid::from_bytes(id.to_be_bytes())).collect();
+        let items: Vec<pgrx::Uuid> = items.iter().map(|id| pgrx::Uuid::from_bytes(id.bits().to_be_bytes())).collect();
         items.into_datum().map_or(Value::Null, Value::Raw)
     }
 
@@ -105,6 +105,18 @@ impl<Of: Copy> Bigint for Number<Of> {
     }
     fn to_bigint(self) -> i64 {
         self.raw()
+    }
+}
+
+impl From<u128> for Value<'_> {
+    fn from(id: u128) -> Self {
+        Value::Uuid(id)
+    }
+}
+
+impl<Of> From<Id<Of>> for Value<'_> {
+    fn from(id: Id<Of>) -> Self {
+        Value::Uuid(id.raw())
     }
 }
 

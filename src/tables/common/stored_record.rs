@@ -4,6 +4,7 @@ use crate::pg::calls::spi::{self, read_id, read_int8, read_time};
 use crate::pg::values::datum::{Bigint, Value};
 use pgrx::pg_sys::{self, Oid};
 use pgrx::spi::SpiHeapTupleDataEntry;
+use queen_core::types::Id;
 
 /// One column of a row that is about to be written.
 pub struct Column<'a> {
@@ -45,6 +46,7 @@ column_types! {
     for Time as i64: TIMESTAMPTZOID, |entry| Ok(read_time(entry)?.unwrap_or_default()), |time| Value::Time(*time);
     for u128: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| Value::Uuid(*id);
     for Option<u128>: UUIDOID, |entry| read_id(entry), |id| Value::opt_uuid(*id);
+    [Of: Copy + Default] for Id<Of>: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| (*id).into();
     for String: TEXTOID, |entry| Ok(entry.value()?.unwrap_or_default()), |text| Value::Text(text);
     for Option<String>: TEXTOID, |entry| entry.value(), |text| Value::opt_text(text.as_deref());
     for Vec<u8>: BYTEAOID, |entry| Ok(entry.value()?.unwrap_or_default()), |bytes| Value::Bytes(bytes);

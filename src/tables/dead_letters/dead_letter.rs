@@ -16,6 +16,7 @@ use crate::tables::groups::subscription;
 use pgrx::datum::Uuid;
 use queen_core::failure::classify::Class;
 use queen_core::segment::transaction_hash;
+use queen_core::types::TenantId;
 use std::collections::HashMap;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
@@ -252,7 +253,7 @@ const CHEAP_ENTRIES: i64 = 5_000;
 ///
 /// Finds dead letters either through the index on the column [`kind`], or by scanning them newest first until the page
 /// is full. Chooses the faster query by estimating the matching dead letters from the statistics table `dlq_tally`.
-pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
+pub fn list(tenant: TenantId, filter: &Filter<'_>, page: &Page) -> Listed {
     let kinds = dlq_tally::kinds(tenant, filter);
     let wanted = i64::from(page.limit) + i64::from(page.skip);
     let by_kind: i64 = kinds.found.iter().map(|k| 1 + k.count.min(wanted)).sum();
@@ -289,11 +290,11 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
 }
 
 /// Like [`list`], for one key. The planner scans by time if most dead letters have this key.
-pub fn list_of_key(tenant: u128, partition: &str, filter: &Filter<'_>, page: &Page) -> Listed {
+pub fn list_of_key(tenant: TenantId, partition: &str, filter: &Filter<'_>, page: &Page) -> Listed {
     scan(tenant, Some(partition), filter, page)
 }
 
-fn scan(tenant: u128, partition: Option<&str>, filter: &Filter<'_>, page: &Page) -> Listed {
+fn scan(tenant: TenantId, partition: Option<&str>, filter: &Filter<'_>, page: &Page) -> Listed {
     let (blocks, (from, end, end_id)) = (blocking_condition(filter), page.bounds());
     Listed::select(
         &format!(
@@ -324,7 +325,7 @@ fn scan(tenant: u128, partition: Option<&str>, filter: &Filter<'_>, page: &Page)
 /// Returns the dead letters that match the queue, group and status of `filter`, newest failure first. The dead letters
 /// must also match each of the arguments `partition_id`, `transaction_id` and `ids` that is not `None`.
 pub fn at(
-    tenant: u128,
+    tenant: TenantId,
     partition_id: Option<u128>,
     transaction_id: Option<&str>,
     ids: Option<&[u128]>,
@@ -353,18 +354,18 @@ pub fn at(
 }
 
 /// Returns the dead letter with this id, whatever its status is.
-pub fn find(tenant: u128, id: u128) -> Option<Record> {
+pub fn find(tenant: TenantId, id: u128) -> Option<Record> {
     select("queen.dead_letter_record r WHERE r.tenant = $1 AND r.id = $2", &[uuid(tenant).into(), uuid(id).into()])
         .pop()
 }
 
 /// Returns the dead letter `id` and locks it until the transaction ends, unless it was replayed or discarded.
-pub fn lock(tenant: u128, id: u128) -> Option<Record> {
+pub fn lock(tenant: TenantId, id: u128) -> Option<Record> {
     lock_all(tenant, &[id]).pop()
 }
 
 /// Like [`lock`], in the order of the ids.
-pub fn lock_all(tenant: u128, ids: &[u128]) -> Vec<Record> {
+pub fn lock_all(tenant: TenantId, ids: &[u128]) -> Vec<Record> {
     // The subquery keeps the planner from reading all dead letters of the tenant.
     let statement = format!(
         "SELECT {COLUMNS} FROM (SELECT unnest($2) ORDER BY 1) i (id) CROSS JOIN LATERAL ( \
@@ -389,7 +390,7 @@ pub enum Deletable {
 }
 
 /// Returns whether a queue has a dead letter that is neither replayed nor discarded.
-pub fn has_open(tenant: u128, queue: &str) -> bool {
+pub fn has_open(tenant: TenantId, queue: &str) -> bool {
     let statement = "SELECT FROM queen.dlq_tally WHERE tenant = $1 AND queue = $2 AND status IN ('pending', 'approved') \
          HAVING sum(n) > 0";
     spi::execute("counting dead letters", statement, &[uuid(tenant).into(), queue.into()]) > 0
@@ -445,7 +446,7 @@ pub(in crate::tables) fn delete(
     Ok(Deleted { count: rows.len() as i64, maybe_blocking: rows.into_iter().flatten().filter(may_block).collect() })
 }
 
-pub fn delete_row(tenant: u128, id: u128, deletable: Deletable) -> Result<Deleted> {
+pub fn delete_row(tenant: TenantId, id: u128, deletable: Deletable) -> Result<Deleted> {
     delete("tenant = $1 AND id = $2", &[uuid(tenant).into(), uuid(id).into()], deletable)
 }
 
@@ -454,7 +455,12 @@ pub fn delete_rows(ids: impl Iterator<Item = u128>, deletable: Deletable) -> Res
 }
 
 /// Deletes every consumer group's dead letter for one message.
-pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str, deletable: Deletable) -> Result<Deleted> {
+pub fn delete_message(
+    tenant: TenantId,
+    partition_id: u128,
+    transaction_id: &str,
+    deletable: Deletable,
+) -> Result<Deleted> {
     delete(
         "tenant = $1 AND partition_id = $2 AND transaction_id = $3 AND transaction_hash = $4",
         &[
@@ -467,7 +473,7 @@ pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str, de
     )
 }
 
-pub fn purge(tenant: u128, queue: &str, group: Option<&str>, deletable: Deletable) -> Result<Deleted> {
+pub fn purge(tenant: TenantId, queue: &str, group: Option<&str>, deletable: Deletable) -> Result<Deleted> {
     // The trigger that counts dead letters gets a copy of all rows that a statement deletes.
     const BATCH: usize = 20_000;
     let statement = "SELECT id FROM queen.dead_letter_record WHERE tenant = $1 AND queue = $2 AND ($3 IS NULL OR consumer_group = $3)";

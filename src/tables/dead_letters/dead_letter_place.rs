@@ -10,6 +10,7 @@ use pgrx::datum::Uuid;
 use queen_core::id;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use queen_core::segment::transaction_hash;
+use queen_core::types::TenantId;
 
 pub struct Place {
     pub dlq_id: u128,
@@ -53,7 +54,7 @@ pub fn of(ids: &[u128]) -> Vec<Place> {
 
 /// Locks the pending dead letters that match a plan's filter. Returns their ids and sizes in bytes, in the order in which all
 /// transactions lock partitions, and within a partition in the order of a plan.
-pub fn lock_in_order(tenant: u128, filter: &str) -> Vec<(u128, usize)> {
+pub fn lock_in_order(tenant: TenantId, filter: &str) -> Vec<(u128, usize)> {
     let statement = "SELECT r.id, r.size FROM (SELECT * FROM queen.dlq_select($1, NULL, $2::jsonb, NULL) ORDER BY id OFFSET 0) s \
           CROSS JOIN LATERAL (SELECT id, partition, octet_length(payload)::bigint + coalesce(octet_length(headers), 0) \
                                                     + coalesce(octet_length(traceback), 0) AS size \

@@ -9,11 +9,11 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(in crate::tables) const ID: Column<u128> = Column::at(0);
-pub(in crate::tables) const TENANT: Column<u128> = Column::at(1);
+pub(in crate::tables) const TENANT: Column<TenantId> = Column::at(1);
 pub(in crate::tables) const QID: Column<QueueNo> = Column::at(2);
 pub(in crate::tables) const QUEUE: Column<&str> = Column::at(3);
 pub(in crate::tables) const PARTITION: Column<&str> = Column::at(4);
@@ -29,7 +29,7 @@ stored_record! {
     /// A row of `dead_letter_record`, in the order of the table. It leaves out the two columns that [`insert`] computes.
     Record;
     id: u128 = "id",
-    tenant: u128 = "tenant",
+    tenant: TenantId = "tenant",
     qid: QueueNo = "qid",
     queue: String = "queue",
     partition: String = "partition",

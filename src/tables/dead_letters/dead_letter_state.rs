@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter_record::{
 };
 use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 
 const BY_MESSAGE: usize = 0;
 const BY_ID: usize = 1;
@@ -111,7 +111,7 @@ pub fn find(tables: &Tables, id: u128) -> Option<State> {
 /// Where and when the message of a dead letter was stored, and with which headers.
 pub struct Source {
     pub address: Address,
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub headers: Option<Vec<u8>>,
     pub queue: String,
     pub partition: String,

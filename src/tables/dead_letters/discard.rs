@@ -3,6 +3,7 @@
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::spi::{self, read_id, uuid};
 use pgrx::datum::Uuid;
+use queen_core::types::TenantId;
 
 /// The arguments of `queen.discard_records`, which validates them.
 pub struct Discard<'a> {
@@ -37,7 +38,7 @@ impl Discard<'_> {
 }
 
 /// Returns the id, the queue and the group of each of these dead letters that exists.
-pub fn owners(tenant: u128, ids: &[u128]) -> Vec<(u128, String, String)> {
+pub fn owners(tenant: TenantId, ids: &[u128]) -> Vec<(u128, String, String)> {
     let statement =
         "SELECT id, queue, consumer_group FROM queen.dead_letter_record WHERE id = ANY ($2) AND tenant = $1";
     spi::select("reading dead letters", statement, &[uuid(tenant).into(), uuids(ids).into()], |row| {

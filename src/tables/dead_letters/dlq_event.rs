@@ -2,6 +2,7 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use queen_core::id;
+use queen_core::types::TenantId;
 use serde_json::Value;
 
 /// Adds an action of the session's user to the audit log. The audit log takes the user's name from the setting
@@ -21,12 +22,12 @@ pub fn note_each<'a>(action: &str, events: impl Iterator<Item = (u128, &'a str, 
 }
 
 /// Records an action of queen itself in the audit log, which shows `queen` as the actor.
-pub fn note_own(tenant: u128, action: &str, queue: &str, detail: &Value) {
+pub fn note_own(tenant: TenantId, action: &str, queue: &str, detail: &Value) {
     insert(Some(tenant), action, None, Some(queue), detail);
 }
 
 /// Returns whether the audit log names a message as the replay of a dead letter.
-pub fn has_replay(tenant: u128, message_id: u128) -> bool {
+pub fn has_replay(tenant: TenantId, message_id: u128) -> bool {
     // `OFFSET 0` keeps the planner from reading the tenant's whole log through the index of tenants.
     let statement = "SELECT 1 FROM (SELECT tenant, detail FROM queen.dlq_event \
                                      WHERE detail ? 'messageId' AND detail ->> 'messageId' = $2::text OFFSET 0) e \
@@ -35,7 +36,7 @@ pub fn has_replay(tenant: u128, message_id: u128) -> bool {
     !spi::select("looking for a replay in the audit log", statement, &args, |_| Ok(())).is_empty()
 }
 
-fn insert(own_tenant: Option<u128>, action: &str, dlq_id: Option<u128>, queue: Option<&str>, detail: &Value) {
+fn insert(own_tenant: Option<TenantId>, action: &str, dlq_id: Option<u128>, queue: Option<&str>, detail: &Value) {
     let statement = "INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail) \
          SELECT coalesce($1, queen.current_tenant()), CASE WHEN $1 IS NULL THEN queen.actor() ELSE 'queen' END, \
                 $2, $3, $4, d ->> 'consumerGroup', d FROM (SELECT $5::jsonb) one (d)";

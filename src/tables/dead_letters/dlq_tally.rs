@@ -14,6 +14,7 @@ use crate::tables::database::hold;
 use crate::tables::dead_letters::dead_letter_filter::Filter;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use queen_core::delivery::retry::EXHAUSTED;
+use queen_core::types::TenantId;
 
 const MINUTE: i64 = 60_000_000;
 /// Approximate number of surplus rows in the table `dlq_tally` at which a query of the dead letter counts compacts it.
@@ -34,7 +35,7 @@ pub struct Kinds {
 
 pub fn count_filed(tables: &Tables, r: &Record, kind: u128) {
     tables.dlq_tally_filed().borrow().insert(&[
-        Value::Uuid(r.tenant),
+        r.tenant.into(),
         Value::Text(&r.queue),
         Value::Text(&r.group),
         Value::Text(&r.class),
@@ -51,7 +52,7 @@ pub fn count_filed(tables: &Tables, r: &Record, kind: u128) {
 }
 
 /// Counts the dead letters that match a filter, grouped by queue, consumer group, error and status.
-pub fn kinds(tenant: u128, filter: &Filter<'_>) -> Kinds {
+pub fn kinds(tenant: TenantId, filter: &Filter<'_>) -> Kinds {
     let mut kinds = Kinds { found: Vec::new(), total: 0 };
     let (mut rows, mut groups) = (0, 0);
     let statement = "SELECT t.kind, t.status, sum(t.n)::bigint, count(*), \
@@ -205,7 +206,7 @@ const STATS: &str = r#"
      ORDER BY g.queue, g.consumer_group"#;
 
 /// Returns counts of the dead letters of each queue and group, and their rates over the last `minutes` minutes.
-pub fn stats(tenant: u128, queue: Option<&str>, group: Option<&str>, minutes: i32) -> Vec<Stat> {
+pub fn stats(tenant: TenantId, queue: Option<&str>, group: Option<&str>, minutes: i32) -> Vec<Stat> {
     let (mut rows, mut groups) = (0, 0);
     let args = [spi::uuid(tenant).into(), queue.into(), group.into(), minutes.into()];
     let stats = spi::select("reading figures of dead letters", STATS, &args, |row| {

@@ -1,6 +1,7 @@
 //! The corrected payload that a replay plan keeps until it ends.
 
 use crate::pg::calls::spi::{self, read_id, uuid};
+use queen_core::types::TenantId;
 
 pub struct KeptPayload {
     pub bytes: Vec<u8>,
@@ -31,12 +32,12 @@ fn read(row: &pgrx::spi::SpiHeapTupleData<'_>) -> spi::Result<PlannedRepair> {
 }
 
 /// Returns `None` if there is no such plan. Works on a standby.
-pub fn find(tenant: u128, plan_id: u128) -> Option<PlannedRepair> {
+pub fn find(tenant: TenantId, plan_id: u128) -> Option<PlannedRepair> {
     spi::select("reading a planned repair", SELECT, &[uuid(tenant).into(), uuid(plan_id).into()], read).pop()
 }
 
 /// Like [`find`], for a caller that has locked the plan and needs its newest state.
-pub fn find_locked(tenant: u128, plan_id: u128) -> Option<PlannedRepair> {
+pub fn find_locked(tenant: TenantId, plan_id: u128) -> Option<PlannedRepair> {
     spi::query("reading a planned repair", SELECT, &[uuid(tenant).into(), uuid(plan_id).into()], read).pop()
 }
 

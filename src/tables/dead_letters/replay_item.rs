@@ -50,8 +50,8 @@ pub fn fail_canaries_unless(partition_id: u128, first: i64, last: i64, is_comple
             AND i.to_partition_id = $1 AND i.at_offset BETWEEN $2 AND $3 AND NOT i.failed_again";
     let items =
         spi::query("reading canaries", statement, &[uuid(partition_id).into(), first.into(), last.into()], |row| {
-            Ok((read_id(&row[1])?.zip(row[2].value::<i32>()?))
-                .zip(row[3].value::<String>()?.zip(row[4].value::<i64>()?)))
+            Ok((read_id::<u128>(&row[1])?.zip(row[2].value::<i32>()?))
+                .zip(row[3].value::<String>()?.zip(spi::read_int8(&row[4])?)))
         });
     for ((plan_id, n), _) in items.into_iter().flatten().filter(|(_, (group, offset))| !is_completed(group, *offset)) {
         let statement = "UPDATE queen.replay_item SET failed_again = true WHERE plan_id = $1 AND n = $2";

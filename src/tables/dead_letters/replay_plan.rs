@@ -6,6 +6,7 @@ use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::ReplayTo;
 use queen_core::replay::replay_plan::{Contents, Pace, Plan, State};
+use queen_core::types::TenantId;
 use serde_json::Value;
 
 /// The SQL condition for replay plans that have not ended, which matches the partial index `replay_plan_live_idx`.
@@ -54,27 +55,27 @@ fn select(rest: &str, args: &[DatumWithOid<'_>]) -> Vec<Plan> {
 }
 
 /// Returns a replay plan and locks it until the transaction ends.
-pub fn lock(tenant: u128, id: u128) -> Option<Plan> {
+pub fn lock(tenant: TenantId, id: u128) -> Option<Plan> {
     select("p.tenant = $1 AND p.plan_id = $2 FOR UPDATE", &[uuid(tenant).into(), uuid(id).into()]).pop()
 }
 
 /// Locks the replay plan that has waited longest to replay its next batch of dead letters. Skips replay plans that
 /// another session has locked. If `tenant` is `None`, selects from the replay plans of all tenants.
-pub fn lock_due(tenant: Option<u128>, now: i64) -> Option<Plan> {
+pub fn lock_due(tenant: Option<TenantId>, now: i64) -> Option<Plan> {
     let rest = format!("{LIVE} AND {ACTIVE} AND p.next_at <= $2 ORDER BY p.next_at LIMIT 1 FOR UPDATE SKIP LOCKED");
     select(&rest, &[tenant.map(uuid).into(), time(now)]).pop()
 }
 
 /// Locks and returns the replay plans that are past their expiry time, but are not yet marked as ended. Skips replay
 /// plans that another session has locked.
-pub fn lock_expired(tenant: Option<u128>, now: i64) -> Vec<Plan> {
+pub fn lock_expired(tenant: Option<TenantId>, now: i64) -> Vec<Plan> {
     let rest = format!("{LIVE} AND p.expires_at <= $2 FOR UPDATE SKIP LOCKED");
     select(&rest, &[tenant.map(uuid).into(), time(now)])
 }
 
 /// Returns the earliest time at which the next batch of dead letters is to be replayed, or `None` if no replay plan is
 /// running.
-pub fn next_at(tenant: Option<u128>) -> Option<i64> {
+pub fn next_at(tenant: Option<TenantId>) -> Option<i64> {
     let statement = format!("SELECT min(p.next_at) FROM queen.replay_plan p WHERE {LIVE} AND {ACTIVE}");
     spi::query("reading replay plans", &statement, &[tenant.map(uuid).into()], |row| read_time(&row[1])).pop()?
 }

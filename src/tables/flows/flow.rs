@@ -5,6 +5,7 @@ use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::pg::commit::transaction;
 use crate::tables::flows::flow_wait;
 use queen_core::id;
+use queen_core::types::TenantId;
 use std::collections::HashSet;
 
 /// The job that a flow pushes at its end.
@@ -23,7 +24,7 @@ pub struct Settings<'a> {
     pub group: Option<&'a str>,
 }
 
-pub fn insert(tenant: u128, flow_id: u128, settings: Settings<'_>, job: &LastJob) {
+pub fn insert(tenant: TenantId, flow_id: u128, settings: Settings<'_>, job: &LastJob) {
     let statement = "INSERT INTO queen.flow (tenant, flow_id, name, parent_id, consumer_group, queue, partition, payload, \
             is_encrypted, headers) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
     let values = [
@@ -51,7 +52,7 @@ pub struct Kept {
 }
 
 /// Keeps a flow from ending until this transaction ends.
-pub fn keep(tenant: u128, flow_id: u128) -> Option<Kept> {
+pub fn keep(tenant: TenantId, flow_id: u128) -> Option<Kept> {
     thread_local! {
         static KEEP: Prepared = const { Prepared::new(
             "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members, queue FROM queen.flow \
@@ -83,7 +84,7 @@ pub struct Found {
     pub counted: usize,
 }
 
-pub fn find(tenant: u128, flow_id: u128) -> Option<Found> {
+pub fn find(tenant: TenantId, flow_id: u128) -> Option<Found> {
     let statement = "SELECT queue, consumer_group, keeps_members, ended_at IS NULL AND NOT is_closed, \
         completed + dead + cancelled + skipped + expired + settled FROM queen.flow \
         WHERE flow_id = $2::uuid AND tenant = $1::uuid";
@@ -140,7 +141,7 @@ pub fn close(flow_id: u128) {
 }
 
 /// Drops the last job of a flow that this transaction counts, because a member has failed for good.
-pub fn give_up(tenant: u128, flow_id: u128) {
+pub fn give_up(tenant: TenantId, flow_id: u128) {
     let statement = "UPDATE queen.flow SET cancelled_by = 'queen', cancelled_at = clock_timestamp(), payload = NULL, headers = NULL \
         WHERE flow_id = $1 RETURNING queue";
     let queue = spi::query("cancelling a flow", statement, &[uuid(flow_id).into()], |row| row[1].value::<String>());
@@ -158,7 +159,7 @@ pub fn seal(flow_id: u128) -> bool {
 }
 
 /// Drops the last job of one flow, or of all whose last job is for this queue. Returns whether there was one.
-pub fn cancel(tenant: u128, queue: &str, flow_id: Option<u128>) -> bool {
+pub fn cancel(tenant: TenantId, queue: &str, flow_id: Option<u128>) -> bool {
     let statement = format!(
         "UPDATE queen.flow SET {SEAL}, cancelled_by = queen.actor(), cancelled_at = clock_timestamp(), \
                 payload = NULL, headers = NULL \
@@ -203,7 +204,7 @@ pub fn end(flow_id: u128) -> Option<LastJob> {
 }
 
 /// Returns the sealed flows whose last job is for this queue, and does not wait for a replay that nobody has made.
-pub fn awaited_by(tenant: u128, queue: &str) -> Vec<u128> {
+pub fn awaited_by(tenant: TenantId, queue: &str) -> Vec<u128> {
     let statement = "SELECT flow_id FROM queen.flow f WHERE ended_at IS NULL AND tenant = $1 AND queue = $2 AND sealed_at IS NOT NULL \
         AND payload IS NOT NULL AND (NOT stops_on_failure OR dead + expired = 0 \
             OR EXISTS (SELECT FROM queen.flow_member m WHERE m.flow_id = f.flow_id AND m.kind = 2 OFFSET 0)) ORDER BY changed_at DESC";
@@ -213,7 +214,7 @@ pub fn awaited_by(tenant: u128, queue: &str) -> Vec<u128> {
 }
 
 /// Returns up to `limit` sealed flows in which nothing has ended since the time `since`, those first that were stalled at their last count.
-pub fn quiet(tenant: u128, since: i64, limit: i64) -> Vec<(u128, Option<String>)> {
+pub fn quiet(tenant: TenantId, since: i64, limit: i64) -> Vec<(u128, Option<String>)> {
     let statement = "SELECT flow_id, name FROM queen.flow WHERE ended_at IS NULL AND changed_at < $2 AND tenant = $1 \
         AND sealed_at IS NOT NULL AND cancelled_at IS NULL ORDER BY is_stalled DESC, changed_at LIMIT $3";
     spi::select("looking for flows", statement, &[uuid(tenant).into(), spi::time(since), limit.into()], |row| {

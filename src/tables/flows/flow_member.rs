@@ -7,12 +7,13 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::flows::flow_wait;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::TenantId;
 use std::ops::RangeInclusive;
 
 const FLOW_ID: Column<u128> = Column::at(0);
 const MEMBER_ID: Column<u128> = Column::at(1);
 const MESSAGE_ID: Column<u128> = Column::at(2);
-const TENANT: Column<u128> = Column::at(3);
+const TENANT: Column<TenantId> = Column::at(3);
 const ADDED_AT: Column<i64> = Column::at(4);
 const KIND: Column<i64> = Column::at(5);
 const QUEUE: Column<&str> = Column::at(6);
@@ -40,7 +41,7 @@ pub struct Listed {
     /// This and `added_at` are the same for a member and its replays.
     pub member_id: u128,
     pub message_id: u128,
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub added_at: i64,
     pub kind: Kind,
     pub queue: String,
@@ -51,7 +52,7 @@ pub struct Listed {
 impl Listed {
     fn values(&self) -> [Value<'_>; 9] {
         let [flow_id, member_id, message_id, tenant] =
-            [self.flow_id, self.member_id, self.message_id, self.tenant].map(Value::Uuid);
+            [self.flow_id.into(), self.member_id.into(), self.message_id.into(), self.tenant.into()];
         let (kind, outcome) = (Value::Int8(self.kind as i64), Value::opt_text(self.outcome.map(Outcome::as_str)));
         [
             flow_id,
@@ -122,21 +123,21 @@ pub fn failed_member(tables: &Tables, replay: &Listed) -> Option<(Tid, Listed)> 
 
 pub fn of_queue(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     queue: &str,
     ids: RangeInclusive<u128>,
     limit: usize,
 ) -> Vec<(Tid, Listed)> {
     let from = cmp(3, Compare::GreaterOrEqual, Value::Uuid(*ids.start()));
     let upto = cmp(3, Compare::LessOrEqual, Value::Uuid(*ids.end()));
-    read(tables, BY_QUEUE, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), from, upto], limit)
+    read(tables, BY_QUEUE, &[eq(1, tenant), eq(2, Value::Text(queue)), from, upto], limit)
 }
 
-pub fn any_in(tables: &Tables, tenant: u128, queue: &str) -> bool {
+pub fn any_in(tables: &Tables, tenant: TenantId, queue: &str) -> bool {
     !of_queue(tables, tenant, queue, 0..=u128::MAX, 1).is_empty()
 }
 
-pub fn of_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, Listed)> {
+pub fn of_message(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Vec<(Tid, Listed)> {
     of_queue(tables, tenant, queue, message_id..=message_id, usize::MAX)
 }
 

@@ -4,9 +4,10 @@ use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::tables::flows::flow::Options;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::flow::Counts;
+use queen_core::types::TenantId;
 
 /// Returns when the next flow must be counted.
-pub fn next_check(tenant: Option<u128>) -> Option<i64> {
+pub fn next_check(tenant: Option<TenantId>) -> Option<i64> {
     let statement = "SELECT check_at FROM queen.flow WHERE ended_at IS NULL AND coalesce(tenant = $1, true) \
          ORDER BY check_at LIMIT 1";
     spi::select("looking for flows", statement, &[tenant.map(uuid).into()], |row| spi::read_time(&row[1])).pop()?
@@ -27,7 +28,7 @@ pub fn count_open(limit: i64) -> i64 {
 /// A flow that this transaction counts.
 pub struct Counting {
     pub flow_id: u128,
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub is_sealed: bool,
     /// The message id at which the current round through its members goes on.
     pub next_member: u128,
@@ -57,7 +58,7 @@ pub enum Choice {
     LastChanged,
 }
 
-pub fn lock_due(tenant: Option<u128>, now: i64, choice: Choice) -> Option<Counting> {
+pub fn lock_due(tenant: Option<TenantId>, now: i64, choice: Choice) -> Option<Counting> {
     thread_local! {
         static LONGEST_DUE: Prepared = const { locking!("ORDER BY check_at") };
         static LAST_CHANGED: Prepared = const { locking!("AND changed_at > $2 - interval '1 minute' ORDER BY changed_at DESC") };

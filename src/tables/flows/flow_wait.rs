@@ -9,7 +9,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::flows::watched_job::{self, SCHEDULES};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 use std::collections::BTreeSet;
 
 const PID: Column<PartitionNo> = Column::at(0);
@@ -89,7 +89,7 @@ pub fn wake_each(tables: &Tables, watchers: impl IntoIterator<Item = u128>) {
 }
 
 /// Wakes the flows that wait for these messages.
-pub fn wake_for(tenant: u128, queue: &str, ids: impl IntoIterator<Item = u128>) {
+pub fn wake_for(tenant: TenantId, queue: &str, ids: impl IntoIterator<Item = u128>) {
     let tables = Tables::default();
     if watched_job::any_in(&tables, tenant, queue) {
         let jobs = ids.into_iter().flat_map(|id| watched_job::of_queue(&tables, tenant, queue, id..=id, 1));
@@ -98,7 +98,7 @@ pub fn wake_for(tenant: u128, queue: &str, ids: impl IntoIterator<Item = u128>) 
 }
 
 /// Wakes the flows that have a member in this queue.
-pub fn wake_for_queue(tenant: u128, queue: &str) {
+pub fn wake_for_queue(tenant: TenantId, queue: &str) {
     let statement = "SELECT DISTINCT watcher FROM queen.watched_job WHERE tenant = $1 AND queue = $2";
     let values = [spi::uuid(tenant).into(), queue.into()];
     let watchers = spi::query("looking for flows", statement, &values, |row| spi::read_id(&row[1]));

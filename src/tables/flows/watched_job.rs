@@ -6,11 +6,12 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength, Tid};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::TenantId;
 use std::ops::RangeInclusive;
 
 const WATCHER: Column<u128> = Column::at(0);
 const MESSAGE_ID: Column<u128> = Column::at(1);
-const TENANT: Column<u128> = Column::at(2);
+const TENANT: Column<TenantId> = Column::at(2);
 const IS_DUPLICATE: Column<bool> = Column::at(3);
 const QUEUE: Column<&str> = Column::at(4);
 const CONSUMER_GROUP: Column<Option<&str>> = Column::at(5);
@@ -26,7 +27,7 @@ pub struct Watched {
     /// The id of a flow, or [`SCHEDULES`].
     pub watcher: u128,
     pub message_id: u128,
-    pub tenant: u128,
+    pub tenant: TenantId,
     /// Whether another push has stored the message, so that it may have gone before this row was committed.
     pub is_duplicate: bool,
     pub queue: String,
@@ -41,7 +42,7 @@ impl Watched {
         [
             Value::Uuid(self.watcher),
             Value::Uuid(self.message_id),
-            Value::Uuid(self.tenant),
+            self.tenant.into(),
             Value::Bool(self.is_duplicate),
             Value::Text(&self.queue),
             Value::opt_text(self.group.as_deref()),
@@ -108,20 +109,20 @@ pub fn of_watcher(tables: &Tables, watcher: u128, ids: RangeInclusive<u128>, lim
 
 pub fn of_queue(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     queue: &str,
     ids: RangeInclusive<u128>,
     limit: usize,
 ) -> Vec<(Tid, Watched)> {
-    read(tables, BY_QUEUE, vec![eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))], ids, limit)
+    read(tables, BY_QUEUE, vec![eq(1, tenant), eq(2, Value::Text(queue))], ids, limit)
 }
 
-pub fn any_in(tables: &Tables, tenant: u128, queue: &str) -> bool {
+pub fn any_in(tables: &Tables, tenant: TenantId, queue: &str) -> bool {
     !of_queue(tables, tenant, queue, 0..=u128::MAX, 1).is_empty()
 }
 
 /// Lets those who watch a message that is dropped as a duplicate watch its original.
-pub fn follow_original(tables: &Tables, tenant: u128, queue: &str, dropped: u128, original: u128) {
+pub fn follow_original(tables: &Tables, tenant: TenantId, queue: &str, dropped: u128, original: u128) {
     for (tid, job) in of_queue(tables, tenant, queue, dropped..=dropped, 1) {
         update(tables, tid, &Watched { message_id: original, is_duplicate: true, ..job });
     }

@@ -9,7 +9,7 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::queues::queue::Queue;
 use queen_core::rights;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 
 const NAMESPACE: Column<Option<&str>> = Column::at(3);
 const TASK: Column<Option<&str>> = Column::at(4);
@@ -45,12 +45,12 @@ fn names_column(table: &Table) -> Option<Column<Option<&'static str>>> {
     table.added_column("queue_names", pgrx::pg_sys::TEXTOID)
 }
 
-fn keys(tenant: u128, group: &str, dropped_qid: QueueNo) -> [Key<'_>; 3] {
-    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(group)), eq(3, dropped_qid)]
+fn keys(tenant: TenantId, group: &str, dropped_qid: QueueNo) -> [Key<'_>; 3] {
+    [eq(1, tenant), eq(2, Value::Text(group)), eq(3, dropped_qid)]
 }
 
 /// Consumers that begin at the same time may each insert a row for one filter.
-pub fn of_group(tables: &Tables, tenant: u128, group: &str) -> Vec<Poll> {
+pub fn of_group(tables: &Tables, tenant: TenantId, group: &str) -> Vec<Poll> {
     let table = tables.first_poll().borrow();
     let mut scan = table.scan(0, &keys(tenant, group, QueueNo::NONE), Visibility::CommittedNow);
     let next = || {
@@ -62,7 +62,7 @@ pub fn of_group(tables: &Tables, tenant: u128, group: &str) -> Vec<Poll> {
     std::iter::from_fn(next).collect()
 }
 
-pub fn insert(tables: &Tables, tenant: u128, group: &str, poll: &Poll) {
+pub fn insert(tables: &Tables, tenant: TenantId, group: &str, poll: &Poll) {
     insert_row(tables, keys(tenant, group, QueueNo::NONE), poll);
 }
 
@@ -78,18 +78,18 @@ fn insert_row(tables: &Tables, keys: [Key<'_>; 3], Poll { filter, at, newest_qid
     table.insert(&row);
 }
 
-pub fn note_drop(tables: &Tables, tenant: u128, group: &str, qid: QueueNo) {
+pub fn note_drop(tables: &Tables, tenant: TenantId, group: &str, qid: QueueNo) {
     if !was_dropped(tables, tenant, group, qid) {
         let filter = QueueFilter { namespace: None, task: None, names: None };
         insert_row(tables, keys(tenant, group, qid), &Poll { filter, at: clock::now(), newest_qid: QueueNo::NONE });
     }
 }
 
-pub fn was_dropped(tables: &Tables, tenant: u128, group: &str, qid: QueueNo) -> bool {
+pub fn was_dropped(tables: &Tables, tenant: TenantId, group: &str, qid: QueueNo) -> bool {
     tables.first_poll().borrow().scan(0, &keys(tenant, group, qid), Visibility::CommittedNow).forward().is_some()
 }
 
-pub fn remove(tables: &Tables, tenant: u128, group: &str) {
+pub fn remove(tables: &Tables, tenant: TenantId, group: &str) {
     let table = tables.first_poll().borrow();
     let mut scan = table.scan(0, &keys(tenant, group, QueueNo::NONE)[..2], Visibility::CommittedNow);
     let rows: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();

@@ -7,6 +7,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
+use queen_core::types::TenantId;
 use std::collections::BTreeMap;
 
 const CONSUMER_GROUP: Column<&str> = Column::at(2);
@@ -18,9 +19,9 @@ const MAX_LAG: i64 = 3_600_000_000;
 const ABANDONED_AFTER: i64 = 24 * MAX_LAG;
 
 /// Returns the group's rows, oldest first. Consumers that begin to wait at the same time may each insert one.
-fn of_group(tables: &Tables, tenant: u128, queue: &str, group: &str, visibility: Visibility) -> Vec<(i64, Tid)> {
+fn of_group(tables: &Tables, tenant: TenantId, queue: &str, group: &str, visibility: Visibility) -> Vec<(i64, Tid)> {
     let table = tables.first_wait().borrow();
-    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Text(group))];
+    let keys = [eq(1, tenant), eq(2, Value::Text(queue)), eq(3, Value::Text(group))];
     let mut scan = table.scan(0, &keys, visibility);
     let mut rows: Vec<_> = std::iter::from_fn(|| scan.forward().map(|row| (row.get(AT), row.tid))).collect();
     rows.sort_unstable_by_key(|&(at, _)| at);
@@ -38,16 +39,16 @@ pub struct Since {
     pub precedes_queue: bool,
 }
 
-pub fn find(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<Since> {
+pub fn find(tables: &Tables, tenant: TenantId, queue: &str, group: &str) -> Option<Since> {
     let rows = of_group(tables, tenant, queue, group, Visibility::IncludingUncommitted);
     let &(at, _) = rows.iter().find(|&&(at, _)| at != BEFORE_QUEUE)?;
     Some(Since { at, precedes_queue: rows[0].0 == BEFORE_QUEUE })
 }
 
 /// Returns each group that has waited for the queue, with the latest time at which it may have done so.
-fn last_waits(tables: &Tables, tenant: u128, queue: &str) -> BTreeMap<String, i64> {
+fn last_waits(tables: &Tables, tenant: TenantId, queue: &str) -> BTreeMap<String, i64> {
     let (table, mut groups) = (tables.first_wait().borrow(), BTreeMap::new());
-    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))];
+    let keys = [eq(1, tenant), eq(2, Value::Text(queue))];
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     while let Some(row) = scan.forward() {
         let last = groups.entry(row.get(CONSUMER_GROUP).to_owned()).or_insert(i64::MIN);
@@ -57,17 +58,17 @@ fn last_waits(tables: &Tables, tenant: u128, queue: &str) -> BTreeMap<String, i6
 }
 
 /// Returns a group other than `group` that waits for the queue.
-pub fn other_group(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<String> {
+pub fn other_group(tables: &Tables, tenant: TenantId, queue: &str, group: &str) -> Option<String> {
     waiting_groups(tables, tenant, queue).find(|name| name != group)
 }
 
-pub fn waiting_groups(tables: &Tables, tenant: u128, queue: &str) -> impl Iterator<Item = String> {
+pub fn waiting_groups(tables: &Tables, tenant: TenantId, queue: &str) -> impl Iterator<Item = String> {
     let since = clock::now() - ABANDONED_AFTER;
     last_waits(tables, tenant, queue).into_iter().filter(move |&(_, last)| last > since).map(|(name, _)| name)
 }
 
 /// Records a wait at the time `at`. For the first one, it records what `first` returns instead.
-pub fn note(tables: &Tables, tenant: u128, queue: &str, group: &str, at: i64, first: impl FnOnce() -> Since) {
+pub fn note(tables: &Tables, tenant: TenantId, queue: &str, group: &str, at: i64, first: impl FnOnce() -> Since) {
     let rows = |visibility| of_group(tables, tenant, queue, group, visibility);
     let Since { at, precedes_queue } = match rows(Visibility::IncludingUncommitted).last() {
         Some(&(last, _)) if at.saturating_sub(last) < MAX_LAG => return,
@@ -77,23 +78,23 @@ pub fn note(tables: &Tables, tenant: u128, queue: &str, group: &str, at: i64, fi
     let (mut committed, table) = (rows(Visibility::CommittedNow), tables.first_wait().borrow());
     committed.retain(|&(time, _)| time != BEFORE_QUEUE);
     for at in [at].into_iter().chain(precedes_queue.then_some(BEFORE_QUEUE)) {
-        table.insert(&[Value::Uuid(tenant), Value::Text(queue), Value::Text(group), Value::Time(at)]);
+        table.insert(&[tenant.into(), Value::Text(queue), Value::Text(group), Value::Time(at)]);
     }
     let later = committed.iter().filter(|(time, _)| *time > committed[0].0);
     later.for_each(|&(_, tid)| _ = table.delete_unless_locked(tid));
 }
 
 /// Deletes the rows of the queue's groups for which nobody has waited since that time.
-pub fn remove_idle(tables: &Tables, tenant: u128, queue: &str, since: i64) {
+pub fn remove_idle(tables: &Tables, tenant: TenantId, queue: &str, since: i64) {
     for (group, _) in last_waits(tables, tenant, queue).into_iter().filter(|&(_, last)| last < since) {
         remove(tables, tenant, Some(queue), Some(&group));
     }
 }
 
 /// Deletes the rows of a queue and a group. `None` stands for all queues or all groups.
-pub fn remove(tables: &Tables, tenant: u128, queue: Option<&str>, group: Option<&str>) {
+pub fn remove(tables: &Tables, tenant: TenantId, queue: Option<&str>, group: Option<&str>) {
     let table = tables.first_wait().borrow();
-    let mut keys = vec![eq(1, Value::Uuid(tenant))];
+    let mut keys = vec![eq(1, tenant)];
     keys.extend(queue.map(|queue| eq(2, Value::Text(queue))));
     keys.extend(group.map(|group| eq(3, Value::Text(group))));
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);

@@ -8,6 +8,7 @@ use crate::tables::outcomes::kept_outcome;
 use crate::tables::storage::partition;
 use pgrx::datum::DatumWithOid;
 use queen_core::id::PartitionTag;
+use queen_core::types::TenantId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Rows name their partition, because they can outlive it.
@@ -15,7 +16,7 @@ const IN_SCOPE: &str = "tenant = $1 AND queue = $2 AND ($3 IS NULL OR partition 
 
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: &'a str,
     /// `None` means the whole queue.
     pub partition: Option<&'a str>,

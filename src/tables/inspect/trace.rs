@@ -3,6 +3,7 @@
 use crate::pg::calls::spi::{self, read_id, read_time, uuid};
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
+use queen_core::types::TenantId;
 
 pub struct Trace {
     pub id: u128,
@@ -32,7 +33,7 @@ const COLUMNS: &str = "t.id, t.queue, t.partition, t.partition_id, t.transaction
     t.data, t.names, t.created_at";
 
 /// Stores a trace (a consumer's note on a message), and indexes it under each name that the consumer has given it.
-pub fn insert(tenant: u128, t: &Trace) {
+pub fn insert(tenant: TenantId, t: &Trace) {
     let statement = "WITH noted AS (
              INSERT INTO queen.trace (id, tenant, queue, partition, partition_id, transaction_id, transaction_hash,
                                       consumer_group, event_type, data, names, created_at)
@@ -76,7 +77,7 @@ fn select(rest: &str, args: &[DatumWithOid<'_>]) -> Vec<Trace> {
     spi::select("reading traces", &format!("SELECT {COLUMNS} FROM {rest}"), args, read)
 }
 
-pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Vec<Trace> {
+pub fn of_message(tenant: TenantId, partition_id: u128, transaction_id: &str) -> Vec<Trace> {
     select(
         "queen.trace t WHERE t.tenant = $1 AND t.partition_id = $2 AND t.transaction_id = $3 \
          AND t.transaction_hash = pg_catalog.hashtextextended($3, 0) ORDER BY t.created_at, t.id",
@@ -85,7 +86,7 @@ pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Vec
 }
 
 /// Returns the traces (consumers' notes on messages) with this name, newest first.
-pub fn of_name(tenant: u128, name: &str, limit: i32, skip: i32) -> Vec<Trace> {
+pub fn of_name(tenant: TenantId, name: &str, limit: i32, skip: i32) -> Vec<Trace> {
     select(
         "(SELECT n.trace_id FROM queen.trace_name n WHERE n.tenant = $1 AND n.name = $2 \
            ORDER BY n.created_at DESC, n.trace_id DESC LIMIT $3 OFFSET $4) page \
@@ -95,7 +96,7 @@ pub fn of_name(tenant: u128, name: &str, limit: i32, skip: i32) -> Vec<Trace> {
 }
 
 /// Returns the names that consumers have given to traces (their notes on messages), most recently used first.
-pub fn names(tenant: u128, only: Option<&str>, limit: i32, skip: i32) -> Vec<Name> {
+pub fn names(tenant: TenantId, only: Option<&str>, limit: i32, skip: i32) -> Vec<Name> {
     let statement = "
         WITH RECURSIVE leap (name) AS (
             (SELECT n.name FROM queen.trace_name n WHERE n.tenant = $1 AND ($4::text IS NULL OR n.name >= $4)
@@ -128,7 +129,7 @@ pub fn names(tenant: u128, only: Option<&str>, limit: i32, skip: i32) -> Vec<Nam
 }
 
 /// Deletes the traces that were created before the time `before`.
-pub fn delete_before(tenant: u128, before: i64) -> i64 {
+pub fn delete_before(tenant: TenantId, before: i64) -> i64 {
     let statement = "WITH names AS (DELETE FROM queen.trace_name WHERE tenant = $1 AND created_at < $2)
          DELETE FROM queen.trace WHERE tenant = $1 AND created_at < $2";
     spi::execute("deleting traces", statement, &[uuid(tenant).into(), spi::time(before)])

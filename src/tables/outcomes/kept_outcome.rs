@@ -10,6 +10,7 @@ use crate::tables::outcomes::job_value::JobValue;
 use crate::tables::queues::queue::Queue;
 use queen_core::jobs::lifecycle::{Ending, Kept};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::TenantId;
 use std::collections::BTreeMap;
 
 const AT: Column<Option<i64>> = Column::at(2);
@@ -23,8 +24,8 @@ const PROBLEM: Column<Option<&str>> = Column::at(11);
 
 pub type KeptOutcome = Kept<JobValue>;
 
-fn keys(tenant: u128, queue: &str, message_id: u128) -> [Key<'_>; 3] {
-    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Uuid(message_id))]
+fn keys(tenant: TenantId, queue: &str, message_id: u128) -> [Key<'_>; 3] {
+    [eq(1, tenant), eq(2, Value::Text(queue)), eq(3, Value::Uuid(message_id))]
 }
 
 /// Replaces the record of a group, without waiting.
@@ -36,7 +37,7 @@ pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, gr
     let partition = if kept.result.is_some() { partition } else { "" };
     let result = kept.result.unwrap_or_default();
     tables.kept_outcome().borrow().insert(&[
-        Value::Uuid(queue.tenant),
+        queue.tenant.into(),
         Value::Uuid(message_id),
         Value::opt_time(kept.ending.at),
         Value::Bool(result.is_encrypted),
@@ -52,7 +53,7 @@ pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, gr
 }
 
 /// Returns the record of each group. That has several rows if 0.4.0 wrote them, or a seek beside retention.
-pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> BTreeMap<String, KeptOutcome> {
+pub fn find(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> BTreeMap<String, KeptOutcome> {
     let mut rows = read(tables, tenant, queue, message_id);
     rows.sort_by_key(|(.., kept)| (!kept.is_former, kept.ending.at));
     let mut records = BTreeMap::<String, KeptOutcome>::new();
@@ -65,7 +66,7 @@ pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> BTr
     records
 }
 
-fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Tid, String, KeptOutcome)> {
+fn read(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Vec<(Tid, String, KeptOutcome)> {
     let table = tables.kept_outcome().borrow();
     let mut scan = table.scan(0, &keys(tenant, queue, message_id), Visibility::LatestSnapshot);
     let next = || {
@@ -83,12 +84,12 @@ fn read(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<(Ti
     std::iter::from_fn(next).collect()
 }
 
-pub fn delete(tables: &Tables, tenant: u128, queue: &str, message_id: u128) {
+pub fn delete(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) {
     super::group_offsets::delete_matching(&tables.kept_outcome().borrow(), &keys(tenant, queue, message_id));
 }
 
 /// Deletes the results of a queue, or of one partition. The outcomes stay, because flows may not have counted them.
-pub fn erase_results(tenant: u128, queue: &str, partition: Option<&str>) {
+pub fn erase_results(tenant: TenantId, queue: &str, partition: Option<&str>) {
     let statement = "UPDATE queen.kept_outcome SET value = NULL, is_encrypted = false, partition = '', \
         problem = CASE WHEN coalesce(value, problem) IS NOT NULL THEN 'the result was deleted with its message' END \
         WHERE tenant = $1 AND queue = $2 AND ($3 IS NULL OR partition = $3)";

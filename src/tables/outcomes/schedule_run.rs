@@ -2,6 +2,7 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use crate::tables::produce::cron::Key;
+use queen_core::types::TenantId;
 
 const IS_KEY: &str = "tenant = $1 AND queue = $2 AND name = $3";
 
@@ -22,7 +23,7 @@ pub fn of_schedule(key: Key<'_>) -> Vec<u128> {
 }
 
 /// Returns name and message id of the newest run of each schedule that has skipped a time since, if it is older than `before`.
-pub fn blocking(tenant: u128, before: i64) -> Vec<(String, u128)> {
+pub fn blocking(tenant: TenantId, before: i64) -> Vec<(String, u128)> {
     // As in the view `schedules`, the range keeps the planner from reading all timers.
     let statement = "SELECT r.name, r.message_id \
         FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL AND next_run_at BETWEEN '-infinity' AND 'infinity' OFFSET 0) t, \
@@ -41,7 +42,7 @@ pub fn delete(key: Key<'_>, message_id: u128) {
     spi::execute("deleting the run of a schedule", &deleting(&format!("{IS_KEY} AND message_id = $4")), &values);
 }
 
-pub fn delete_of_queue(tenant: u128, queue: &str) {
+pub fn delete_of_queue(tenant: TenantId, queue: &str) {
     let statement = deleting("tenant = $1 AND queue = $2");
     spi::execute("deleting the runs of schedules", &statement, &[uuid(tenant).into(), queue.into()]);
 }

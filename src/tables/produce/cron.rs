@@ -9,10 +9,11 @@ use crate::settings;
 use crate::tables::produce::timer::Timer;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
+use queen_core::types::TenantId;
 
 #[derive(Clone, Copy)]
 pub struct Key<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: &'a str,
     pub name: &'a str,
 }
@@ -84,7 +85,7 @@ pub fn find(key: Key<'_>) -> Option<Schedule> {
 
 /// Transactions take turns for all schedules of a tenant, so that they can lock the rows in any order. Those with
 /// `queen.lock_each_schedule` share a turn. One that has gone on without its turn does not ask again.
-pub fn take_turn(tenant: u128) {
+pub fn take_turn(tenant: TenantId) {
     let is_first_change = advisory_lock::exclude_sharers(Resource::Schedules(tenant));
     let is_shared = settings::lock_each_schedule();
     let is_first_alone = !is_shared && advisory_lock::exclude_sharers(Resource::SchedulesAlone(tenant));
@@ -98,7 +99,7 @@ pub fn take_turn(tenant: u128) {
     }
 }
 
-pub fn any_of_queue(tenant: u128, queue: &str) -> bool {
+pub fn any_of_queue(tenant: TenantId, queue: &str) -> bool {
     let statement = "SELECT 1 FROM queen.timer WHERE tenant = $1 AND queue = $2 AND cron IS NOT NULL LIMIT 1";
     !spi::select("looking for schedules", statement, &[uuid(tenant).into(), queue.into()], |_| Ok(())).is_empty()
 }
@@ -164,7 +165,7 @@ pub fn put(key: Key<'_>, schedule: &Schedule, next: &NextRun, if_exists: IfExist
 }
 
 /// Returns queue, name and payload of the tenant's encrypted schedules.
-pub fn encrypted(tenant: u128) -> Vec<(String, String, String)> {
+pub fn encrypted(tenant: TenantId) -> Vec<(String, String, String)> {
     // The subquery is that of the view `schedules`, which keeps the planner from reading all timers.
     let statement = "SELECT queue, substr(timer_key, 2), payload \
           FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL \
@@ -177,7 +178,7 @@ pub fn encrypted(tenant: u128) -> Vec<(String, String, String)> {
 }
 
 /// Returns tenant, queue and name of the schedules that have run or were changed after this time.
-pub fn used_after(time: i64) -> Vec<(u128, String, String)> {
+pub fn used_after(time: i64) -> Vec<(TenantId, String, String)> {
     let statement = "SELECT tenant, queue, substr(timer_key, 2) FROM queen.timer \
          WHERE cron IS NOT NULL AND next_run_at > $1 AND greatest(last_run_at, updated_at) > $1";
     spi::select("reading schedules", statement, &[spi::time(time)], |row| {

@@ -6,10 +6,11 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
+use queen_core::types::TenantId;
 
 const MESSAGE_ID: Column<u128> = Column::at(0);
 const LEADS_TO: Column<u128> = Column::at(1);
-const TENANT: Column<u128> = Column::at(2);
+const TENANT: Column<TenantId> = Column::at(2);
 const CHECK_AT: Column<i64> = Column::at(3);
 const SERIES: Column<i64> = Column::at(4);
 const REPLACEMENT: Column<i64> = Column::at(5);
@@ -28,7 +29,7 @@ const REPLACED_KEPT_FOR: i64 = 7 * 86_400_000_000;
 pub struct Alias {
     pub message_id: u128,
     pub leads_to: u128,
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub check_at: i64,
     series: i64,
     replacement: i64,
@@ -37,7 +38,7 @@ pub struct Alias {
 
 impl Alias {
     /// Returns the alias of a duplicate.
-    pub fn new(tenant: u128, queue: &str, message_id: u128, leads_to: u128) -> Self {
+    pub fn new(tenant: TenantId, queue: &str, message_id: u128, leads_to: u128) -> Self {
         let check_at = clock::now() + CHECK_INTERVAL;
         Self { message_id, leads_to, tenant, check_at, series: 0, replacement: 0, queue: queue.to_owned() }
     }
@@ -59,7 +60,7 @@ impl Alias {
     }
 
     pub fn insert(&self, tables: &Tables) {
-        let [message_id, leads_to, tenant] = [self.message_id, self.leads_to, self.tenant].map(Value::Uuid);
+        let [message_id, leads_to, tenant] = [self.message_id.into(), self.leads_to.into(), self.tenant.into()];
         let [series, replacement] = [self.series, self.replacement].map(Value::Int8);
         let row =
             [message_id, leads_to, tenant, Value::Time(self.check_at), series, replacement, Value::Text(&self.queue)];
@@ -83,7 +84,7 @@ fn newest(tables: &Tables, series: i64) -> Option<Alias> {
 }
 
 /// For a replaced timer, this returns the last replacement, however many lie between.
-pub fn find(tables: &Tables, tenant: u128, message_id: u128) -> Option<Alias> {
+pub fn find(tables: &Tables, tenant: TenantId, message_id: u128) -> Option<Alias> {
     let table = tables.job_alias().borrow();
     let found = table
         .scan(BY_ID, &[eq(1, Value::Uuid(message_id))], Visibility::LatestSnapshot)

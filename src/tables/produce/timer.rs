@@ -15,13 +15,14 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
 use queen_core::options::Interface;
 use queen_core::segment::transaction_hash;
+use queen_core::types::TenantId;
 
 const PAYLOAD: Column<&str> = Column::at(8);
 const IS_ENCRYPTED: Column<bool> = Column::at(9);
 
 /// A scheduled message. Times are microseconds since 2000-01-01 UTC.
 pub struct Timer {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: String,
     pub key: String,
     pub partition: String,
@@ -47,7 +48,7 @@ pub struct Timer {
 
 impl Timer {
     /// Returns tenant, queue and partition of the message.
-    pub fn destination(&self) -> (u128, &str, &str) {
+    pub fn destination(&self) -> (TenantId, &str, &str) {
         (self.tenant, &self.queue, &self.partition)
     }
 
@@ -85,7 +86,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
 
 /// The columns of a new row in the table `timer`.
 pub struct NewTimer<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: &'a str,
     /// `None` means the message id.
     pub key: Option<&'a str>,
@@ -127,17 +128,17 @@ impl NewTimer<'_> {
     }
 }
 
-fn primary_key<'a>(tenant: u128, queue: &'a str, key: &'a str) -> [Key<'a>; 3] {
-    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Text(key))]
+fn primary_key<'a>(tenant: TenantId, queue: &'a str, key: &'a str) -> [Key<'a>; 3] {
+    [eq(1, tenant), eq(2, Value::Text(queue)), eq(3, Value::Text(key))]
 }
 
 /// Reads the newest state without SQL, whose predicate locks would let serializable pushes fail each other.
-pub fn exists_now(tables: &Tables, tenant: u128, queue: &str, key: &str) -> bool {
+pub fn exists_now(tables: &Tables, tenant: TenantId, queue: &str, key: &str) -> bool {
     tables.timer().borrow().find(0, &primary_key(tenant, queue, key), |_| ()).is_some()
 }
 
 /// Like [`exists_now`], and returns the payload and whether it is encrypted.
-pub fn payload_now(tables: &Tables, tenant: u128, queue: &str, key: &str) -> Option<(String, bool)> {
+pub fn payload_now(tables: &Tables, tenant: TenantId, queue: &str, key: &str) -> Option<(String, bool)> {
     tables
         .timer()
         .borrow()
@@ -183,7 +184,8 @@ pub fn put(timer: &NewTimer<'_>) -> Option<i64> {
     let read = |row: &SpiHeapTupleData<'_>| Ok(spi::read_id(&row[1])?.zip(spi::read_time(&row[2])?));
     let (replaced, created_at) = PUT.with(|put| put.query("writing a timer", &values, read)).pop()??;
     let NewTimer { tenant, queue, key, .. } = *timer;
-    let series = transaction_hash(&format!("{tenant}\n{queue}\n{}\n{created_at}", key.unwrap_or_default())) as i64;
+    let series =
+        transaction_hash(&format!("{}\n{queue}\n{}\n{created_at}", tenant.raw(), key.unwrap_or_default())) as i64;
     note_replacement(replaced, timer, series);
     Some(series)
 }
@@ -261,7 +263,7 @@ pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<u128> {
 /// not exist, or if the argument `only` is set and differs from the `transaction_id` of the timer's message. If a
 /// running transaction
 /// has changed or deleted the scheduled message, waits until that transaction ends.
-pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
+pub fn delete(tenant: TenantId, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     let deleted = spi::query(
         "deleting a timer",
         "WITH gone AS (DELETE FROM queen.timer t WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3 AND t.cron IS NULL \
@@ -281,7 +283,7 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
 const IS_MESSAGE: &str = "message_id = $3 AND (tenant, queue) IS NOT DISTINCT FROM ($1, $2) AND cron IS NULL";
 
 /// Returns whether the message with this id is scheduled, or waits for the members of its flow.
-pub fn has_message(tenant: u128, queue: &str, message_id: u128) -> bool {
+pub fn has_message(tenant: TenantId, queue: &str, message_id: u128) -> bool {
     let statement = "SELECT FROM queen.timer \
           WHERE message_id = $3::uuid AND (tenant, queue) IS NOT DISTINCT FROM ($1::uuid, $2) AND cron IS NULL \
          UNION ALL SELECT FROM queen.flow \
@@ -291,7 +293,7 @@ pub fn has_message(tenant: u128, queue: &str, message_id: u128) -> bool {
 }
 
 /// Returns whether a message of the queue is due, but not stored yet.
-pub fn has_due(tenant: u128, queue: &str, now: i64) -> bool {
+pub fn has_due(tenant: TenantId, queue: &str, now: i64) -> bool {
     let statement = "SELECT FROM queen.timer WHERE tenant::text || queue = $1::text || $2 AND due_at <= $3 \
             AND runs_left IS DISTINCT FROM 0 ORDER BY due_at LIMIT 1";
     let values = [uuid(tenant).into(), queue.into(), spi::time(now)];
@@ -300,7 +302,7 @@ pub fn has_due(tenant: u128, queue: &str, now: i64) -> bool {
 
 /// Deletes the scheduled message with this id, and returns whether there was one. If a running transaction has changed
 /// or deleted it, waits until that transaction ends.
-pub fn delete_message(tenant: u128, queue: &str, message_id: u128) -> bool {
+pub fn delete_message(tenant: TenantId, queue: &str, message_id: u128) -> bool {
     let statement = format!("DELETE FROM queen.timer WHERE {IS_MESSAGE}");
     spi::execute("deleting a timer", &statement, &[uuid(tenant).into(), queue.into(), uuid(message_id).into()]) > 0
 }
@@ -311,7 +313,7 @@ pub fn key_of_put_off(message_id: u128) -> String {
 }
 
 /// Deletes and returns the timer with [that key](key_of_put_off). Waits for a transaction that has locked it.
-pub fn take_put_off(tenant: u128, queue: &str, message_id: u128) -> Option<Timer> {
+pub fn take_put_off(tenant: TenantId, queue: &str, message_id: u128) -> Option<Timer> {
     let statement = format!(
         "WITH t AS (DELETE FROM queen.timer WHERE (tenant, queue, timer_key) = ($1, $2, $3) AND message_id = $4 \
          RETURNING ctid AS tid, *) SELECT {COLUMNS} FROM t"
@@ -321,7 +323,7 @@ pub fn take_put_off(tenant: u128, queue: &str, message_id: u128) -> Option<Timer
 }
 
 /// Deletes all scheduled messages and schedules of a queue. Returns whether it had any, not counting ended schedules.
-pub fn delete_of_queue(tenant: u128, queue: &str) -> bool {
+pub fn delete_of_queue(tenant: TenantId, queue: &str) -> bool {
     let statement = "WITH deleted AS (DELETE FROM queen.timer WHERE tenant = $1 AND queue = $2 RETURNING runs_left) \
          SELECT 1 FROM deleted WHERE runs_left IS DISTINCT FROM 0 LIMIT 1";
     spi::execute("deleting the scheduled messages of a queue", statement, &[uuid(tenant).into(), queue.into()]) > 0
@@ -329,7 +331,7 @@ pub fn delete_of_queue(tenant: u128, queue: &str) -> bool {
 
 /// Makes the scheduled message with this id due at `now`. Returns whether it was due later, or `None` if there is none.
 /// If a running transaction has changed or deleted it, waits until that transaction ends.
-pub fn make_due(tenant: u128, queue: &str, message_id: u128, now: i64) -> Option<bool> {
+pub fn make_due(tenant: TenantId, queue: &str, message_id: u128, now: i64) -> Option<bool> {
     let statement = format!(
         "WITH found AS (SELECT timer_key, due_at > $4 AS is_later FROM queen.timer WHERE {IS_MESSAGE} FOR UPDATE), \
          changed AS (UPDATE queen.timer SET deliver_at = least(deliver_at, $4), due_at = $4 \
@@ -350,7 +352,7 @@ pub struct DedupKey {
 
 /// Returns the deduplication key of the scheduled message with this id, if its producer has chosen one, and the
 /// queue's window applies to it.
-pub fn dedup_key(tenant: u128, queue: &str, message_id: u128, before: i64) -> Option<DedupKey> {
+pub fn dedup_key(tenant: TenantId, queue: &str, message_id: u128, before: i64) -> Option<DedupKey> {
     let statement = format!(
         "SELECT t.partition, t.transaction_id, EXISTS ( \
                 SELECT FROM queen.timer o \
@@ -369,7 +371,7 @@ pub fn dedup_key(tenant: u128, queue: &str, message_id: u128, before: i64) -> Op
     .pop()
 }
 
-pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
+pub fn find(tenant: TenantId, queue: &str, key: &str) -> Option<Timer> {
     let statement = format!(
         "SELECT {COLUMNS} FROM (SELECT ctid AS tid, * FROM queen.timer) t \
           WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3 AND t.cron IS NULL"
@@ -379,7 +381,7 @@ pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
 
 /// The times at which the next scheduled messages of a tenant are due.
 pub struct Demand {
-    pub tenant: u128,
+    pub tenant: TenantId,
     /// The due time of the tenant's most overdue timer, even if its row is locked, or `None` if no timer is due.
     pub due: Option<i64>,
     /// The due time of the earliest scheduled message that is not due yet, or `None` if there is no such message.
@@ -388,7 +390,7 @@ pub struct Demand {
 
 /// Returns when the next scheduled messages are due, for each tenant or only for the given tenant. Ignores scheduled
 /// messages that were due before the time `from`.
-pub fn demand(tenant: Option<u128>, from: i64, now: i64) -> Vec<Demand> {
+pub fn demand(tenant: Option<TenantId>, from: i64, now: i64) -> Vec<Demand> {
     // This recursive query finds each tenant with one index lookup (a skip scan), instead of reading all timers.
     const STATEMENT: &str = "WITH RECURSIVE s (tenant) AS ( \
             (SELECT t.tenant FROM queen.timer t WHERE ($1 IS NULL OR t.tenant = $1) AND t.due_at >= $2 \
@@ -415,7 +417,7 @@ pub fn demand(tenant: Option<u128>, from: i64, now: i64) -> Vec<Demand> {
 
 /// Returns up to `limit` queues of a tenant that have timers due between `from` and `now`, the most overdue first.
 /// Visits every queue with timers only if more than `limit` timers are due.
-pub fn due_queues(tenant: u128, from: i64, now: i64, limit: i64) -> Vec<String> {
+pub fn due_queues(tenant: TenantId, from: i64, now: i64, limit: i64) -> Vec<String> {
     // The skip scan runs backward, because the entries of fired timers pile up at the beginning of a queue.
     const STATEMENT: &str = "WITH RECURSIVE head AS MATERIALIZED ( \
             SELECT queue, due_at FROM queen.timer WHERE tenant = $1 AND due_at >= $2 AND due_at <= $3 \
@@ -438,7 +440,7 @@ pub fn due_queues(tenant: u128, from: i64, now: i64, limit: i64) -> Vec<String> 
 
 /// A queue that gets one of `parts` equal parts of a batch.
 pub struct Share {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: String,
     pub parts: i64,
 }
@@ -518,7 +520,7 @@ pub fn defer_locked(timer: &Timer, due_at: i64, error: &str) {
 pub const LOCKED: &str = "canceling statement due to lock timeout";
 
 /// Returns whether the partition's first late timer waits only for a lock, whatever the transaction's snapshot.
-pub fn waits_for_lock(tenant: u128, queue: &str, partition: &str) -> bool {
+pub fn waits_for_lock(tenant: TenantId, queue: &str, partition: &str) -> bool {
     let statement = "SELECT last_error FROM queen.timer WHERE tenant::text || queue || chr(10) || partition = $1 \
                      AND due_at > deliver_at ORDER BY deliver_at LIMIT 1";
     let place = format!("{}{queue}\n{partition}", id::format(tenant));

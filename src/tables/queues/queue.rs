@@ -19,12 +19,12 @@ use foldhash::HashMap;
 use queen_core::defaults::{Defaults, Rule};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use std::cell::RefCell;
 use std::rc::Rc;
 
 const QID: Column<QueueNo> = Column::at(0);
-const TENANT: Column<u128> = Column::at(1);
+const TENANT: Column<TenantId> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const CREATED_AT: Column<i64> = Column::at(3);
 const OPTIONS: Column<&str> = Column::at(4);
@@ -32,7 +32,7 @@ const OPTIONS: Column<&str> = Column::at(4);
 #[derive(Clone)]
 pub struct Queue {
     pub qid: QueueNo,
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub name: String,
     pub options: Rc<QueueOptions>,
     /// Who has set them.
@@ -45,7 +45,7 @@ const MAX_AGE: i64 = 1_000_000;
 type Parsed = (Rc<QueueOptions>, Rc<Setup>);
 
 struct CachedLookup {
-    tenant: u128,
+    tenant: TenantId,
     name: String,
     read_at: i64,
     /// The count of cache invalidations ([`queue_generation`]) just before this backend read the queue. A cached queue
@@ -82,14 +82,14 @@ fn from_row(row: &Row<'_>) -> Result<Queue> {
 }
 
 /// Returns the queue with this name, or `None` if it does not exist.
-pub fn find(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> {
+pub fn find(tables: &Tables, tenant: TenantId, name: &str) -> Result<Option<Queue>> {
     let table = tables.queue().borrow();
     table.find_unique(0, &[KeyColumn::uuid(TENANT, tenant), KeyColumn::Text(NAME, name)], from_row).transpose()
 }
 
 /// Returns the queue with this name, from a cache if possible. May return `None` for a queue that another session has
 /// created within the last second, so callers must look the queue up again before they append messages.
-pub fn find_recent(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> {
+pub fn find_recent(tables: &Tables, tenant: TenantId, name: &str) -> Result<Option<Queue>> {
     let (now, generation) = (clock::now(), queue_generation());
     let known = LAST_LOOKUP.with_borrow(|last| {
         let last = last.as_ref().filter(|last| last.tenant == tenant && last.name == name)?;
@@ -141,18 +141,18 @@ pub fn newest(tables: &Tables) -> QueueNo {
     table.scan(1, &[], Visibility::CommittedNow).backward().map_or(QueueNo::NONE, |row| row.get(QID))
 }
 
-pub fn name_of(tables: &Tables, qid: QueueNo) -> Option<(u128, String)> {
+pub fn name_of(tables: &Tables, qid: QueueNo) -> Option<(TenantId, String)> {
     let table = tables.queue().borrow();
     table.find(1, &[eq(1, qid)], |row| (row.get(TENANT), row.get(NAME).to_owned()))
 }
 
-fn name_lock(tenant: u128, name: &str) -> Resource {
-    Resource::Queue(queen_core::segment::transaction_hash(name) ^ (tenant as u64) ^ ((tenant >> 64) as u64))
+fn name_lock(tenant: TenantId, name: &str) -> Resource {
+    Resource::Queue(queen_core::segment::transaction_hash(name) ^ (tenant.raw() as u64) ^ ((tenant.raw() >> 64) as u64))
 }
 
 /// Prevents other transactions from creating or dropping a queue with this name until this transaction ends. If another
 /// transaction has created or dropped the queue and is still running, waits until it ends.
-pub fn lock_name(tables: &Tables, tenant: u128, name: &str) {
+pub fn lock_name(tables: &Tables, tenant: TenantId, name: &str) {
     loop {
         lock(name_lock(tenant, name), IfLocked::Wait);
         let Some(other) = in_progress(tables, tenant, name) else { return };
@@ -165,7 +165,7 @@ pub fn lock_name(tables: &Tables, tenant: u128, name: &str) {
 
 /// Locks the name of a queue like [`lock_name`], but does not wait. Returns `false` if another transaction has locked
 /// the queue's name, or is creating or dropping the queue.
-pub fn try_lock_name(tables: &Tables, tenant: u128, name: &str) -> bool {
+pub fn try_lock_name(tables: &Tables, tenant: TenantId, name: &str) -> bool {
     if !lock(name_lock(tenant, name), IfLocked::Skip) {
         return false;
     }
@@ -177,10 +177,9 @@ pub fn try_lock_name(tables: &Tables, tenant: u128, name: &str) -> bool {
 }
 
 /// If a running transaction has created, changed or dropped the queue with this name, returns that transaction.
-fn in_progress(tables: &Tables, tenant: u128, name: &str) -> Option<InProgress> {
+fn in_progress(tables: &Tables, tenant: TenantId, name: &str) -> Option<InProgress> {
     let table = tables.queue().borrow();
-    let mut scan =
-        table.scan(0, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(0, &[eq(1, tenant), eq(2, Value::Text(name))], Visibility::IncludingUncommitted);
     while scan.forward().is_some() {
         if let Some(other) = scan.in_progress() {
             return Some(other);
@@ -194,7 +193,7 @@ fn in_progress(tables: &Tables, tenant: u128, name: &str) -> Option<InProgress> 
 ///
 /// Releases the advisory lock on the queue's name right after creating the queue, so that creating thousands of queues
 /// does not fill PostgreSQL's lock table.
-pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Interface) -> Result<Queue> {
+pub fn find_or_create(tables: &Tables, tenant: TenantId, name: &str, interface: Interface) -> Result<Queue> {
     if let Some(queue) = find(tables, tenant, name)? {
         return Ok(queue);
     }
@@ -219,7 +218,7 @@ pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Inte
 /// because their readers would take the copies of their own dead letters for new work.
 pub fn default_options(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     name: &str,
     interface: Interface,
     defaults: Option<Defaults>,
@@ -244,14 +243,14 @@ pub fn keep(tables: &Tables, qid: QueueNo) {
 }
 
 /// Creates a queue. The caller has locked the queue's name ([`lock_name`]), and checked that the name is unused.
-pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions, setup: Setup) -> Result<Queue> {
+pub fn create(tables: &Tables, tenant: TenantId, name: &str, options: QueueOptions, setup: Setup) -> Result<Queue> {
     transaction::require_durable();
     list_changed();
     new_name::of_queue(name);
     let qid: QueueNo = next_value(c"queue_qid_seq");
     tables.queue().borrow().insert(&[
         qid.into(),
-        Value::Uuid(tenant),
+        tenant.into(),
         Value::Text(name),
         Value::Time(clock::now()),
         Value::Text(&setup.store_with(&options)),
@@ -270,7 +269,7 @@ pub fn set_options(qid: QueueNo, options: &QueueOptions, setup: &Setup) {
 }
 
 /// Adds to the queue's count of duplicate messages that were detected only at commit, after their pushes had returned.
-pub fn count_duplicates(tables: &Tables, tenant: u128, name: &str, pushes: i64) -> Result<()> {
+pub fn count_duplicates(tables: &Tables, tenant: TenantId, name: &str, pushes: i64) -> Result<()> {
     if let Some(queue) = find(tables, tenant, name)? {
         tables.dropped_duplicate().borrow().insert(&[queue.qid.into(), Value::Int8(pushes)]);
     }
@@ -278,16 +277,16 @@ pub fn count_duplicates(tables: &Tables, tenant: u128, name: &str, pushes: i64) 
 }
 
 /// Returns the names of at most `limit` queues of a tenant, sorted.
-pub fn names(tables: &Tables, tenant: u128, limit: usize) -> Vec<String> {
+pub fn names(tables: &Tables, tenant: TenantId, limit: usize) -> Vec<String> {
     let table = tables.queue().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::CommittedNow);
+    let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::CommittedNow);
     std::iter::from_fn(|| scan.forward().map(|row| row.get(NAME).to_owned())).take(limit).collect()
 }
 
 /// Returns all queues of a tenant, ordered by name.
-pub fn of_tenant(tables: &Tables, tenant: u128) -> Result<Vec<Queue>> {
+pub fn of_tenant(tables: &Tables, tenant: TenantId) -> Result<Vec<Queue>> {
     let table = tables.queue().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::LatestSnapshot);
     let mut found = Vec::new();
     while let Some(row) = scan.forward() {
         found.push(from_row(&row)?);
@@ -296,9 +295,9 @@ pub fn of_tenant(tables: &Tables, tenant: u128) -> Result<Vec<Queue>> {
 }
 
 /// Returns the lowest id among the queues that other transactions are creating.
-pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<QueueNo> {
+pub fn first_uncommitted(tables: &Tables, tenant: TenantId) -> Option<QueueNo> {
     let table = tables.queue().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::IncludingUncommitted);
     let mut written = Vec::new();
     while let Some(qid) = scan.forward().map(|row| row.get(QID)) {
         written.extend(scan.open_writer().map(|_| qid));

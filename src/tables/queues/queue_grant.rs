@@ -7,6 +7,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use queen_core::rights::{Grant, Right};
+use queen_core::types::TenantId;
 
 const ROLE: Column<i32> = Column::at(1);
 const PRIVILEGE: Column<&str> = Column::at(2);
@@ -24,15 +25,15 @@ pub fn service_roles() -> Vec<Role> {
 }
 
 /// Returns a role's own and inherited grants, as of the latest commit.
-pub fn of_role(tenant: u128, role: Role) -> Vec<Grant> {
+pub fn of_role(tenant: TenantId, role: Role) -> Vec<Grant> {
     of_tenant(tenant).into_iter().filter_map(|(holder, grant)| role.inherits(holder).then_some(grant)).collect()
 }
 
 /// Returns all grants with their roles, which may have been dropped.
-pub fn of_tenant(tenant: u128) -> Vec<(Role, Grant)> {
+pub fn of_tenant(tenant: TenantId) -> Vec<(Role, Grant)> {
     let tables = Tables::default();
     let table = tables.queue_grant().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::LatestSnapshot);
     let mut grants = Vec::new();
     while let Some(row) = scan.forward() {
         if let Ok(right) = Right::parse(row.get(PRIVILEGE)) {
@@ -48,12 +49,11 @@ pub fn has_any(tables: &Tables) -> bool {
 }
 
 /// Like a unique index, this waits for a transaction that is adding or deleting the grant, and locks nothing.
-fn exists(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> bool {
+fn exists(tenant: TenantId, role: Role, right: Right, queue: &str, group: &str) -> bool {
     let tables = Tables::default();
     let table = tables.queue_grant().borrow();
     loop {
-        let mut scan =
-            table.scan(0, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))], Visibility::IncludingUncommitted);
+        let mut scan = table.scan(0, &[eq(1, tenant), eq(2, Value::Text(queue))], Visibility::IncludingUncommitted);
         loop {
             let Some(row) = scan.forward() else { return false };
             if (row.get(ROLE) as u32, row.get(PRIVILEGE), row.get(CONSUMER_GROUP)) == (role.0, right.as_str(), group) {
@@ -67,7 +67,7 @@ fn exists(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> b
 }
 
 /// Returns the number of new rows. The table's trigger tells all backends.
-pub fn insert(tenant: u128, role: Role, right: Right, queue: &str, group: &str) -> i64 {
+pub fn insert(tenant: TenantId, role: Role, right: Right, queue: &str, group: &str) -> i64 {
     if exists(tenant, role, right, queue, group) {
         return 0;
     }
@@ -78,7 +78,7 @@ pub fn insert(tenant: u128, role: Role, right: Right, queue: &str, group: &str) 
 }
 
 /// Deletes the grants with exactly these patterns, or with any group, and returns their number.
-pub fn delete(tenant: u128, role: Role, right: Right, queue: &str, group: Option<&str>) -> i64 {
+pub fn delete(tenant: TenantId, role: Role, right: Right, queue: &str, group: Option<&str>) -> i64 {
     let statement = "WITH deleted AS (DELETE FROM queen.queue_grant WHERE (tenant, role, privilege, queue) = ($1, $2, $3, $4) \
                                          AND consumer_group = coalesce($5, consumer_group) RETURNING consumer_group) \
                      SELECT DISTINCT consumer_group FROM deleted";

@@ -4,37 +4,38 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
+use queen_core::types::TenantId;
 use std::collections::BTreeMap;
 
-const TENANT: Column<u128> = Column::at(0);
+const TENANT: Column<TenantId> = Column::at(0);
 const AT: Column<i64> = Column::at(1);
 const CONSUMER_GROUP: Column<&str> = Column::at(2);
 
 /// Stands for the group of marks that any group may have made.
 pub const ANY_GROUP: &str = "";
 
-pub fn find(tables: &Tables, tenant: u128, group: &str) -> Option<i64> {
+pub fn find(tables: &Tables, tenant: TenantId, group: &str) -> Option<i64> {
     let table = tables.mark_horizon().borrow();
-    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(group))];
+    let keys = [eq(1, tenant), eq(2, Value::Text(group))];
     table.scan(0, &keys, Visibility::LatestSnapshot).backward().map(|row| row.get(AT))
 }
 
 /// The horizons of a batch of deleted marks.
 #[derive(Default)]
-pub struct Horizons(BTreeMap<(u128, String), i64>);
+pub struct Horizons(BTreeMap<(TenantId, String), i64>);
 
 impl Horizons {
-    pub fn add(&mut self, tenant: u128, group: &str, at: i64) {
+    pub fn add(&mut self, tenant: TenantId, group: &str, at: i64) {
         let newest = self.0.entry((tenant, group.to_owned())).or_insert(at);
         *newest = at.max(*newest);
     }
 
     /// Advances the stored horizons, and deletes those of groups that are gone.
-    pub fn store(mut self, tables: &Tables, has_group: impl Fn(u128, &str) -> bool) {
+    pub fn store(mut self, tables: &Tables, has_group: impl Fn(TenantId, &str) -> bool) {
         if self.0.is_empty() {
             return;
         }
-        let is_needed = |(tenant, group): &(u128, String)| group == ANY_GROUP || has_group(*tenant, group);
+        let is_needed = |(tenant, group): &(TenantId, String)| group == ANY_GROUP || has_group(*tenant, group);
         let table = tables.mark_horizon().borrow();
         let mut scan = table.scan(0, &[], Visibility::CommittedNow);
         while let Some(row) = scan.forward() {
@@ -47,7 +48,7 @@ impl Horizons {
         }
         drop(scan);
         for ((tenant, group), at) in self.0.into_iter().filter(|(key, _)| is_needed(key)) {
-            table.insert(&[Value::Uuid(tenant), Value::Time(at), Value::Text(&group)]);
+            table.insert(&[tenant.into(), Value::Time(at), Value::Text(&group)]);
         }
     }
 }

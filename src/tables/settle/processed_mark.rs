@@ -8,11 +8,12 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row};
 use pgrx::pg_sys::TEXTARRAYOID;
+use queen_core::types::TenantId;
 use std::cell::Ref;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-const TENANT: Column<u128> = Column::at(0);
+const TENANT: Column<TenantId> = Column::at(0);
 const CONSUMER: Column<&str> = Column::at(1);
 const MESSAGE_ID: Column<u128> = Column::at(2);
 const AT: Column<i64> = Column::at(3);
@@ -24,7 +25,7 @@ const IN_GROUP_CONSUMER_GROUP: Column<&str> = Column::at(4);
 /// Says that a consumer has processed a message.
 #[derive(Clone, Copy)]
 pub struct Mark<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub consumer: &'a str,
     pub message_id: u128,
     /// `None` stands for all groups.
@@ -39,8 +40,7 @@ pub struct Rival {
 
 /// Also returns uncommitted marks, and those that housekeeping is just deleting.
 pub fn rivals(tables: &Tables, mark: Mark<'_>) -> Vec<Rival> {
-    let mut keys =
-        vec![eq(1, Value::Uuid(mark.tenant)), eq(2, Value::Text(mark.consumer)), eq(3, Value::Uuid(mark.message_id))];
+    let mut keys = vec![eq(1, mark.tenant), eq(2, Value::Text(mark.consumer)), eq(3, Value::Uuid(mark.message_id))];
     let for_all = tables.processed_message().borrow();
     let mut rivals = find(&for_all, &keys, |row| mark.group.is_none_or(|group| covers_group(&for_all, row, group)));
     keys.extend(mark.group.map(|group| eq(4, Value::Text(group))));
@@ -67,7 +67,7 @@ fn find(table: &Table, keys: &[Key<'_>], is_rival: impl Fn(&Row<'_>) -> bool) ->
 
 /// The mark must have no rival.
 pub fn insert(tables: &Tables, mark: Mark<'_>) {
-    let [tenant, message_id] = [mark.tenant, mark.message_id].map(Value::Uuid);
+    let [tenant, message_id] = [mark.tenant.into(), mark.message_id.into()];
     let consumer = Value::Text(mark.consumer);
     let at = Value::Time(clock::now());
     match mark.group {
@@ -139,8 +139,8 @@ impl MarkTable {
         tables: &Tables,
         times: Range<i64>,
         size: i64,
-        limit_of: impl Fn(u128, &str) -> i64,
-        mut on_deleted: impl FnMut(u128, &str, i64),
+        limit_of: impl Fn(TenantId, &str) -> i64,
+        mut on_deleted: impl FnMut(TenantId, &str, i64),
     ) -> Batch {
         let table = self.open(tables);
         let keys =
@@ -165,10 +165,10 @@ impl MarkTable {
 }
 
 /// Returns the owners of the marks for each consumer's newest messages, each with one of these messages. No index finds all owners.
-pub fn recent_owners(tables: &Tables, tenant: u128) -> BTreeMap<String, u128> {
+pub fn recent_owners(tables: &Tables, tenant: TenantId) -> BTreeMap<String, u128> {
     const MARKS_PER_CONSUMER: usize = 5000;
     const MAX_CONSUMERS: usize = 200;
-    let tenant = eq(1, Value::Uuid(tenant));
+    let tenant = eq(1, tenant);
     let mut owners = BTreeMap::new();
     for kind in MarkTable::ALL {
         let table = kind.open(tables);

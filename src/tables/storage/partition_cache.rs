@@ -11,7 +11,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::{self, Partition};
 use foldhash::HashMap;
 use queen_core::options::Interface;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, TenantId};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -20,7 +20,7 @@ const MAX_PARTITIONS: usize = 20_000;
 #[derive(Default)]
 struct Cache {
     generation: u64,
-    queues: HashMap<(u128, String), Rc<Queue>>,
+    queues: HashMap<(TenantId, String), Rc<Queue>>,
     partitions: HashMap<(QueueNo, String), Rc<Partition>>,
 }
 
@@ -51,7 +51,7 @@ fn store_if_current(tables: &Tables, generation: u64, store: impl FnOnce(&mut Ca
 }
 
 /// Returns the queue with this name, and creates it if it does not exist.
-pub fn queue(tables: &Tables, tenant: u128, name: &str, interface: Interface) -> Result<Rc<Queue>> {
+pub fn queue(tables: &Tables, tenant: TenantId, name: &str, interface: Interface) -> Result<Rc<Queue>> {
     let key = (tenant, name.to_owned());
     if let Some(queue) = with_current(tables, |cache| cache.queues.get(&key).cloned()) {
         return Ok(queue);

@@ -5,6 +5,7 @@ use crate::pg::process::clock;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::claims::{Claim, RENEWAL};
+use queen_core::types::TenantId;
 
 /// Time for which a claim that is not renewed is kept, in microseconds.
 pub(in crate::tables) const KEPT_FOR: i64 = 3_600_000_000;
@@ -12,7 +13,7 @@ pub(in crate::tables) const KEPT_FOR: i64 = 3_600_000_000;
 /// A worker, and what it declares.
 #[derive(Clone, Copy)]
 pub struct Key<'a> {
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub queue: &'a str,
     /// The name of a schedule, or `None` for the queue's rate limit.
     pub schedule: Option<&'a str>,

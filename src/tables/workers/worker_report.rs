@@ -12,6 +12,7 @@ use queen_core::checkup::is_library;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
+use queen_core::types::TenantId;
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
@@ -56,9 +57,9 @@ impl Stored {
 }
 
 /// Replaces the worker's last report.
-pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &[&str], details: &Details) {
+pub fn replace(tables: &Tables, tenant: TenantId, name: &str, group: &str, queues: &[&str], details: &Details) {
     let (table, now) = (tables.worker_report().borrow(), clock::now());
-    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
+    let keys = [eq(1, tenant), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
     let since_column = table.added_column::<i64>("stuck_since", TIMESTAMPTZOID);
     let reason_column = table
         .position_of("stall_reason", TEXTOID)
@@ -83,7 +84,7 @@ pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &
     outdated.iter().for_each(|row| _ = table.delete_unless_locked(row.tid));
     let queues = queues.join("\n");
     let mut row = vec![
-        Value::Uuid(tenant),
+        tenant.into(),
         Value::Time(started_at),
         Value::Time(now),
         Value::Text(name),
@@ -123,18 +124,18 @@ impl Able {
 }
 
 /// Returns the first report of a worker since its last silence, and its last one.
-pub fn times(tables: &Tables, tenant: u128, name: &str, group: &str) -> Option<(i64, i64)> {
+pub fn times(tables: &Tables, tenant: TenantId, name: &str, group: &str) -> Option<(i64, i64)> {
     let table = tables.worker_report().borrow();
-    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
+    let keys = [eq(1, tenant), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
     let rows = std::iter::from_fn(|| scan.forward().map(|row| Stored::of(&row)));
     rows.max_by_key(|row| row.seen_at).map(|row| (row.started_at, row.seen_at))
 }
 
 /// Returns the queues in the last report of a worker, or none if it has stopped or is silent.
-pub fn queues_if_alive(tables: &Tables, tenant: u128, name: &str, group: &str) -> Vec<String> {
+pub fn queues_if_alive(tables: &Tables, tenant: TenantId, name: &str, group: &str) -> Vec<String> {
     let table = tables.worker_report().borrow();
-    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
+    let keys = [eq(1, tenant), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
     let rows = std::iter::from_fn(|| scan.forward().map(|row| (Stored::of(&row), row.get(QUEUES).to_owned())));
     let last = rows.max_by_key(|(row, _)| row.seen_at).filter(|(row, _)| row.is_alive(clock::now()));
@@ -142,9 +143,9 @@ pub fn queues_if_alive(tables: &Tables, tenant: u128, name: &str, group: &str) -
 }
 
 /// Silence counts only from `heard_since` on, because after an outage all workers seem silent.
-pub fn able(tables: &Tables, tenant: u128, heard_since: i64) -> Vec<Able> {
+pub fn able(tables: &Tables, tenant: TenantId, heard_since: i64) -> Vec<Able> {
     let (table, now) = (tables.worker_report().borrow(), clock::now());
-    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::LatestSnapshot);
     let mut newest = HashMap::<_, (i64, Option<Able>)>::new();
     while let Some(row) = scan.forward() {
         let (worker, stored) = ((row.get(NAME).to_owned(), row.get(CONSUMER_GROUP).to_owned()), Stored::of(&row));
@@ -168,7 +169,7 @@ pub fn able(tables: &Tables, tenant: u128, heard_since: i64) -> Vec<Able> {
 /// The number of [able](Able) workers for each queue and consumer group.
 pub type Living = HashMap<(String, String), i32>;
 
-pub fn living(tables: &Tables, tenant: u128) -> Living {
+pub fn living(tables: &Tables, tenant: TenantId) -> Living {
     let mut living = Living::new();
     for Able { group, queues, .. } in able(tables, tenant, i64::MIN) {
         queues.lines().for_each(|queue| *living.entry((queue.to_owned(), group.clone())).or_default() += 1);
@@ -177,9 +178,9 @@ pub fn living(tables: &Tables, tenant: u128) -> Living {
 }
 
 /// Returns for each queue the groups that queen's libraries have reported, also in workers that have stopped.
-pub fn read_by_libraries(tables: &Tables, tenant: u128) -> HashMap<String, HashSet<String>> {
+pub fn read_by_libraries(tables: &Tables, tenant: TenantId) -> HashMap<String, HashSet<String>> {
     let table = tables.worker_report().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::LatestSnapshot);
     // The workers of a service all report the same.
     let mut services = HashSet::new();
     while let Some(row) = scan.forward() {

@@ -16,7 +16,7 @@
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
 //! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
 
-use crate::types::{GroupNo, PartitionNo};
+use crate::types::{GroupNo, PartitionNo, UuidBits};
 use std::cell::RefCell;
 use uuid::{Uuid, Variant};
 
@@ -185,7 +185,8 @@ pub fn cursor_of_lease(lease: u128) -> (GroupNo, PartitionNo) {
 /// UUIDv7.
 ///
 /// The time is exact for ids from [`IdGenerator`]. For ids from other programs, the error is at most a millisecond.
-pub fn unix_micros(id: u128) -> Option<u64> {
+pub fn unix_micros(id: impl UuidBits) -> Option<u64> {
+    let id = id.bits();
     let uuid = Uuid::from_u128(id);
     if uuid.get_version_num() != 7 || uuid.get_variant() != Variant::RFC4122 {
         return None;
@@ -196,13 +197,13 @@ pub fn unix_micros(id: u128) -> Option<u64> {
 }
 
 /// Returns the id as text with 36 bytes: with hyphens and in lower case.
-pub fn format(id: u128) -> String {
-    Uuid::from_u128(id).hyphenated().to_string()
+pub fn format(id: impl UuidBits) -> String {
+    Uuid::from_u128(id.bits()).hyphenated().to_string()
 }
 
 /// Writes the text of an id to a buffer, and returns the text.
-pub fn write(id: u128, out: &mut [u8; 36]) -> &str {
-    Uuid::from_u128(id).hyphenated().encode_lower(out)
+pub fn write(id: impl UuidBits, out: &mut [u8; 36]) -> &str {
+    Uuid::from_u128(id.bits()).hyphenated().encode_lower(out)
 }
 
 /// Parses the text that [`format`] returns. Returns `None` for other texts of a UUID, such as upper case or braces.

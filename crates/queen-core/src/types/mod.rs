@@ -3,7 +3,9 @@
 //! Only code that stores a value, or exchanges it with PostgreSQL or a user, calls `raw`. `cargo xtask layers` refuses
 //! that call in `src/broker/`.
 
+mod id;
 mod number;
 pub mod of;
 
+pub use id::{Id, TenantId, UuidBits};
 pub use number::{GroupNo, Number, PartitionNo, QueueNo};

@@ -11,12 +11,12 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::defaults::Rule;
 use queen_core::options::Interface;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, TenantId};
 
 impl Search<'_> {
     /// Pops from the partition that the client has named. Creates the group if it does not exist, but does not create
     /// the queue or the partition. Returns no messages while another transaction is creating the group.
-    pub fn named(&mut self, tenant: u128, queue_name: &str, partition_name: &str) -> Result<()> {
+    pub fn named(&mut self, tenant: TenantId, queue_name: &str, partition_name: &str) -> Result<()> {
         self.in_partition(tenant, queue_name, partition_name)?;
         if !self.has_group() {
             self.note_missing_group(tenant, queue_name)?;
@@ -34,7 +34,7 @@ impl Search<'_> {
     }
 
     /// A pop that could not subscribe its group still decides where that starts.
-    fn note_missing_group(&self, tenant: u128, queue_name: &str) -> Result<()> {
+    fn note_missing_group(&self, tenant: TenantId, queue_name: &str) -> Result<()> {
         let has_group = |queue: Queue| {
             subscription::is_being_added(self.tables, queue.qid, self.group)
                 || subscription::find(self.tables, queue.qid, self.group).is_some()
@@ -47,7 +47,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn in_partition(&mut self, tenant: u128, queue_name: &str, partition_name: &str) -> Result<()> {
+    fn in_partition(&mut self, tenant: TenantId, queue_name: &str, partition_name: &str) -> Result<()> {
         let Some(queue) = queue::find(self.tables, tenant, queue_name)? else { return Ok(()) };
         let new = self.new_group(&queue)?;
         let by_name = NewSubscription { registered: new.conflation, ..new };
@@ -95,7 +95,7 @@ impl Search<'_> {
     /// Pops from whichever partitions of a queue have messages for the consumer group. Creates the queue and the group
     /// if they do not exist. If another transaction is creating the queue or the group, returns no messages to avoid a
     /// long wait. A transaction that creates a queue or group wakes waiting pops when it commits.
-    pub fn any(&mut self, tenant: u128, queue_name: &str, interface: Interface) -> Result<()> {
+    pub fn any(&mut self, tenant: TenantId, queue_name: &str, interface: Interface) -> Result<()> {
         let queue = match queue::find(self.tables, tenant, queue_name)? {
             Some(queue) => queue,
             None if !queue::try_lock_name(self.tables, tenant, queue_name) => {
@@ -112,7 +112,7 @@ impl Search<'_> {
     }
 
     /// Like [`Self::any`], but finds nothing if the group was dropped, because a new one would lack its options.
-    pub fn of_known_group(&mut self, tenant: u128, queue_name: &str, gid: GroupNo) -> Result<()> {
+    pub fn of_known_group(&mut self, tenant: TenantId, queue_name: &str, gid: GroupNo) -> Result<()> {
         match queue::find(self.tables, tenant, queue_name)?.zip(subscription::by_gid(self.tables, gid)) {
             Some((queue, group)) if group.registered => {
                 activity::note_use(self.tables, &queue, gid);

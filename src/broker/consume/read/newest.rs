@@ -8,6 +8,7 @@ use crate::pg::process::interrupts;
 use crate::tables::storage::overlap::{self, Gap};
 use crate::tables::storage::segment::{self, Head};
 use crate::tables::storage::stored_time;
+use queen_core::types::TenantId;
 
 impl Reader<'_> {
     /// Reads only up to the first open append, so no message can appear later below the one that this returns.
@@ -77,7 +78,7 @@ impl Reader<'_> {
 }
 
 /// `message` has a single offset.
-fn is_replay(tenant: u128, message: &ClaimedSegment) -> Result<bool> {
+fn is_replay(tenant: TenantId, message: &ClaimedSegment) -> Result<bool> {
     let mut is_replay = false;
     segment_cache::each_frame(message, message.base, message.end, |_, frame| {
         is_replay = original::is_replay(tenant, frame, message.created_at);

@@ -13,6 +13,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::names::cut;
 use queen_core::options::{Interface, QueueOptions, ReplayTo};
+use queen_core::types::TenantId;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -72,7 +73,7 @@ impl Reader {
 }
 
 /// Returns `None` if the queue is damaged. A dry run has not created a new queue yet.
-fn readers(tables: &Tables, tenant: u128, name: &str) -> Option<Vec<Reader>> {
+fn readers(tables: &Tables, tenant: TenantId, name: &str) -> Option<Vec<Reader>> {
     let reader = |group, options| Reader { group, options, replays: 0, blocked_keys: 0 };
     let Some(queue) = queue::find(tables, tenant, name).ok()? else {
         let options = compatible_release::pushed_queue_defaults(name, Interface::Sql, compatible_release::defaults());

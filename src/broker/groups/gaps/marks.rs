@@ -6,16 +6,17 @@ use crate::pg::rows::table::Tables;
 use crate::tables::database::version_history;
 use crate::tables::settle::mark_horizon::{self, ANY_GROUP};
 use crate::tables::settle::processed_mark::MarkTable;
+use queen_core::types::TenantId;
 
 /// What housekeeping has deleted of a tenant's marks.
 pub(super) struct Forgotten {
-    tenant: u128,
+    tenant: TenantId,
     /// Any group may have lost marks before this time.
     common_limit: i64,
 }
 
 impl Forgotten {
-    pub fn of(tables: &Tables, tenant: u128) -> Self {
+    pub fn of(tables: &Tables, tenant: TenantId) -> Self {
         Self { tenant, common_limit: unrecorded_limit(tables).max(recorded_limit(tables, tenant, ANY_GROUP)) }
     }
 
@@ -25,7 +26,7 @@ impl Forgotten {
     }
 }
 
-fn recorded_limit(tables: &Tables, tenant: u128, group: &str) -> i64 {
+fn recorded_limit(tables: &Tables, tenant: TenantId, group: &str) -> i64 {
     mark_horizon::find(tables, tenant, group).map_or(i64::MIN, |at| at.saturating_add(1))
 }
 

@@ -41,8 +41,9 @@ pub fn kept_flows() -> Deleted {
     let statement = "SELECT tenant, queue, flow_id FROM queen.flow WHERE ended_at < now() - make_interval(hours => 24 * $1) \
         AND keeps_members AND check_at < now() ORDER BY ended_at LIMIT $2 FOR UPDATE SKIP LOCKED";
     let last_jobs = spi::query(TASK, statement, &[ENDED_DAYS.into(), (BATCH as i64).into()], |row| {
-        let id = |column: usize| spi::read_id(&row[column]).map(Option::unwrap_or_default);
-        Ok(Job { tenant: id(1)?, queue: row[2].value()?.unwrap_or_default(), message_id: id(3)?, group: None })
+        let (tenant, message_id) =
+            (spi::read_id(&row[1])?.unwrap_or_default(), spi::read_id(&row[3])?.unwrap_or_default());
+        Ok(Job { tenant, queue: row[2].value()?.unwrap_or_default(), message_id, group: None })
     });
     let (tables, mut rows) = (Tables::default(), 0);
     for job in &last_jobs {

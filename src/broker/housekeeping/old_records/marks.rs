@@ -11,6 +11,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::housekeeping::maintenance_bookmarks::MarkSearch;
 use crate::tables::settle::mark_horizon::{ANY_GROUP, Horizons};
 use crate::tables::settle::processed_mark::MarkTable;
+use queen_core::types::TenantId;
 use std::cell::LazyCell;
 
 /// Deletes a batch from each table.
@@ -41,7 +42,7 @@ fn search_table(
     horizons: &mut Horizons,
 ) -> Deleted {
     let limit_of = |tenant, group: &str| lifetimes.of_group(tenant, group).limit_at(now);
-    let mut note = |tenant: u128, owner: &str, at: i64| {
+    let mut note = |tenant: TenantId, owner: &str, at: i64| {
         let is_unknown = matches!(table, MarkTable::ForAllGroups) && !lifetimes.has_group(tenant, owner);
         horizons.add(tenant, if is_unknown { ANY_GROUP } else { owner }, at);
     };

@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, TenantId};
 use std::collections::HashMap;
 
 pub struct ListedQueue {
@@ -30,7 +30,7 @@ pub struct Candidates<'t> {
 }
 
 impl<'t> Candidates<'t> {
-    pub fn find(tables: &'t Tables, tenant: u128, filter: &'t MessageFilter<'t>) -> Result<Self> {
+    pub fn find(tables: &'t Tables, tenant: TenantId, filter: &'t MessageFilter<'t>) -> Result<Self> {
         let queues = match filter.queue {
             Some(name) => queue::find(tables, tenant, name)?.into_iter().collect(),
             None => queue::of_tenant(tables, tenant)?,

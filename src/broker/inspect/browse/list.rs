@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, TenantId};
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 
@@ -18,7 +18,7 @@ use std::ops::ControlFlow;
 /// [`ControlFlow::Break`].
 pub fn newest_first(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     filter: &MessageFilter<'_>,
     mut visit: impl FnMut(&StoredMessage<'_>) -> ControlFlow<()>,
 ) -> Result<()> {

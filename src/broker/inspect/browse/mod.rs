@@ -21,6 +21,7 @@ pub use filter::MessageFilter;
 pub use list::newest_first;
 use queen_core::list_place::ListPlace;
 use queen_core::segment::Frame;
+use queen_core::types::TenantId;
 
 pub struct StoredMessage<'a> {
     pub queue: &'a Queue,
@@ -64,7 +65,7 @@ impl Source<'_> {
 /// partition has no message with this key.
 pub fn one<T>(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     partition_id: u128,
     transaction_id: &str,
     visit: impl FnOnce(&StoredMessage<'_>) -> T,
@@ -82,7 +83,7 @@ pub fn one<T>(
 /// `from_offset`. Like a pop, it ends before a message that the calling statement cannot see.
 pub fn in_order(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     partition_id: u128,
     from_offset: i64,
     max_rows: usize,
@@ -119,7 +120,7 @@ pub fn in_order(
 /// not exist.
 pub fn at(
     tables: &Tables,
-    tenant: u128,
+    tenant: TenantId,
     addresses: &[(u128, i64)],
     mut visit: impl FnMut(&StoredMessage<'_>),
 ) -> Result<()> {

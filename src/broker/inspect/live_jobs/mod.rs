@@ -19,7 +19,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::segment::Frame;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, TenantId};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ const MAX_TIMERS_PER_PAGE: i32 = 1000;
 /// One call's search. Its methods stop when their `visit` returns `false`, and return whether they have reached the end.
 pub struct Search<'a> {
     pub tables: &'a Tables,
-    pub tenant: u128,
+    pub tenant: TenantId,
     pub filter: &'a JobFilter,
     /// In the order of their keys.
     pub queues: Vec<Queue>,
@@ -68,7 +68,7 @@ impl<'a> Place<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub fn new(tables: &'a Tables, tenant: u128, filter: &'a JobFilter, is_redacted: bool) -> Result<Self> {
+    pub fn new(tables: &'a Tables, tenant: TenantId, filter: &'a JobFilter, is_redacted: bool) -> Result<Self> {
         let mut queues = match &filter.queue {
             Some(name) => queue::find(tables, tenant, name)?.into_iter().collect(),
             None => queue::of_tenant(tables, tenant)?,

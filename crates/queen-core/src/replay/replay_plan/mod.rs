@@ -15,6 +15,7 @@ pub use pace::Pace;
 use crate::error::{Error, ErrorKind};
 use crate::id;
 use crate::replay::actor_name::is_same_person;
+use crate::types::TenantId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -113,7 +114,7 @@ pub struct Plan {
     /// Id of the plan.
     pub id: u128,
     /// Tenant to which the plan belongs.
-    pub tenant: u128,
+    pub tenant: TenantId,
     /// The queue to which the plan replays messages, or `None` for the original queue of each message.
     pub to_queue: Option<String>,
     /// The partition to which the plan replays messages, or `None` for the original partition of each message.
