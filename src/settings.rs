@@ -249,7 +249,7 @@ pub fn tenant() -> Result<TenantId> {
     }
     let Some(text) = TENANT.get() else { return Ok(DEFAULT_TENANT) };
     uuid::Uuid::parse_str(text)
-        .map(|u| TenantId::new(u.as_u128()))
+        .map(TenantId::from)
         .map_err(|_| error(ErrorKind::InvalidId, "queen.tenant is not a UUID"))
 }
 

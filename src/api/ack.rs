@@ -17,6 +17,7 @@ use queen_core::delivery::ack::{AckResult, Status};
 use queen_core::jobs::outcome::JobResult;
 use queen_core::names;
 use queen_core::request::{self, AckItem};
+use queen_core::types::PartitionId;
 
 fn columns<'a>(index: i32, transaction_id: &'a str, result: &AckResult) -> [Value<'a>; 9] {
     [
@@ -69,7 +70,7 @@ pub(super) fn check_statuses<'a>(items: impl IntoIterator<Item = &'a AckItem>) -
 
 arguments! {
     pub struct AckArguments<'a> {
-        partition_id: u128,
+        partition_id: PartitionId,
         transaction_id: &'a str,
         status: Option<&'a str>,
         consumer_group: Option<&'a str>,

@@ -18,6 +18,7 @@ use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::failure::classify::Class;
 use queen_core::names;
+use queen_core::types::PartitionId;
 
 fn return_rows(call: &Call, records: &Listed, redaction: Redaction, mut payloads: Payloads) -> Result<Datum> {
     let mut reader = PayloadReader::new(redaction);
@@ -38,7 +39,7 @@ arguments! {
         consumer_group: Option<&'a str>,
         max_rows: Option<i32>,
         skip: Option<i32>,
-        partition_id: Option<u128>,
+        partition_id: Option<PartitionId>,
         transaction_id: Option<&'a str>,
     }
 }

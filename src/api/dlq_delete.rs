@@ -8,10 +8,11 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
+use queen_core::types::PartitionId;
 
 arguments! {
     pub struct DlqDeleteArguments<'a> {
-        partition_id: u128,
+        partition_id: PartitionId,
         transaction_id: &'a str,
     }
 }

@@ -17,6 +17,7 @@ use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::names;
+use queen_core::types::PartitionId;
 
 arguments! {
     pub struct RunNowArguments<'a> {
@@ -46,7 +47,7 @@ pub fn locate_message(call: &Call, args: LocateArguments<'_>) -> Result<Datum> {
     if let Some(queue) = queue::find(&tables, settings::tenant()?, args.queue)?
         && let Some((partition, offset)) = find_message::in_queue(&tables, queue.qid, args.message_id)?
     {
-        rows.put(&[Value::Uuid(partition.id), Value::Int8(offset)]);
+        rows.put(&[partition.id.into(), Value::Int8(offset)]);
     }
     rows.done()
 }
@@ -70,7 +71,7 @@ arguments! {
     pub struct ReceivedArguments<'a> {
         of_queue: Option<&'a str>,
         of_group: Option<&'a str>,
-        of_partition: Option<u128>,
+        of_partition: Option<PartitionId>,
         of_state: Option<&'a str>,
         at_offset: Option<i64>,
         from_micros: Option<i64>,
@@ -100,7 +101,7 @@ pub fn received_ranges(call: &Call, args: ReceivedArguments<'_>) -> Result<Datum
         let delivery = &span.delivery;
         rows.put(&[
             Value::Text(&group.name),
-            Value::Uuid(partition.id),
+            partition.id.into(),
             group.gid.into(),
             partition.pid.into(),
             Value::Int8(delivery.first),

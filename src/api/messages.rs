@@ -18,6 +18,7 @@ use crate::tables::queues::queue::Queue;
 use pgrx::pg_sys::Datum;
 use queen_core::list_place::ListPlace;
 use queen_core::names;
+use queen_core::types::PartitionId;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
@@ -121,7 +122,7 @@ fn columns<'v>(
     [
         Value::Text(&message.queue.name),
         Value::Text(&partition.name),
-        Value::Uuid(partition.id),
+        partition.id.into(),
         Value::Int8(message.offset),
         Value::Uuid(frame.id),
         Value::Text(message.transaction_id),
@@ -163,7 +164,7 @@ arguments! {
 
 arguments! {
     pub struct MoreMessagesArguments<'a> {
-        partition_ids: Option<Vec<u128>>,
+        partition_ids: Option<Vec<PartitionId>>,
         redacted: Option<bool>,
         after: Option<&'a str>,
         payload_chars: Option<i32>,
@@ -227,7 +228,7 @@ pub(super) fn parse_status(name: &str) -> Result<MessageStatus> {
 
 arguments! {
     pub struct MessageArguments<'a> {
-        partition_id: u128,
+        partition_id: PartitionId,
         transaction_id: &'a str,
         jsonb_payload: Option<bool>,
         redacted: Option<bool>,
@@ -246,7 +247,7 @@ pub fn message(call: &Call, args: MessageArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct ReadArguments {
-        partition_id: u128,
+        partition_id: PartitionId,
         from_offset: i64,
         max_rows: Option<i32>,
     }
@@ -268,7 +269,7 @@ pub fn read(call: &Call, args: ReadArguments) -> Result<Datum> {
 
 arguments! {
     pub struct Addresses {
-        partition_ids: Vec<u128>,
+        partition_ids: Vec<PartitionId>,
         offsets: Vec<i64>,
         redacted: Option<bool>,
         payload_chars: Option<i32>,
@@ -279,7 +280,7 @@ pub fn messages_at(call: &Call, (args, payloads): (Addresses, PayloadArguments))
     if args.partition_ids.len() != args.offsets.len() {
         return Err(error(ErrorKind::InvalidArgument, "partition_ids and offsets must have the same length"));
     }
-    let addresses: Vec<(u128, i64)> = args.partition_ids.into_iter().zip(args.offsets).collect();
+    let addresses: Vec<(PartitionId, i64)> = args.partition_ids.into_iter().zip(args.offsets).collect();
     let (mut payloads, reader) = (Payloads::new(&payloads)?, ContentReader::new(args.redacted, args.payload_chars)?);
     let mut rows = call.rows();
     browse::at(&Tables::default(), settings::tenant()?, &addresses, |message| {

@@ -16,6 +16,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::Status;
 use queen_core::jobs::outcome::JobResult;
 use queen_core::request::{self, AckItem};
+use queen_core::types::PartitionId;
 use queen_core::{id, names};
 use serde_json::json;
 
@@ -121,7 +122,7 @@ pub fn fail_once(call: &Call, args: FailArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct OriginalArguments {
-        partition_id: u128,
+        partition_id: PartitionId,
         offset: i64,
     }
 }

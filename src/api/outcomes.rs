@@ -27,7 +27,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::{Outcome, next_look};
 use queen_core::names;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionId, PartitionNo};
 use std::time::Duration;
 
 fn job(queue: &str, message_id: u128, group: Option<&str>) -> Result<Job> {
@@ -126,7 +126,7 @@ pub fn set_progress(call: &Call, args: ProgressArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct PlaceArguments {
-        partition_id: Option<u128>,
+        partition_id: Option<PartitionId>,
         at_offset: Option<i64>,
     }
 }

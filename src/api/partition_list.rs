@@ -11,6 +11,7 @@ use crate::settings;
 use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
+use queen_core::types::PartitionId;
 
 arguments! {
     pub struct PartitionListArguments<'a> {
@@ -20,7 +21,7 @@ arguments! {
         after: Option<&'a str>,
         max_rows: Option<i32>,
         prefix: Option<&'a str>,
-        partition_ids: Option<Vec<u128>>,
+        partition_ids: Option<Vec<PartitionId>>,
     }
 }
 
@@ -46,7 +47,7 @@ pub fn partition_list(call: &Call, args: PartitionListArguments<'_>) -> Result<D
         let (partition, stored, progress) = (listed.partition, listed.stored, listed.progress);
         rows.put(&[
             Value::Text(&partition.name),
-            Value::Uuid(partition.id),
+            partition.id.into(),
             Value::Time(partition.created_at),
             Value::Int8(stored.first),
             Value::Int8(stored.last),

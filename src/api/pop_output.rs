@@ -11,6 +11,7 @@ use crate::pg::values::timestamp::iso;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::segment::Frame;
+use queen_core::types::UuidBits;
 use std::fmt::Write;
 
 fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Frame<'_>) -> Result<()>) -> Result<()> {
@@ -36,7 +37,7 @@ pub(super) fn put_rows(rows: &mut Rows, batches: &[Batch], jsonb_payload: Option
         rows.put(&[
             Value::Text(&batch.queue),
             Value::Text(&batch.partition.name),
-            Value::Uuid(batch.partition.id),
+            batch.partition.id.into(),
             Value::Int8(offset),
             Value::Uuid(frame.id),
             Value::Text(frame.transaction_id.unwrap_or_else(|| id::write(frame.id, &mut buffer))),
@@ -179,7 +180,7 @@ pub(super) fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
     Ok(call.value(Value::Text(&out)))
 }
 
-fn push_id(out: &mut String, id: Option<u128>) {
+fn push_id(out: &mut String, id: Option<impl UuidBits>) {
     match id {
         None => out.push_str("null"),
         Some(id) => {

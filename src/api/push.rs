@@ -21,7 +21,7 @@ use queen_core::jobs::job_queue;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::{self, PushItem, PushOptions};
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -32,7 +32,7 @@ fn columns<'a>(
     message_id: u128,
     transaction_id: &'a str,
     queue: &'a str,
-    place: Option<(u128, i64)>,
+    place: Option<(PartitionId, i64)>,
     status: &'a str,
 ) -> [Value<'a>; 7] {
     [
@@ -40,7 +40,7 @@ fn columns<'a>(
         Value::Uuid(message_id),
         Value::Text(transaction_id),
         Value::Text(queue),
-        Value::opt_uuid(place.map(|(partition_id, _)| partition_id)),
+        place.map(|(partition_id, _)| partition_id).into(),
         Value::Text(status),
         Value::opt_int8(place.map(|(_, offset)| offset)),
     ]
@@ -152,7 +152,7 @@ pub fn report_missing_workers() {
 struct Accepted {
     message_id: u128,
     /// The partition and the offset of a duplicate's original.
-    original: Option<(u128, i64)>,
+    original: Option<(PartitionId, i64)>,
     status: &'static str,
     /// What a flow must wait for.
     member: Member,

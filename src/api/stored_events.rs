@@ -11,7 +11,7 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::groups::ignored_event;
 use pgrx::pg_sys::Datum;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionId, PartitionNo};
 
 arguments! {
     pub struct OffsetArguments {
@@ -27,7 +27,7 @@ pub fn is_ignored(call: &Call, args: OffsetArguments) -> Result<Datum> {
 
 arguments! {
     pub struct TypesArguments {
-        partition_id: u128,
+        partition_id: PartitionId,
         offsets: Vec<i64>,
         redacted: Option<bool>,
     }

@@ -14,11 +14,12 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::inspect::trace::{self, Trace};
 use pgrx::pg_sys::Datum;
+use queen_core::types::PartitionId;
 use queen_core::{limits, names};
 
 arguments! {
     pub struct RecordTraceArguments<'a> {
-        partition_id: u128,
+        partition_id: PartitionId,
         transaction_id: &'a str,
         data: Json<'a>,
         consumer_group: Option<&'a str>,
@@ -77,7 +78,7 @@ fn return_rows(call: &Call, traces: &[Trace]) -> Result<Datum> {
             Value::Uuid(t.id),
             Value::Text(&t.queue),
             Value::Text(&t.partition),
-            Value::Uuid(t.partition_id),
+            t.partition_id.into(),
             Value::Text(&t.transaction_id),
             Value::Text(&t.group),
             Value::Text(&t.event_type),
@@ -91,7 +92,7 @@ fn return_rows(call: &Call, traces: &[Trace]) -> Result<Datum> {
 
 arguments! {
     pub struct TracesArguments<'a> {
-        partition_id: u128,
+        partition_id: PartitionId,
         transaction_id: &'a str,
     }
 }

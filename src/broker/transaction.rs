@@ -155,7 +155,7 @@ fn infer_lease(
     required_leases: &[String],
 ) -> Option<String> {
     let current = || {
-        let partition_id = queen_core::input::id::read(item.partition_id.as_deref()?).ok()?.as_u128();
+        let partition_id = queen_core::input::id::read(item.partition_id.as_deref()?).ok()?.into();
         // The acknowledgment itself reports any error of these lookups.
         let rows = acks::find(tables, tenant, partition_id, group).ok()?.ok()?;
         acks::current_lease(&rows.consumer(tables), item.transaction_id.as_deref().unwrap_or_default(), item.status)

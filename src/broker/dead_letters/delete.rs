@@ -13,7 +13,7 @@ use crate::tables::dead_letters::dlq_event;
 use crate::tables::queues::queue;
 use queen_core::id;
 use queen_core::options::QueueOptions;
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 use serde_json::json;
 use std::collections::HashSet;
 
@@ -45,7 +45,7 @@ fn free_keys(deleted: &Deleted) -> i64 {
 }
 
 /// Deletes the dead letters that consumer groups have for one message. Returns the number of deleted dead letters.
-pub fn of_message(tenant: TenantId, partition_id: u128, transaction_id: &str) -> Result<i64> {
+pub fn of_message(tenant: TenantId, partition_id: PartitionId, transaction_id: &str) -> Result<i64> {
     // Read the queue's name for the audit log before the dead letters are deleted.
     let mut queue = None;
     let (any_status, first) =

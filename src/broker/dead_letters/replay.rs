@@ -38,6 +38,7 @@ use queen_core::replay::earlier_failure::EarlierFailure;
 use queen_core::replay::replay_headers;
 use queen_core::replay::replay_plan::Plan;
 use queen_core::secrets::redact::payload_hash;
+use queen_core::types::PartitionId;
 use queen_core::{id, names};
 use std::borrow::Cow;
 
@@ -78,7 +79,7 @@ pub struct Replayed {
     pub duplicate: bool,
     pub queue: String,
     pub partition: String,
-    pub partition_id: u128,
+    pub partition_id: PartitionId,
     pub message_id: u128,
     pub transaction_id: String,
     pub offset: i64,
@@ -322,7 +323,7 @@ pub fn prepare<'r>(
         duplicate: true,
         queue: queue_name.to_owned(),
         partition: partition_name.to_owned(),
-        partition_id: 0,
+        partition_id: PartitionId::NIL,
         message_id: 0,
         transaction_id,
         offset: 0,

@@ -13,7 +13,7 @@ use crate::pg::values::row::IfLocked;
 use crate::tables::dead_letters::{dead_letter_state, replay_item, substitute};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{removed_messages, segment};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionId, QueueNo};
 use std::cell::OnceCell;
 use std::collections::HashSet;
 
@@ -29,7 +29,7 @@ pub fn reader_to_remember(readers: &Readers<'_>) -> Option<GroupNo> {
 /// The removals of one queue in one transaction. That must be short, because pushes to a removed partition wait for it.
 #[derive(Default)]
 pub struct Removals {
-    canary_partitions: OnceCell<HashSet<u128>>,
+    canary_partitions: OnceCell<HashSet<PartitionId>>,
     messages: i64,
 }
 

@@ -9,7 +9,7 @@ use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionId, PartitionNo};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
@@ -43,7 +43,7 @@ pub struct GroupLag {
     /// The partitions whose unprocessed messages have waited longest for the group. Among partitions without lag, this
     /// heap keeps those with the most recent pushes. When this heap exceeds [`WorstFilter::max`] partitions, the one
     /// with the least lag is removed.
-    worst: BinaryHeap<(i64, Reverse<Option<i64>>, PartitionNo, u128)>,
+    worst: BinaryHeap<(i64, Reverse<Option<i64>>, PartitionNo, PartitionId)>,
 }
 
 impl GroupLag {
@@ -79,7 +79,7 @@ impl GroupLag {
     }
 
     /// Returns the ids of the partitions with the oldest messages that the group still has to process.
-    pub fn worst(self) -> Vec<u128> {
+    pub fn worst(self) -> Vec<PartitionId> {
         self.worst.into_sorted_vec().into_iter().map(|(_, _, _, id)| id).collect()
     }
 }

@@ -10,6 +10,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
+use queen_core::types::PartitionId;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -79,7 +80,7 @@ impl<'t> PartitionList<'t> {
     }
 
     /// Calls `visit` with the partitions that have these ids.
-    pub fn these(&self, ids: &[u128], mut visit: impl FnMut(&ListedPartition<'_>)) -> Result<()> {
+    pub fn these(&self, ids: &[PartitionId], mut visit: impl FnMut(&ListedPartition<'_>)) -> Result<()> {
         let found = ids.iter().filter_map(|&id| partition::by_id(self.tables, id));
         for partition in found.filter(|partition| partition.qid == self.queue.qid) {
             self.visit(&partition, &mut visit)?;

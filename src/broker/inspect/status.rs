@@ -9,7 +9,7 @@ use crate::tables::groups::subscription::{QUEUE_MODE, Subscription};
 use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionId, PartitionNo};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub fn decides_status(groups: &[Subscription]) -> impl Fn(&Subscription) -> bool
 /// The progress of all consumer groups in one partition, which determines the status of each message.
 pub struct PartitionProgress<'t> {
     tables: &'t Tables,
-    partition_id: u128,
+    partition_id: PartitionId,
     pub has_dead_letters: bool,
     /// The offset up to which messages are [`MessageStatus::Completed`] or dead letters, apart from the ranges in the
     /// field `unsettled`, or -1 if there is no such offset.

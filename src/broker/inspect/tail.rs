@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use queen_core::seen_transactions::SeenTransactions;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionId, PartitionNo, QueueNo};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
@@ -20,7 +20,7 @@ const MAX_TRANSACTION_TIME: i64 = 24 * 3600 * 1_000_000;
 /// The newest messages that were committed since the previous call of [`committed_since`].
 pub struct NewMessages {
     /// The partition id and the offset of each message.
-    pub addresses: Vec<(u128, i64)>,
+    pub addresses: Vec<(PartitionId, i64)>,
     /// Number of new messages that were left out of the result because of the limit `max_rows`.
     pub skipped: i64,
     /// What the caller passes to its next call of [`committed_since`] to get only newer messages.
@@ -49,7 +49,7 @@ pub fn committed_since(
         None => look.read_queue(queue.qid),
     }
     let Look { seen, found, held_from, newest, .. } = look;
-    let addresses: Vec<(u128, i64)> = newest
+    let addresses: Vec<(PartitionId, i64)> = newest
         .into_iter()
         .rev()
         .flat_map(|(_, _, id, base, end)| (base..=end).rev().map(move |offset| (id, offset)))
@@ -68,7 +68,7 @@ struct Look<'a> {
     found: i64,
     held_from: BTreeMap<PartitionNo, i64>,
     /// Time, pid, partition id, first and last offset of the newest segments. None is empty, so `max_rows` are enough.
-    newest: BTreeSet<(i64, PartitionNo, u128, i64, i64)>,
+    newest: BTreeSet<(i64, PartitionNo, PartitionId, i64, i64)>,
 }
 
 impl Look<'_> {

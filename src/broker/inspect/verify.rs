@@ -16,10 +16,10 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::{overlap, partition};
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{PartitionId, PartitionNo, TenantId};
 
 pub struct Problem {
-    pub partition_id: Option<u128>,
+    pub partition_id: Option<PartitionId>,
     /// First message offset of the affected segment (row of stored messages), or `None` if no segment is affected.
     pub base: Option<i64>,
     pub text: String,

@@ -5,7 +5,7 @@ use crate::tables::storage::partition;
 use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;
 use queen_core::segment::NewFrame;
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 use std::borrow::Cow;
 use std::cell::RefCell;
 
@@ -119,7 +119,7 @@ pub enum TransactionPhase {
 pub struct Pushed {
     /// The id of the stored message or, for a duplicate, of the original message.
     pub message_id: u128,
-    pub partition_id: u128,
+    pub partition_id: PartitionId,
     pub offset: i64,
     pub duplicate: bool,
 }

@@ -12,7 +12,7 @@ use crate::tables::storage::partition;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE};
 use queen_core::names;
 use queen_core::request::{AckItem, AckRequest};
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{PartitionId, PartitionNo, TenantId, UuidBits};
 use std::collections::BTreeMap;
 
 pub struct Acknowledged {
@@ -43,7 +43,7 @@ pub fn settle_all(
     name_request: impl Fn(usize, Error) -> Error,
 ) -> Result<Vec<Vec<Acknowledged>>> {
     let mut results = Vec::with_capacity(requests.len());
-    let mut by_cursor: BTreeMap<(&str, PartitionNo, u128), Vec<LeaseAcks<'_>>> = BTreeMap::new();
+    let mut by_cursor: BTreeMap<(&str, PartitionNo, PartitionId), Vec<LeaseAcks<'_>>> = BTreeMap::new();
     for (request, &(group, items)) in requests.iter().enumerate() {
         let mut by_lease: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         let mut of_request = Vec::with_capacity(items.len());
@@ -145,7 +145,10 @@ pub(super) fn ack_of(item: &AckItem) -> Ack<'_> {
 
 /// Returns an acknowledgment's partition (numeric id and UUID) and lease id, or an error text if the acknowledgment is
 /// invalid.
-fn cursor_of(tables: &Tables, item: &AckItem) -> std::result::Result<(PartitionNo, u128, Option<u128>), &'static str> {
+fn cursor_of(
+    tables: &Tables,
+    item: &AckItem,
+) -> std::result::Result<(PartitionNo, PartitionId, Option<u128>), &'static str> {
     let partition_id = item.partition_id.as_deref().ok_or("partitionId is required")?;
     let partition_id = parse_uuid(partition_id).ok_or("partitionId is not a UUID")?;
     let lease = match item.lease_id.as_deref() {
@@ -156,8 +159,8 @@ fn cursor_of(tables: &Tables, item: &AckItem) -> std::result::Result<(PartitionN
     Ok((partition.pid, partition_id, lease))
 }
 
-fn parse_uuid(text: &str) -> Option<u128> {
-    queen_core::input::id::read(text).ok().map(|id| id.as_u128())
+fn parse_uuid<T: UuidBits>(text: &str) -> Option<T> {
+    queen_core::input::id::read(text).ok().map(|id| T::from_bits(id.as_u128()))
 }
 
 /// Applies acknowledgments for one consumer group.

@@ -15,7 +15,7 @@ use crate::tables::groups::subscription;
 use crate::tables::storage::stored_time;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE, Status};
 use queen_core::id;
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 
 pub const NO_CONSUMER: &str = "consumer not found";
 pub const NO_PARTITION: &str = "partition not found";
@@ -24,7 +24,7 @@ pub const NO_PARTITION: &str = "partition not found";
 pub fn find(
     tables: &Tables,
     tenant: TenantId,
-    partition_id: u128,
+    partition_id: PartitionId,
     group: &str,
 ) -> Result<std::result::Result<ConsumerRows, &'static str>> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(Err(NO_PARTITION)) };

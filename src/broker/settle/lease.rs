@@ -18,7 +18,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
-use queen_core::types::{GroupNo, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, PartitionId, PartitionNo, TenantId};
 
 /// Returns the consumer group that holds the given lease on the partition.
 pub fn group_of(tables: &Tables, pid: PartitionNo, lease: u128) -> Option<Subscription> {
@@ -30,7 +30,7 @@ pub fn group_of(tables: &Tables, pid: PartitionNo, lease: u128) -> Option<Subscr
 pub fn settle_by_lease(
     tables: &Tables,
     tenant: TenantId,
-    partition_id: u128,
+    partition_id: PartitionId,
     lease: Option<u128>,
     ack: Ack<'_>,
 ) -> Result<AckResult> {
@@ -51,7 +51,7 @@ pub fn settle_by_lease(
 pub fn settle_one(
     tables: &Tables,
     tenant: TenantId,
-    partition_id: u128,
+    partition_id: PartitionId,
     group: &str,
     lease: Option<u128>,
     ack: Ack<'_>,

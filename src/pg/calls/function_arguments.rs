@@ -9,7 +9,7 @@ use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::values::datum::{Bigint, Value, bytes_of, uuid_of};
 use crate::pg::values::jsonb;
 use pgrx::pg_sys::{self, Datum, NullableDatum, Oid};
-use queen_core::types::Id;
+use queen_core::types::{Id, UuidBits};
 
 /// Declares a struct with the arguments of a SQL function, in the order of the SQL declaration.
 ///
@@ -274,13 +274,31 @@ impl ArgumentType<'_> for Interval {
     }
 }
 
-/// Reads a `uuid[]` argument, skipping its NULL elements.
+/// The elements of a `uuid[]`, which may be NULL.
+///
+/// # Safety
+/// `datum` must be an array of uuid.
+unsafe fn uuids<T: UuidBits>(datum: Datum) -> impl Iterator<Item = Option<T>> {
+    // SAFETY: the caller guarantees the type.
+    let ids = unsafe { <Vec<Option<pgrx::Uuid>> as pgrx::FromDatum>::from_datum(datum, false) };
+    ids.into_iter().flatten().map(|id| id.map(|id| T::from_bits(u128::from_be_bytes(*id.as_bytes()))))
+}
+
+/// Skips the NULL elements.
 impl ArgumentType<'_> for Vec<u128> {
     const SQL_NAME: &'static str = "uuid[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of uuid.
-        let ids = unsafe { <Vec<Option<u128>> as ArgumentType<'_>>::from_datum(datum) }?;
-        Ok(ids.into_iter().flatten().collect())
+        Ok(unsafe { uuids(datum) }.flatten().collect())
+    }
+}
+
+/// Skips the NULL elements.
+impl<Of: Copy> ArgumentType<'_> for Vec<Id<Of>> {
+    const SQL_NAME: &'static str = "uuid[]";
+    unsafe fn from_datum(datum: Datum) -> Result<Self> {
+        // SAFETY: the caller guarantees that `datum` is an array of uuid.
+        Ok(unsafe { uuids(datum) }.flatten().collect())
     }
 }
 
@@ -288,18 +306,25 @@ impl ArgumentType<'_> for Vec<Option<u128>> {
     const SQL_NAME: &'static str = "uuid[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of uuid.
-        let ids = unsafe { <Vec<Option<pgrx::Uuid>> as pgrx::FromDatum>::from_datum(datum, false) };
-        Ok(ids.into_iter().flatten().map(|id| id.map(|id| u128::from_be_bytes(*id.as_bytes()))).collect())
+        Ok(unsafe { uuids(datum) }.collect())
+    }
+}
+
+impl<Of: Copy> ArgumentType<'_> for Vec<Option<Id<Of>>> {
+    const SQL_NAME: &'static str = "uuid[]";
+    unsafe fn from_datum(datum: Datum) -> Result<Self> {
+        // SAFETY: the caller guarantees that `datum` is an array of uuid.
+        Ok(unsafe { uuids(datum) }.collect())
     }
 }
 
 /// Reads a `bigint[]` argument, skipping its NULL elements.
-impl ArgumentType<'_> for Vec<i64> {
+impl<T: Bigint> ArgumentType<'_> for Vec<T> {
     const SQL_NAME: &'static str = "bigint[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of bigint.
         let numbers = unsafe { <Vec<Option<i64>> as pgrx::FromDatum>::from_datum(datum, false) };
-        Ok(numbers.into_iter().flatten().flatten().collect())
+        Ok(numbers.into_iter().flatten().flatten().map(T::from_bigint).collect())
     }
 }
 

@@ -16,17 +16,17 @@ use crate::tables::groups::subscription;
 use pgrx::datum::Uuid;
 use queen_core::failure::classify::Class;
 use queen_core::segment::transaction_hash;
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 use std::collections::HashMap;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
 /// deleting this dead letter, waits until that transaction ends. Does not wait for a transaction that only updates the
 /// dead letter, because waiting could deadlock.
-fn is_filed(tables: &Tables, partition_id: u128, transaction_id: &str, group: &str, offset: i64) -> bool {
+fn is_filed(tables: &Tables, partition_id: PartitionId, transaction_id: &str, group: &str, offset: i64) -> bool {
     let table = tables.dead_letter_record().borrow();
     loop {
         let keys = [
-            eq(1, Value::Uuid(partition_id)),
+            eq(1, partition_id),
             eq(2, Value::Int8(transaction_hash(transaction_id) as i64)),
             eq(3, Value::Int8(offset)),
             eq(4, Value::Text(group)),
@@ -326,7 +326,7 @@ fn scan(tenant: TenantId, partition: Option<&str>, filter: &Filter<'_>, page: &P
 /// must also match each of the arguments `partition_id`, `transaction_id` and `ids` that is not `None`.
 pub fn at(
     tenant: TenantId,
-    partition_id: Option<u128>,
+    partition_id: Option<PartitionId>,
     transaction_id: Option<&str>,
     ids: Option<&[u128]>,
     filter: &Filter<'_>,
@@ -457,7 +457,7 @@ pub fn delete_rows(ids: impl Iterator<Item = u128>, deletable: Deletable) -> Res
 /// Deletes every consumer group's dead letter for one message.
 pub fn delete_message(
     tenant: TenantId,
-    partition_id: u128,
+    partition_id: PartitionId,
     transaction_id: &str,
     deletable: Deletable,
 ) -> Result<Deleted> {
@@ -491,31 +491,31 @@ pub fn purge(tenant: TenantId, queue: &str, group: Option<&str>, deletable: Dele
 }
 
 /// Returns whether at least one dead letter comes from this partition.
-pub fn any_of_partition(tables: &Tables, partition_id: u128) -> bool {
+pub fn any_of_partition(tables: &Tables, partition_id: PartitionId) -> bool {
     let table = tables.dead_letter_record().borrow();
-    table.scan(0, &[eq(1, Value::Uuid(partition_id))], Visibility::CommittedNow).forward().is_some()
+    table.scan(0, &[eq(1, partition_id)], Visibility::CommittedNow).forward().is_some()
 }
 
 /// Returns the id of each partition with dead letters, of all tenants, with one lookup for each.
-pub fn partition_ids(tables: &Tables) -> impl Iterator<Item = u128> {
-    let first_from = move |id: u128| {
+pub fn partition_ids(tables: &Tables) -> impl Iterator<Item = PartitionId> {
+    let first_from = move |id: PartitionId| {
         let table = tables.dead_letter_record().borrow();
-        let keys = [cmp(1, Compare::GreaterOrEqual, Value::Uuid(id))];
+        let keys = [cmp(1, Compare::GreaterOrEqual, id)];
         table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(PARTITION_ID))
     };
-    std::iter::successors(first_from(0), move |id| first_from(id.checked_add(1)?))
+    std::iter::successors(first_from(PartitionId::NIL), move |id| first_from(id.next()?))
 }
 
 /// Returns whether at least one consumer group has a dead letter for this message.
-pub fn is_filed_by_any(tables: &Tables, partition_id: u128, transaction_id: &str, offset: i64) -> bool {
+pub fn is_filed_by_any(tables: &Tables, partition_id: PartitionId, transaction_id: &str, offset: i64) -> bool {
     let table = tables.dead_letter_record().borrow();
     let hash = transaction_hash(transaction_id) as i64;
-    let keys = [eq(1, Value::Uuid(partition_id)), eq(2, Value::Int8(hash)), eq(3, Value::Int8(offset))];
+    let keys = [eq(1, partition_id), eq(2, Value::Int8(hash)), eq(3, Value::Int8(offset))];
     table.scan(0, &keys, Visibility::CommittedNow).forward().is_some()
 }
 
 /// Returns the offsets of a partition's messages for which at least one consumer group has a dead letter.
-pub fn offsets(partition_id: u128) -> std::collections::HashSet<i64> {
+pub fn offsets(partition_id: PartitionId) -> std::collections::HashSet<i64> {
     let statement = "SELECT at_offset FROM queen.dead_letter_record WHERE partition_id = $1";
     let offsets = spi::select("reading dead letters", statement, &[uuid(partition_id).into()], |row| row[1].value());
     offsets.into_iter().flatten().collect()

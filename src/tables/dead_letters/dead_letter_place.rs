@@ -10,11 +10,11 @@ use pgrx::datum::Uuid;
 use queen_core::id;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use queen_core::segment::transaction_hash;
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 
 pub struct Place {
     pub dlq_id: u128,
-    pub partition_id: u128,
+    pub partition_id: PartitionId,
     pub group: String,
     pub offset: i64,
     pub message_id: u128,
@@ -67,7 +67,7 @@ pub fn lock_in_order(tenant: TenantId, filter: &str) -> Vec<(u128, usize)> {
 }
 
 /// Asks `queen.first_place`, also about the replays of the running statement.
-pub fn first_offset(partition_id: u128, group: &str, message_id: u128, offset: i64) -> Option<i64> {
+pub fn first_offset(partition_id: PartitionId, group: &str, message_id: u128, offset: i64) -> Option<i64> {
     let statement = "SELECT first_offset::text FROM queen.first_place($1::uuid, $2, $3::uuid, $4::bigint)";
     let args: [&str; 4] = [&id::format(partition_id), group, &id::format(message_id), &offset.to_string()];
     let [first] = spi::first_row_now("reading the audit log", statement, &args)?;
@@ -75,10 +75,10 @@ pub fn first_offset(partition_id: u128, group: &str, message_id: u128, offset: i
 }
 
 /// Returns whether the group has a dead letter of any status for this message.
-pub fn exists(tables: &Tables, partition_id: u128, group: &str, transaction_id: &str, offset: i64) -> bool {
+pub fn exists(tables: &Tables, partition_id: PartitionId, group: &str, transaction_id: &str, offset: i64) -> bool {
     let table = tables.dead_letter_record().borrow();
     let keys = [
-        eq(1, Value::Uuid(partition_id)),
+        eq(1, partition_id),
         eq(2, Value::Int8(transaction_hash(transaction_id) as i64)),
         eq(3, Value::Int8(offset)),
         eq(4, Value::Text(group)),
@@ -87,9 +87,9 @@ pub fn exists(tables: &Tables, partition_id: u128, group: &str, transaction_id: 
 }
 
 /// Returns the sorted offsets of a group's dead letters, or `None` if the partition has more than `limit`.
-pub fn offsets(tables: &Tables, partition_id: u128, group: &str, mut limit: usize) -> Option<Vec<i64>> {
+pub fn offsets(tables: &Tables, partition_id: PartitionId, group: &str, mut limit: usize) -> Option<Vec<i64>> {
     let table = tables.dead_letter_record().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Uuid(partition_id))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, partition_id)], Visibility::LatestSnapshot);
     let mut offsets = Vec::new();
     while let Some(row) = scan.forward() {
         limit = limit.checked_sub(1)?;

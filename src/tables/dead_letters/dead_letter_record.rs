@@ -9,7 +9,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{QueueNo, TenantId};
+use queen_core::types::{PartitionId, QueueNo, TenantId};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(in crate::tables) const ID: Column<u128> = Column::at(0);
@@ -17,7 +17,7 @@ pub(in crate::tables) const TENANT: Column<TenantId> = Column::at(1);
 pub(in crate::tables) const QID: Column<QueueNo> = Column::at(2);
 pub(in crate::tables) const QUEUE: Column<&str> = Column::at(3);
 pub(in crate::tables) const PARTITION: Column<&str> = Column::at(4);
-pub(in crate::tables) const PARTITION_ID: Column<u128> = Column::at(5);
+pub(in crate::tables) const PARTITION_ID: Column<PartitionId> = Column::at(5);
 pub(in crate::tables) const CONSUMER_GROUP: Column<&str> = Column::at(6);
 pub(in crate::tables) const AT_OFFSET: Column<i64> = Column::at(7);
 pub(in crate::tables) const HEADERS: Column<&[u8]> = Column::at(11);
@@ -33,7 +33,7 @@ stored_record! {
     qid: QueueNo = "qid",
     queue: String = "queue",
     partition: String = "partition",
-    partition_id: u128 = "partition_id",
+    partition_id: PartitionId = "partition_id",
     group: String = "consumer_group",
     offset: i64 = "at_offset",
     message_id: u128 = "message_id",
@@ -139,7 +139,7 @@ impl Record {
             Value::Uuid(self.id),
             Value::Text(&self.queue),
             Value::Text(&self.partition),
-            Value::Uuid(self.partition_id),
+            self.partition_id.into(),
             Value::Text(&self.group),
             Value::Int8(self.offset),
             Value::Uuid(self.message_id),

@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter_record::{
 };
 use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{QueueNo, TenantId};
+use queen_core::types::{PartitionId, QueueNo, TenantId};
 
 const BY_MESSAGE: usize = 0;
 const BY_ID: usize = 1;
@@ -19,7 +19,7 @@ const BY_ID: usize = 1;
 pub struct Address {
     pub id: u128,
     pub qid: QueueNo,
-    pub partition_id: u128,
+    pub partition_id: PartitionId,
     pub group: String,
     pub offset: i64,
 }
@@ -149,18 +149,18 @@ pub fn is_open(tables: &Tables, id: u128) -> bool {
 }
 
 /// Returns whether a partition has an open dead letter, or too many others to read in every round of housekeeping.
-pub fn may_have_open(tables: &Tables, partition_id: u128) -> bool {
+pub fn may_have_open(tables: &Tables, partition_id: PartitionId) -> bool {
     const MAX_CLOSED: usize = 100;
     let table = tables.dead_letter_record().borrow();
-    let mut scan = table.scan(BY_MESSAGE, &[eq(1, Value::Uuid(partition_id))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(BY_MESSAGE, &[eq(1, partition_id)], Visibility::LatestSnapshot);
     let statuses = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row).status));
     statuses.enumerate().any(|(closed, status)| status == Status::Open || closed == MAX_CLOSED)
 }
 
 /// Counts a group's open dead letters in a partition, at the offsets that are wanted.
-pub fn count_open(tables: &Tables, partition_id: u128, group: &str, is_wanted: impl Fn(i64) -> bool) -> i64 {
+pub fn count_open(tables: &Tables, partition_id: PartitionId, group: &str, is_wanted: impl Fn(i64) -> bool) -> i64 {
     let table = tables.dead_letter_record().borrow();
-    let mut scan = table.scan(BY_MESSAGE, &[eq(1, Value::Uuid(partition_id))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(BY_MESSAGE, &[eq(1, partition_id)], Visibility::LatestSnapshot);
     let mut count = 0;
     while let Some(State { address, status, .. }) = scan.forward().map(|row| from_row(&row)) {
         count += i64::from(status == Status::Open && address.group == group && is_wanted(address.offset));
@@ -179,7 +179,7 @@ pub fn is_changing(tables: &Tables, id: u128) -> bool {
 pub fn lock_earlier(tables: &Tables, record: &Record) -> Option<State> {
     let table = tables.dead_letter_record().borrow();
     let keys = [
-        eq(1, Value::Uuid(record.partition_id)),
+        eq(1, record.partition_id),
         eq(2, Value::Int8(transaction_hash(&record.transaction_id) as i64)),
         eq(3, Value::Int8(record.offset)),
         eq(4, Value::Text(&record.group)),

@@ -3,6 +3,7 @@
 use crate::pg::calls::spi::{self, Prepared, read_id, time, uuid};
 use pgrx::datum::JsonB;
 use queen_core::replay::replay_plan::Plan;
+use queen_core::types::PartitionId;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -35,7 +36,7 @@ pub fn next(plan: &Plan, count: i32, max_bytes: usize) -> Vec<u128> {
 }
 
 /// Returns the ids of the partitions with a message of a canary whose plan has not ended.
-pub fn partitions_of_open_canaries() -> HashSet<u128> {
+pub fn partitions_of_open_canaries() -> HashSet<PartitionId> {
     let statement = "SELECT DISTINCT i.to_partition_id FROM queen.replay_plan p \
           CROSS JOIN LATERAL (SELECT to_partition_id FROM queen.replay_item WHERE plan_id = p.plan_id AND n < p.canary OFFSET 0) i \
           WHERE p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')";
@@ -43,7 +44,12 @@ pub fn partitions_of_open_canaries() -> HashSet<u128> {
 }
 
 /// Marks the messages of open canaries at these offsets as failed again, unless `is_completed` holds for group and offset.
-pub fn fail_canaries_unless(partition_id: u128, first: i64, last: i64, is_completed: impl Fn(&str, i64) -> bool) {
+pub fn fail_canaries_unless(
+    partition_id: PartitionId,
+    first: i64,
+    last: i64,
+    is_completed: impl Fn(&str, i64) -> bool,
+) {
     let statement = "SELECT i.plan_id, i.n, i.consumer_group, i.at_offset FROM queen.replay_plan p \
           CROSS JOIN LATERAL (SELECT * FROM queen.replay_item WHERE plan_id = p.plan_id AND n < p.canary OFFSET 0) i \
           WHERE p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done') \

@@ -3,13 +3,13 @@
 use crate::pg::calls::spi::{self, read_id, read_time, uuid};
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 
 pub struct Trace {
     pub id: u128,
     pub queue: String,
     pub partition: String,
-    pub partition_id: u128,
+    pub partition_id: PartitionId,
     pub transaction_id: String,
     pub group: String,
     pub event_type: String,
@@ -77,7 +77,7 @@ fn select(rest: &str, args: &[DatumWithOid<'_>]) -> Vec<Trace> {
     spi::select("reading traces", &format!("SELECT {COLUMNS} FROM {rest}"), args, read)
 }
 
-pub fn of_message(tenant: TenantId, partition_id: u128, transaction_id: &str) -> Vec<Trace> {
+pub fn of_message(tenant: TenantId, partition_id: PartitionId, transaction_id: &str) -> Vec<Trace> {
     select(
         "queen.trace t WHERE t.tenant = $1 AND t.partition_id = $2 AND t.transaction_id = $3 \
          AND t.transaction_hash = pg_catalog.hashtextextended($3, 0) ORDER BY t.created_at, t.id",

@@ -9,18 +9,18 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{GroupNo, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, PartitionId, PartitionNo, TenantId};
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
 pub fn is_dead_letter(
     tables: &Tables,
-    partition_id: u128,
+    partition_id: PartitionId,
     transaction_id: &str,
     offset: Option<i64>,
     group: &str,
 ) -> bool {
     let table = tables.dead_letter_record().borrow();
-    let mut keys = vec![eq(1, Value::Uuid(partition_id)), eq(2, Value::Int8(transaction_hash(transaction_id) as i64))];
+    let mut keys = vec![eq(1, partition_id), eq(2, Value::Int8(transaction_hash(transaction_id) as i64))];
     keys.extend(offset.map(|offset| eq(3, Value::Int8(offset))));
     keys.push(eq(4, Value::Text(group)));
     table.scan(0, &keys, Visibility::LatestSnapshot).forward().is_some()

@@ -19,12 +19,12 @@ use crate::tables::queues::queue;
 use queen_core::id::{PartitionTag, partition_id};
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionId, PartitionNo, QueueNo};
 
 const PID: Column<PartitionNo> = Column::at(0);
 const QID: Column<QueueNo> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
-const PARTITION_ID: Column<u128> = Column::at(3);
+const PARTITION_ID: Column<PartitionId> = Column::at(3);
 const CREATED_AT: Column<i64> = Column::at(4);
 
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub struct Partition {
     pub pid: PartitionNo,
     pub qid: QueueNo,
     pub name: String,
-    pub id: u128,
+    pub id: PartitionId,
     pub created_at: i64,
     pub tid: Tid,
 }
@@ -85,7 +85,7 @@ pub fn has_at_least(tables: &Tables, qid: QueueNo, partitions: usize) -> bool {
     (0..partitions).all(|_| scan.forward().is_some())
 }
 
-pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
+pub fn by_id(tables: &Tables, id: PartitionId) -> Option<Partition> {
     let table = tables.partition().borrow();
     table.find_unique(2, &[KeyColumn::uuid(PARTITION_ID, id)], from_row)
 }
@@ -270,7 +270,7 @@ fn create(tables: &Tables, qid: QueueNo, name: &str) -> Partition {
         pid.into(),
         qid.into(),
         Value::Text(name),
-        Value::Uuid(id),
+        id.into(),
         Value::Time(created_at),
     ]);
     if tid.ip_posid == 1 && block_of(tid) > 0 {

@@ -16,7 +16,7 @@
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
 //! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
 
-use crate::types::{GroupNo, PartitionNo, UuidBits};
+use crate::types::{GroupNo, PartitionId, PartitionNo, UuidBits};
 use std::cell::RefCell;
 use uuid::{Uuid, Variant};
 
@@ -156,12 +156,12 @@ const SHARD_KEY_BITS: u32 = 28;
 /// If the queues are distributed over several servers (shards), the id tells to which of them a message must be
 /// acknowledged: it then is a UUIDv8 that ends with the number of the shard. The ids of shard 0, and of a server without
 /// shards, are UUIDv4.
-pub fn partition_id(partition: PartitionNo) -> u128 {
+pub fn partition_id(partition: PartitionNo) -> PartitionId {
     let id = Uuid::new_v4().as_u128();
-    match partition.raw() as u128 >> SHARD_KEY_BITS {
+    PartitionId::new(match partition.raw() as u128 >> SHARD_KEY_BITS {
         0 => id,
         shard => id & !(0xf << 76 | 0xff) | 0x8 << 76 | shard & 0xff,
-    }
+    })
 }
 
 /// Returns the id of a lease that begins at `unix_micros`. `group` and `partition` are the keys of the cursor with this

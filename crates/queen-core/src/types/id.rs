@@ -6,6 +6,8 @@ use std::marker::PhantomData;
 
 /// The id of a tenant, which is the value of the setting `queen.tenant`.
 pub type TenantId = Id<of::Tenant>;
+/// The id by which users name a partition: the column `partition_id`.
+pub type PartitionId = Id<of::Partition>;
 
 /// A UUID, sorted as PostgreSQL sorts it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +28,11 @@ impl<Of> Id<Of> {
     /// Returns the bits of the UUID.
     pub const fn raw(self) -> u128 {
         self.0
+    }
+
+    /// Returns the lowest UUID above this one.
+    pub fn next(self) -> Option<Self> {
+        self.0.checked_add(1).map(Self::new)
     }
 
     /// Returns bytes that sort like the id.
@@ -69,6 +76,12 @@ impl<Of: Copy> UuidBits for Id<Of> {
     }
     fn bits(self) -> u128 {
         self.0
+    }
+}
+
+impl<Of> From<uuid::Uuid> for Id<Of> {
+    fn from(id: uuid::Uuid) -> Self {
+        Self::new(id.as_u128())
     }
 }
 

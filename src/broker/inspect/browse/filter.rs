@@ -5,14 +5,14 @@ use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::segment::{self, Head};
 use queen_core::list_place::ListPlace;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionId, PartitionNo};
 use std::collections::HashSet;
 
 /// Selects messages for [`super::newest_first`].
 pub struct MessageFilter<'a> {
     pub queue: Option<&'a str>,
     pub partition: Option<&'a str>,
-    pub partition_ids: Option<HashSet<u128>>,
+    pub partition_ids: Option<HashSet<PartitionId>>,
     /// Selects only messages stored at or after this time.
     pub from: i64,
     /// Selects only messages stored before this time.

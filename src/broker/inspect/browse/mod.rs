@@ -21,7 +21,7 @@ pub use filter::MessageFilter;
 pub use list::newest_first;
 use queen_core::list_place::ListPlace;
 use queen_core::segment::Frame;
-use queen_core::types::TenantId;
+use queen_core::types::{PartitionId, TenantId};
 
 pub struct StoredMessage<'a> {
     pub queue: &'a Queue,
@@ -66,7 +66,7 @@ impl Source<'_> {
 pub fn one<T>(
     tables: &Tables,
     tenant: TenantId,
-    partition_id: u128,
+    partition_id: PartitionId,
     transaction_id: &str,
     visit: impl FnOnce(&StoredMessage<'_>) -> T,
 ) -> Result<Option<T>> {
@@ -84,7 +84,7 @@ pub fn one<T>(
 pub fn in_order(
     tables: &Tables,
     tenant: TenantId,
-    partition_id: u128,
+    partition_id: PartitionId,
     from_offset: i64,
     max_rows: usize,
     mut visit: impl FnMut(&StoredMessage<'_>),
@@ -121,7 +121,7 @@ pub fn in_order(
 pub fn at(
     tables: &Tables,
     tenant: TenantId,
-    addresses: &[(u128, i64)],
+    addresses: &[(PartitionId, i64)],
     mut visit: impl FnMut(&StoredMessage<'_>),
 ) -> Result<()> {
     let mut addresses = addresses.to_vec();

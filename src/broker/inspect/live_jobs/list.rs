@@ -10,7 +10,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::defaults::Rule;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, Rank, job_type};
 use queen_core::names;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, PartitionId};
 use std::time::Instant;
 
 const MAX_ARGUMENT_CHARS: usize = 500;
@@ -23,7 +23,7 @@ pub struct Job {
     pub group: Option<String>,
     pub partition: String,
     /// Partition id and offset.
-    pub address: Option<(u128, i64)>,
+    pub address: Option<(PartitionId, i64)>,
     /// `None` for a scheduled job.
     pub span: Option<Span>,
     pub message_id: u128,
