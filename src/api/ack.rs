@@ -17,7 +17,7 @@ use queen_core::delivery::ack::{AckResult, Status};
 use queen_core::jobs::outcome::JobResult;
 use queen_core::names;
 use queen_core::request::{self, AckItem};
-use queen_core::types::PartitionId;
+use queen_core::types::{LeaseId, PartitionId};
 
 fn columns<'a>(index: i32, transaction_id: &'a str, result: &AckResult) -> [Value<'a>; 9] {
     [
@@ -74,7 +74,7 @@ arguments! {
         transaction_id: &'a str,
         status: Option<&'a str>,
         consumer_group: Option<&'a str>,
-        lease_id: Option<u128>,
+        lease_id: Option<LeaseId>,
         error: Option<&'a str>,
         reason: Option<&'a str>,
         delay: Option<Interval>,
@@ -109,7 +109,7 @@ pub fn ack(call: &Call, args: AckArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct NackArguments<'a> {
-        lease_id: u128,
+        lease_id: LeaseId,
         transaction_id: &'a str,
         error: Option<&'a str>,
         status: Option<&'a str>,
@@ -141,7 +141,7 @@ pub fn nack(call: &Call, args: NackArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct ResultArguments<'a> {
-        lease_id: u128,
+        lease_id: LeaseId,
         transaction_id: &'a str,
         result: Option<&'a str>,
     }

@@ -17,6 +17,7 @@ use crate::settings;
 use crate::tables::workers::worker_report;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::{JobCursor, JobFilter, LiveState};
+use queen_core::types::LeaseId;
 use queen_core::{id, limits};
 use serde_json::json;
 use std::collections::HashMap;
@@ -72,7 +73,7 @@ pub fn list_jobs(call: &Call, args: ListArguments<'_>) -> Result<Datum> {
 }
 
 /// Has the keys of `queen.job_json`, and those that `queen.list_jobs` adds.
-fn job_json(job: &Job, workers: &HashMap<u128, String>) -> serde_json::Value {
+fn job_json(job: &Job, workers: &HashMap<LeaseId, String>) -> serde_json::Value {
     let (running, message_id) = (job.span.filter(|span| span.state == LiveState::Running), id::format(job.message_id));
     let mut entry = json!({
         "state": job.span.map_or(LiveState::Scheduled, |span| span.state).as_str(),

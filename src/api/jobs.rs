@@ -110,7 +110,7 @@ pub fn received_ranges(call: &Call, args: ReceivedArguments<'_>) -> Result<Datum
             Value::Int4(delivery.failures),
             Value::opt_time(delivery.failing_since),
             Value::Time(delivery.due_at),
-            Value::opt_uuid(delivery.lease),
+            delivery.lease.into(),
             Value::opt_time(span.running_since()),
             Value::Bool(is_ordered),
         ]);

@@ -11,12 +11,13 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
+use queen_core::types::LeaseId;
 
 arguments! {
     pub struct NextArguments<'a> {
         queue: &'a str,
         consumer_group: Option<&'a str>,
-        lease_id: Option<u128>,
+        lease_id: Option<LeaseId>,
         _messages: Option<Json<'a>>,
         _completed: Option<i64>,
         batch: Option<i32>,
@@ -46,7 +47,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
     };
     let (delivered, completed) = next.run(render)?;
     let (lease, messages) = delivered.unwrap_or((None, "[]".to_owned()));
-    Ok(call.row(&[Value::opt_uuid(lease), Value::Text(&messages), completed.map_or(Value::Null, Value::Int8)]))
+    Ok(call.row(&[lease.into(), Value::Text(&messages), completed.map_or(Value::Null, Value::Int8)]))
 }
 
 /// Exclusive upper limit for `gather_ms`, the time that a consumer waits for its batch to fill. A consumer acknowledges

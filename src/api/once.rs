@@ -16,7 +16,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::Status;
 use queen_core::jobs::outcome::JobResult;
 use queen_core::request::{self, AckItem};
-use queen_core::types::PartitionId;
+use queen_core::types::{LeaseId, PartitionId};
 use queen_core::{id, names};
 use serde_json::json;
 
@@ -60,7 +60,7 @@ arguments! {
 
 arguments! {
     pub struct LeaseArguments<'a> {
-        lease_id: u128,
+        lease_id: LeaseId,
         messages: Option<i32>,
         acks: Option<Json<'a>>,
     }
@@ -86,7 +86,7 @@ pub fn finish_once(
 }
 
 /// Gives each acknowledgment the lease, without which it would also succeed for a message of another worker.
-fn completions(json: &str, lease: u128) -> Result<Vec<AckItem>> {
+fn completions(json: &str, lease: LeaseId) -> Result<Vec<AckItem>> {
     let mut items = request::parse_acks(json)?;
     let is_completion = |item: &AckItem| {
         item.status == Status::Completed && item.partition_id.is_some() && item.transaction_id.is_some()
@@ -104,7 +104,7 @@ fn completions(json: &str, lease: u128) -> Result<Vec<AckItem>> {
 
 arguments! {
     pub struct FailArguments<'a> {
-        lease_id: u128,
+        lease_id: LeaseId,
         message_ids: Vec<Option<u128>>,
         failure: Json<'a>,
     }

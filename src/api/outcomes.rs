@@ -27,7 +27,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::{Outcome, next_look};
 use queen_core::names;
-use queen_core::types::{GroupNo, PartitionId, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionId, PartitionNo};
 use std::time::Duration;
 
 fn job(queue: &str, message_id: u128, group: Option<&str>) -> Result<Job> {
@@ -107,7 +107,7 @@ pub fn wait_job(call: &Call, args: WaitJobArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct ProgressArguments<'a> {
-        lease_id: u128,
+        lease_id: LeaseId,
         transaction_id: &'a str,
         progress: Option<Jsonb<'a>>,
     }

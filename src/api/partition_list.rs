@@ -56,7 +56,7 @@ pub fn partition_list(call: &Call, args: PartitionListArguments<'_>) -> Result<D
             Value::Int8(progress.settled),
             Value::Int8(progress.pending),
             Value::Int8(progress.processing),
-            Value::opt_uuid(progress.lease.as_ref().map(|lease| lease.id)),
+            progress.lease.as_ref().map(|lease| lease.id).into(),
             Value::opt_time(progress.lease.as_ref().map(|lease| lease.expires_at)),
             Value::opt_time(listed.oldest_unsettled_at),
         ]);

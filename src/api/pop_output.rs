@@ -47,7 +47,7 @@ pub(super) fn put_rows(rows: &mut Rows, batches: &[Batch], jsonb_payload: Option
             Value::opt_uuid(frame.trace_id),
             Value::opt_text(frame.producer),
             Value::Time(created_at),
-            Value::opt_uuid(batch.lease),
+            batch.lease.into(),
             Value::Text(&batch.group),
             Value::Int4(batch.attempt),
             Value::Int4(if offset == batch.first { batch.failures } else { 0 }),

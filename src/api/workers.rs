@@ -26,6 +26,7 @@ use pgrx::IntoDatum;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::worker_report::{Details, MAX_QUEUES};
 use queen_core::names;
+use queen_core::types::LeaseId;
 
 arguments! {
     pub struct ReportArguments<'a> {
@@ -79,7 +80,7 @@ pub fn has_handler(call: &Call, args: HandlerArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct RefuseArguments<'a> {
-        lease_id: u128,
+        lease_id: LeaseId,
         transaction_id: &'a str,
         worker: Option<&'a str>,
         job_type: Option<&'a str>,

@@ -25,6 +25,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::signs_of_life;
 use queen_core::id;
+use queen_core::types::LeaseId;
 
 /// Compares the clock with the last record of it, and adapts the stored times of all tenants. `seen` is a step that this
 /// process has observed. It never waits: a row that is locked is being written with the new time.
@@ -91,7 +92,7 @@ fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: i64) {
 /// Moves the ends of leases and pauses back with the clock.
 fn move_ends(consumer: &Consumer<'_>, step: i64, now: i64) {
     let pause_end = |end: i64| end.min((end + step).max(now));
-    let lease_end = |lease: u128, end: i64| match id::unix_micros(lease).map(clock::from_unix) {
+    let lease_end = |lease: LeaseId, end: i64| match id::unix_micros(lease).map(clock::from_unix) {
         // It has begun or was renewed since the step, or is older than the step is long.
         Some(begin) if begin <= now || end < begin => end,
         // It may have been renewed since, so its consumer gets time to do that again.

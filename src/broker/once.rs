@@ -11,7 +11,7 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::settle::processed_mark::Mark;
 use queen_core::request::AckItem;
-use queen_core::types::TenantId;
+use queen_core::types::{LeaseId, TenantId};
 use std::collections::HashSet;
 
 /// The marks for one call of a handler.
@@ -34,7 +34,7 @@ impl Marks<'_> {
 pub enum Completion {
     /// A whole lease, which must still have so many messages.
     Lease {
-        id: u128,
+        id: LeaseId,
         messages: i64,
     },
     Some(Vec<AckItem>),

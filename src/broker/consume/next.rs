@@ -15,7 +15,7 @@ use crate::tables::dead_letters::group_replay;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::options::Interface;
-use queen_core::types::TenantId;
+use queen_core::types::{LeaseId, TenantId};
 use std::cell::Cell;
 
 /// Time that a consumer reserves for acknowledging its messages before their lease ends, in microseconds.
@@ -43,7 +43,7 @@ pub struct Next {
     pub group: String,
     pub start: Wish,
     /// The lease to complete.
-    pub lease: Option<u128>,
+    pub lease: Option<LeaseId>,
     pub batch: i32,
     pub lease_seconds: Option<i32>,
     pub gather_ms: Option<i32>,

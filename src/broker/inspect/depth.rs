@@ -14,6 +14,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::partition_summary::{Summary, Totals};
 use crate::tables::storage::removed_messages;
+use queen_core::types::LeaseId;
 use std::collections::BTreeSet;
 
 /// The numbers of messages in all partitions of a queue, by state. Times are microseconds since 2000-01-01 UTC.
@@ -29,7 +30,7 @@ pub struct Depth {
     /// Number of messages that consumers have not finished, which is `pending` plus `processing`.
     pub total_lag: i64,
     pub oldest_unsettled_at: Option<i64>,
-    pub leases: BTreeSet<u128>,
+    pub leases: BTreeSet<LeaseId>,
     pub leased_partitions: i64,
     /// Number of messages that consumers have finished since the queue was created.
     pub settled: i64,

@@ -11,10 +11,10 @@ use crate::tables::position::cursor::{self, Cursor, LockedCursor};
 use crate::tables::position::delivery::{self, Delivery};
 use crate::tables::position::parallel_cursor;
 use crate::tables::storage::segment;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo};
 
 /// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
-pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, PartitionNo)> {
+pub fn of_lease(tables: &Tables, lease: LeaseId) -> Vec<(GroupNo, PartitionNo)> {
     let mut found = cursor::of_lease(tables, lease);
     found.extend(delivery::of_lease(tables, lease).into_iter().map(|one| (one.gid, one.pid)));
     found.sort_unstable_by_key(|&(gid, pid)| (pid, gid));
@@ -23,7 +23,7 @@ pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, PartitionNo)> {
 }
 
 /// Returns the group that has this lease, live or expired, on the partition.
-pub fn holder_of(tables: &Tables, pid: PartitionNo, lease: u128) -> Option<GroupNo> {
+pub fn holder_of(tables: &Tables, pid: PartitionNo, lease: LeaseId) -> Option<GroupNo> {
     let has_lease =
         |gid| cursor::newest(tables, gid, pid).and_then(|cursor| cursor.lease).is_some_and(|l| l.id == lease);
     let ordered = cursor::of_lease(tables, lease).into_iter().find(|&(gid, of)| of == pid && has_lease(gid));

@@ -36,7 +36,7 @@ use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::{ConcurrencyLimits, QueueOptions};
-use queen_core::types::{GroupNo, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, TenantId};
 use std::rc::Rc;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
@@ -237,7 +237,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Locks the ordered cursor if `lease` is its live lease. Otherwise takes no lock, which would hold up pops.
-    pub fn lock_ordered_lease(&self, lease: u128) -> Option<Cursor> {
+    pub fn lock_ordered_lease(&self, lease: LeaseId) -> Option<Cursor> {
         let (gid, pid) = self.ids();
         if self.may_share() && parallel_cursor::committed(self.tables, gid, pid).is_some() {
             return None;

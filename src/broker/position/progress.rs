@@ -26,7 +26,7 @@ use crate::tables::storage::segment;
 pub use due::Due;
 pub use neighbours::each_of_neighbours;
 use queen_core::delivery::ack::Lease;
-use queen_core::types::PartitionNo;
+use queen_core::types::{LeaseId, PartitionNo};
 
 pub struct Progress {
     /// The last offset that the group has received or skipped.
@@ -249,7 +249,7 @@ pub struct GroupProgress {
     pub processing: i64,
     /// The group's lease that expires first, or `None` if the group has no lease in the partition.
     pub lease: Option<Lease>,
-    pub leases: Vec<u128>,
+    pub leases: Vec<LeaseId>,
     pub due: Due,
 }
 

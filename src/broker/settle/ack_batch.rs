@@ -12,7 +12,7 @@ use crate::tables::storage::partition;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE};
 use queen_core::names;
 use queen_core::request::{AckItem, AckRequest};
-use queen_core::types::{PartitionId, PartitionNo, TenantId, UuidBits};
+use queen_core::types::{LeaseId, PartitionId, PartitionNo, TenantId, UuidBits};
 use std::collections::BTreeMap;
 
 pub struct Acknowledged {
@@ -24,7 +24,7 @@ pub struct Acknowledged {
 struct LeaseAcks<'a> {
     /// Index of the request.
     request: usize,
-    lease: Option<u128>,
+    lease: Option<LeaseId>,
     acks: Vec<Ack<'a>>,
     /// The index of each acknowledgment in its request.
     positions: Vec<usize>,
@@ -115,7 +115,7 @@ pub fn settle_all(
 fn reports_on_leases(
     tables: &Tables,
     locked: &[(Position, ConsumerRows, Vec<LeaseAcks<'_>>)],
-) -> BTreeMap<(usize, u128), Elsewhere> {
+) -> BTreeMap<(usize, LeaseId), Elsewhere> {
     let all = || locked.iter().flat_map(|(position, rows, parts)| parts.iter().map(move |part| (position, rows, part)));
     let mut by_lease: BTreeMap<_, Vec<Part<'_>>> = BTreeMap::new();
     if all().any(|(_, _, part)| part.acks.iter().any(|ack| ack.status.is_failure())) {
@@ -148,7 +148,7 @@ pub(super) fn ack_of(item: &AckItem) -> Ack<'_> {
 fn cursor_of(
     tables: &Tables,
     item: &AckItem,
-) -> std::result::Result<(PartitionNo, PartitionId, Option<u128>), &'static str> {
+) -> std::result::Result<(PartitionNo, PartitionId, Option<LeaseId>), &'static str> {
     let partition_id = item.partition_id.as_deref().ok_or("partitionId is required")?;
     let partition_id = parse_uuid(partition_id).ok_or("partitionId is not a UUID")?;
     let lease = match item.lease_id.as_deref() {
@@ -177,7 +177,7 @@ pub fn settle_batch_by_lease(tables: &Tables, tenant: TenantId, items: &[AckItem
     });
     // If all acknowledgments name leases that have ended, the group only decides which of them are repeats.
     let group = group.or_else(|| {
-        let leases: Option<Vec<u128>> = items.iter().map(|item| parse_uuid(item.lease_id.as_deref()?)).collect();
+        let leases: Option<Vec<LeaseId>> = items.iter().map(|item| parse_uuid(item.lease_id.as_deref()?)).collect();
         acks::former_holder(tables, *leases?.first()?)
     });
     let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items)?;

@@ -15,7 +15,7 @@ use crate::tables::groups::subscription;
 use crate::tables::storage::stored_time;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE, Status};
 use queen_core::id;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{LeaseId, PartitionId, TenantId};
 
 pub const NO_CONSUMER: &str = "consumer not found";
 pub const NO_PARTITION: &str = "partition not found";
@@ -40,7 +40,7 @@ pub fn find(
 pub fn apply(
     consumer: &Consumer<'_>,
     position: &Position,
-    lease: Option<u128>,
+    lease: Option<LeaseId>,
     acks: &[Ack<'_>],
     elsewhere: Elsewhere,
 ) -> Result<Vec<AckResult>> {
@@ -60,12 +60,12 @@ pub fn apply(
 }
 
 /// Returns the name of the group that has got this lease, even if that has ended.
-pub fn former_holder(tables: &Tables, lease: u128) -> Option<String> {
+pub fn former_holder(tables: &Tables, lease: LeaseId) -> Option<String> {
     subscription::by_gid(tables, id::cursor_of_lease(lease).0).map(|group| group.name)
 }
 
 /// Returns whether the group has settled the message with this key that a lease which has ended may have had.
-fn is_settled(consumer: &Consumer<'_>, lease: u128, key: &str) -> Result<bool> {
+fn is_settled(consumer: &Consumer<'_>, lease: LeaseId, key: &str) -> Result<bool> {
     let (tables, pid) = (consumer.tables, consumer.partition.pid);
     let is_own = former_holder(tables, lease).is_some_and(|name| name == consumer.group.name);
     let Some(popped_at) = id::unix_micros(lease).filter(|_| is_own).map(clock::from_unix) else { return Ok(false) };
@@ -81,12 +81,12 @@ fn is_settled(consumer: &Consumer<'_>, lease: u128, key: &str) -> Result<bool> {
     Ok(has_settled)
 }
 
-pub fn apply_one(consumer: &Consumer<'_>, lease: Option<u128>, ack: Ack<'_>) -> Result<AckResult> {
+pub fn apply_one(consumer: &Consumer<'_>, lease: Option<LeaseId>, ack: Ack<'_>) -> Result<AckResult> {
     Ok(apply(consumer, &consumer.lock_for_ack(), lease, &[ack], Elsewhere::Unknown)?.pop().unwrap_or_default())
 }
 
 /// Returns whether the lease contains a message of this partition with this transaction id.
-pub fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -> Result<bool> {
+pub fn is_in_lease(consumer: &Consumer<'_>, lease: LeaseId, transaction_id: &str) -> Result<bool> {
     match consumer.position() {
         Position::Unread => Ok(false),
         Position::Ordered(cursor) => ordered_offsets::is_in_lease(consumer, &cursor, lease, transaction_id),
@@ -95,7 +95,7 @@ pub fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -
 }
 
 /// Returns the live lease that an acknowledgment without a lease id refers to, if that makes a difference.
-pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str, status: Status) -> Result<Option<u128>> {
+pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str, status: Status) -> Result<Option<LeaseId>> {
     match consumer.position() {
         Position::Unread => Ok(None),
         Position::Ordered(cursor) => Ok(cursor.live_lease(clock::now()).map(|lease| lease.id)),
@@ -105,7 +105,7 @@ pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str, status: Stat
 }
 
 /// Returns the offset of the message with this transaction id, if `lease` is live and has delivered it.
-pub fn find_leased(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -> Result<Option<i64>> {
+pub fn find_leased(consumer: &Consumer<'_>, lease: LeaseId, transaction_id: &str) -> Result<Option<i64>> {
     match consumer.position() {
         Position::Unread => Ok(None),
         Position::Ordered(cursor) => ordered_offsets::find_leased(consumer, &cursor, lease, transaction_id),

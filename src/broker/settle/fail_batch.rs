@@ -15,7 +15,7 @@ use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::Status;
 use queen_core::request::AckItem;
-use queen_core::types::TenantId;
+use queen_core::types::{LeaseId, TenantId};
 use std::collections::HashSet;
 
 /// The lease must not end between the first dead letter and its completion.
@@ -25,7 +25,7 @@ const EXTENSION_SECONDS: i32 = 86_400;
 pub fn file_all(
     tables: &Tables,
     tenant: TenantId,
-    lease: u128,
+    lease: LeaseId,
     original_ids: &[u128],
     report: &AckItem,
 ) -> Result<i64> {
@@ -45,7 +45,7 @@ pub fn file_all(
 
 fn file_range(
     consumer: &Consumer<'_>,
-    lease: u128,
+    lease: LeaseId,
     range: &lease::Renewed,
     unfiled: &mut HashSet<u128>,
     ack: &Ack<'_>,

@@ -2,7 +2,7 @@
 //! acknowledgment usually finds its lease's partitions in the session's memory, without searching the tables.
 
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, QueueNo};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
@@ -27,11 +27,11 @@ pub enum LeasedFrom {
 
 thread_local! {
     /// Oldest first. A pop fills one lease after the other, so only the last one can still grow.
-    static LAST_LEASES: RefCell<VecDeque<(u128, LeasedFrom)>> = const { RefCell::new(VecDeque::new()) };
+    static LAST_LEASES: RefCell<VecDeque<(LeaseId, LeasedFrom)>> = const { RefCell::new(VecDeque::new()) };
 }
 
 /// Records that a pop has added messages of a partition to a lease.
-pub fn record(lease: u128, partition: LeasedFrom) {
+pub fn record(lease: LeaseId, partition: LeasedFrom) {
     use LeasedFrom::{Any, OneDelivery, OnlyParallel};
     LAST_LEASES.with_borrow_mut(|leases| {
         if let Some((_, so_far)) = leases.back_mut().filter(|(last, _)| *last == lease) {
@@ -49,7 +49,7 @@ pub fn record(lease: u128, partition: LeasedFrom) {
 }
 
 /// Returns the partitions of a lease, or [`LeasedFrom::Any`] if the session does not remember it.
-pub fn partitions_of(lease: u128) -> LeasedFrom {
+pub fn partitions_of(lease: LeaseId) -> LeasedFrom {
     LAST_LEASES
         .with_borrow(|leases| leases.iter().rfind(|(id, _)| *id == lease).map_or(LeasedFrom::Any, |&(_, from)| from))
 }

@@ -18,10 +18,10 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
-use queen_core::types::{GroupNo, PartitionId, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, LeaseId, PartitionId, PartitionNo, TenantId};
 
 /// Returns the consumer group that holds the given lease on the partition.
-pub fn group_of(tables: &Tables, pid: PartitionNo, lease: u128) -> Option<Subscription> {
+pub fn group_of(tables: &Tables, pid: PartitionNo, lease: LeaseId) -> Option<Subscription> {
     subscription::by_gid(tables, position::holder_of(tables, pid, lease)?)
 }
 
@@ -31,7 +31,7 @@ pub fn settle_by_lease(
     tables: &Tables,
     tenant: TenantId,
     partition_id: PartitionId,
-    lease: Option<u128>,
+    lease: Option<LeaseId>,
     ack: Ack<'_>,
 ) -> Result<AckResult> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else {
@@ -53,7 +53,7 @@ pub fn settle_one(
     tenant: TenantId,
     partition_id: PartitionId,
     group: &str,
-    lease: Option<u128>,
+    lease: Option<LeaseId>,
     ack: Ack<'_>,
 ) -> Result<AckResult> {
     match acks::find(tables, tenant, partition_id, group)? {
@@ -71,7 +71,7 @@ pub fn blame_lease(result: AckResult) -> AckResult {
 /// Applies an acknowledgment that identifies its message by lease and transaction id, without a partition. Returns a
 /// result with an error text if the lease has no message with this transaction id. Returns `AmbiguousNack` if several
 /// partitions of the lease have a message with this transaction id (deduplication key).
-pub fn settle_in_lease(tables: &Tables, tenant: TenantId, lease: u128, ack: Ack<'_>) -> Result<AckResult> {
+pub fn settle_in_lease(tables: &Tables, tenant: TenantId, lease: LeaseId, ack: Ack<'_>) -> Result<AckResult> {
     let mut candidates = Vec::new();
     for (gid, pid) in position::of_lease(tables, lease) {
         candidates.extend(ConsumerRows::of_lease(tables, tenant, gid, pid)?);
@@ -110,7 +110,7 @@ fn ambiguous(transaction_id: &str, partitions: usize) -> Error {
 pub fn find_message(
     tables: &Tables,
     tenant: TenantId,
-    lease: u128,
+    lease: LeaseId,
     transaction_id: &str,
 ) -> Result<Option<(ConsumerRows, i64)>> {
     let mut found = Vec::new();
@@ -131,7 +131,7 @@ pub fn find_message(
 fn with_cursor<T>(
     tables: &Tables,
     tenant: TenantId,
-    lease: u128,
+    lease: LeaseId,
     (gid, pid): (GroupNo, PartitionNo),
     change: impl FnOnce(&Consumer<'_>, &Cursor) -> T,
 ) -> Result<Option<T>> {
@@ -142,7 +142,7 @@ fn with_cursor<T>(
 }
 
 /// Completes all messages of a lease. Returns their number, or 0 if the lease has ended.
-pub fn complete(tables: &Tables, tenant: TenantId, lease: u128) -> Result<i64> {
+pub fn complete(tables: &Tables, tenant: TenantId, lease: LeaseId) -> Result<i64> {
     let cursors = match last_lease::partitions_of(lease) {
         LeasedFrom::OneOrdered { gid, pid } => {
             return Ok(with_cursor(tables, tenant, lease, (gid, pid), ordered::complete_lease)?.unwrap_or(0));
@@ -162,7 +162,7 @@ pub fn complete(tables: &Tables, tenant: TenantId, lease: u128) -> Result<i64> {
 
 /// Ends a lease without counting a failure, so that its messages can be delivered again. Returns the number of
 /// partitions in the lease.
-pub fn release(tables: &Tables, tenant: TenantId, lease: u128) -> Result<i64> {
+pub fn release(tables: &Tables, tenant: TenantId, lease: LeaseId) -> Result<i64> {
     let mut partitions = 0;
     for ids in cursor::of_lease(tables, lease) {
         let released = with_cursor(tables, tenant, lease, ids, |consumer, before| {
@@ -187,7 +187,7 @@ pub struct Renewed {
 
 /// Extends leases so that they end at least `seconds` from now. Never shortens a lease. Returns for each lease a list
 /// of the messages that it still contains. If a lease had already ended, its list of messages is empty.
-pub fn renew(tables: &Tables, tenant: TenantId, leases: &[u128], seconds: i32) -> Result<Vec<Vec<Renewed>>> {
+pub fn renew(tables: &Tables, tenant: TenantId, leases: &[LeaseId], seconds: i32) -> Result<Vec<Vec<Renewed>>> {
     let mut cursors = Vec::new();
     for (n, &lease) in leases.iter().enumerate() {
         for (gid, pid) in cursor::of_lease(tables, lease) {

@@ -14,16 +14,16 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::position::{cursor, delivery};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
-use queen_core::types::{GroupNo, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, TenantId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// Returns the number of completed messages for each lease that had not ended.
-pub fn complete(tables: &Tables, tenant: TenantId, leases: &BTreeSet<u128>) -> Result<BTreeMap<u128, i64>> {
+pub fn complete(tables: &Tables, tenant: TenantId, leases: &BTreeSet<LeaseId>) -> Result<BTreeMap<LeaseId, i64>> {
     let mut completion = Completion { tables, tenant, groups: BTreeMap::new(), messages: BTreeMap::new() };
     completion.complete_ordered(leases)?;
-    let may_be_parallel = |lease: &u128| !matches!(last_lease::partitions_of(*lease), LeasedFrom::OneOrdered { .. });
-    let others: Vec<u128> = leases.iter().copied().filter(may_be_parallel).collect();
+    let may_be_parallel = |lease: &LeaseId| !matches!(last_lease::partitions_of(*lease), LeasedFrom::OneOrdered { .. });
+    let others: Vec<LeaseId> = leases.iter().copied().filter(may_be_parallel).collect();
     while !completion.try_complete_parallel(&others)? {}
     Ok(completion.messages)
 }
@@ -45,7 +45,7 @@ struct Completion<'a> {
     tables: &'a Tables,
     tenant: TenantId,
     groups: BTreeMap<GroupNo, Rc<Group>>,
-    messages: BTreeMap<u128, i64>,
+    messages: BTreeMap<LeaseId, i64>,
 }
 
 impl Completion<'_> {
@@ -62,7 +62,7 @@ impl Completion<'_> {
         Ok(self.groups.get(&gid).cloned())
     }
 
-    fn complete_ordered(&mut self, leases: &BTreeSet<u128>) -> Result<()> {
+    fn complete_ordered(&mut self, leases: &BTreeSet<LeaseId>) -> Result<()> {
         let mut cursors = Vec::new();
         for &lease in leases {
             let of_lease = match last_lease::partitions_of(lease) {
@@ -86,7 +86,7 @@ impl Completion<'_> {
     }
 
     /// Returns `false` if another transaction has replaced a delivery. The replacement must be locked before the later ones.
-    fn try_complete_parallel(&mut self, leases: &[u128]) -> Result<bool> {
+    fn try_complete_parallel(&mut self, leases: &[LeaseId]) -> Result<bool> {
         let mut deliveries = Vec::new();
         for &lease in leases {
             for delivery in delivery::of_lease(self.tables, lease) {

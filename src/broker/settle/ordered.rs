@@ -19,13 +19,14 @@ use queen_core::delivery::ack::{
     AckResult, AckedOffset, Acknowledgment, Elsewhere, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers,
     UNRESOLVABLE, first_failure, settle,
 };
+use queen_core::types::LeaseId;
 use std::cell::LazyCell;
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none.
 pub(super) fn acks(
     consumer: &Consumer<'_>,
     cursor: &Cursor,
-    lease: Option<u128>,
+    lease: Option<LeaseId>,
     acks: &[Ack<'_>],
     elsewhere: Elsewhere,
 ) -> Result<Vec<AckResult>> {

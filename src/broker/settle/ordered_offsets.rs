@@ -8,6 +8,7 @@ use crate::error::Result;
 use crate::pg::process::clock;
 use crate::tables::position::cursor::Cursor;
 use queen_core::delivery::ack::AckedOffset;
+use queen_core::types::LeaseId;
 
 /// `span` has the [`delivered`] messages.
 pub(super) fn find(
@@ -54,7 +55,12 @@ fn find_outside(consumer: &Consumer<'_>, cursor: &Cursor, after: i64, transactio
 }
 
 /// Returns whether the cursor has this lease, and that contains a message with this transaction id.
-pub(super) fn is_in_lease(consumer: &Consumer<'_>, cursor: &Cursor, lease: u128, transaction_id: &str) -> Result<bool> {
+pub(super) fn is_in_lease(
+    consumer: &Consumer<'_>,
+    cursor: &Cursor,
+    lease: LeaseId,
+    transaction_id: &str,
+) -> Result<bool> {
     if cursor.lease.as_ref().is_none_or(|current| current.id != lease) {
         return Ok(false);
     }
@@ -69,7 +75,7 @@ pub(super) fn is_in_lease(consumer: &Consumer<'_>, cursor: &Cursor, lease: u128,
 pub(super) fn find_leased(
     consumer: &Consumer<'_>,
     cursor: &Cursor,
-    lease: u128,
+    lease: LeaseId,
     transaction_id: &str,
 ) -> Result<Option<i64>> {
     if cursor.live_lease(clock::now()).is_none_or(|live| live.id != lease) {

@@ -23,7 +23,7 @@ use crate::tables::queues::queue;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
 use queen_core::options::QueueOptions;
-use queen_core::types::{QueueNo, TenantId};
+use queen_core::types::{LeaseId, QueueNo, TenantId};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ const MAX_EXACT_RENEWALS: usize = 100;
 const RENEWAL_SLACK: i64 = 1_000_000;
 
 /// Applies a batch of acknowledgments that all carry the lease id `lease`, or that all carry no lease id.
-pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
+pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
     loop {
         // Retry if another transaction changed a `delivery` row of the acknowledged messages before it was locked.
         if let Some(results) = try_acks(consumer, lease, acks)? {
@@ -42,7 +42,7 @@ pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>
     }
 }
 
-fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Option<Vec<AckResult>>> {
+fn try_acks(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -> Result<Option<Vec<AckResult>>> {
     let (tables, leased) = (consumer.tables, leased(consumer, lease));
     if lease.is_some() && leased.is_empty() {
         return Ok(Some(vec![refused(INVALID_LEASE); acks.len()]));
@@ -101,7 +101,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
 }
 
 /// Returns the group's deliveries with a live lease: with this one, or with any.
-fn leased(consumer: &Consumer<'_>, lease: Option<u128>) -> Vec<Delivery> {
+fn leased(consumer: &Consumer<'_>, lease: Option<LeaseId>) -> Vec<Delivery> {
     let (gid, pid) = consumer.ids();
     let Some(lease) = lease else { return delivery::leased(consumer.tables, gid, pid) };
     let (mut leased, now) = (delivery::of_lease(consumer.tables, lease), clock::now());
@@ -111,7 +111,7 @@ fn leased(consumer: &Consumer<'_>, lease: Option<u128>) -> Vec<Delivery> {
 
 /// Locks the `delivery` rows of the acknowledged messages, so that the caller can apply the acknowledgments in any
 /// order without a deadlock. If `lease` is `None`, searches all leases that the consumer group has in the partition.
-pub fn lock_acknowledged(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<()> {
+pub fn lock_acknowledged(consumer: &Consumer<'_>, lease: Option<LeaseId>, acks: &[Ack<'_>]) -> Result<()> {
     let tables = consumer.tables;
     loop {
         let leased = leased(consumer, lease);
@@ -240,7 +240,7 @@ fn result_of_other(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Result<AckResult> 
 fn change_lease(
     tables: &Tables,
     tenant: TenantId,
-    lease: u128,
+    lease: LeaseId,
     if_locked: IfLocked,
     mut change: impl FnMut(&Consumer<'_>, &mut Delivery),
 ) -> Result<Vec<Delivery>> {
@@ -281,7 +281,7 @@ fn change_lease(
 }
 
 /// Completes all messages of a lease, and returns their number.
-pub(super) fn complete_lease(tables: &Tables, tenant: TenantId, lease: u128) -> Result<i64> {
+pub(super) fn complete_lease(tables: &Tables, tenant: TenantId, lease: LeaseId) -> Result<i64> {
     let completed = change_lease(tables, tenant, lease, IfLocked::Wait, |consumer, one| delete(consumer, one))?;
     Ok(completed.iter().map(Delivery::messages).sum())
 }
@@ -302,7 +302,7 @@ pub(super) fn try_complete(tables: &Tables, tenant: TenantId, qid: QueueNo, stor
 }
 
 /// Ends a lease, so that its messages can be delivered again. Returns how many partitions it covered.
-pub(super) fn release_lease(tables: &Tables, tenant: TenantId, lease: u128) -> Result<i64> {
+pub(super) fn release_lease(tables: &Tables, tenant: TenantId, lease: LeaseId) -> Result<i64> {
     let released = change_lease(tables, tenant, lease, IfLocked::Wait, |consumer, delivery| {
         delete(consumer, delivery);
         give_back(consumer, &Delivery { lease: None, due_at: clock::now(), ..*delivery });
@@ -312,7 +312,7 @@ pub(super) fn release_lease(tables: &Tables, tenant: TenantId, lease: u128) -> R
 
 /// Extends a lease until at least `end`, and returns its deliveries. Does not wait for a transaction that has locked one,
 /// because that may stay open for long. Until it ends, no other consumer gets these messages.
-pub(super) fn renew_lease(tables: &Tables, tenant: TenantId, lease: u128, end: i64) -> Result<Vec<Delivery>> {
+pub(super) fn renew_lease(tables: &Tables, tenant: TenantId, lease: LeaseId, end: i64) -> Result<Vec<Delivery>> {
     let repeats = LazyCell::new(|| transaction::count_repeated_renewal(lease));
     let renewed = change_lease(tables, tenant, lease, IfLocked::Skip, |consumer, delivery| {
         if end > delivery.due_at {
@@ -333,16 +333,20 @@ pub(super) fn renew_lease(tables: &Tables, tenant: TenantId, lease: u128, end: i
 }
 
 /// Returns the live lease that has a message with this transaction id. Searches only `among`, if that is given.
-pub(super) fn lease_of(consumer: &Consumer<'_>, among: Option<u128>, transaction_id: &str) -> Result<Option<u128>> {
+pub(super) fn lease_of(
+    consumer: &Consumer<'_>,
+    among: Option<LeaseId>,
+    transaction_id: &str,
+) -> Result<Option<LeaseId>> {
     Ok(find_leased(consumer, among, transaction_id)?.map(|(lease, _)| lease))
 }
 
 /// Like [`lease_of`], and also returns the message's offset.
 pub(super) fn find_leased(
     consumer: &Consumer<'_>,
-    among: Option<u128>,
+    among: Option<LeaseId>,
     transaction_id: &str,
-) -> Result<Option<(u128, i64)>> {
+) -> Result<Option<(LeaseId, i64)>> {
     let leased = leased(consumer, among);
     let stored = stored(consumer.tables, &leased)?;
     Ok(find(&spans(&leased, &stored)?, transaction_id)?.and_then(|(at, offset)| Some((leased[at].lease?, offset))))

@@ -10,7 +10,7 @@ use crate::tables::settle::refused_job;
 use crate::tables::workers::worker_report;
 use queen_core::id;
 use queen_core::jobs::{claims, refusal};
-use queen_core::types::TenantId;
+use queen_core::types::{LeaseId, TenantId};
 
 /// Returns whether a worker other than the asking one can run a job of this type.
 pub fn has_handler(
@@ -28,7 +28,7 @@ pub fn has_handler(
 }
 
 pub struct Refusal<'a> {
-    pub lease: u128,
+    pub lease: LeaseId,
     pub worker: Option<&'a str>,
     /// `None` if only the arguments do not fit.
     pub job_type: Option<&'a str>,

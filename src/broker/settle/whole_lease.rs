@@ -4,7 +4,7 @@ use super::failure::Ack;
 use crate::broker::position::{self, ConsumerRows, Position};
 use crate::pg::rows::table::Tables;
 use queen_core::delivery::ack::{Elsewhere, Status};
-use queen_core::types::PartitionNo;
+use queen_core::types::{LeaseId, PartitionNo};
 
 /// What a request says about one partition of a lease.
 pub(super) struct Part<'a> {
@@ -26,7 +26,7 @@ impl Part<'_> {
 }
 
 /// Must be asked before a part is applied, because that ends the lease in its partition.
-pub(super) fn report_on(tables: &Tables, lease: u128, parts: &[Part<'_>]) -> Elsewhere {
+pub(super) fn report_on(tables: &Tables, lease: LeaseId, parts: &[Part<'_>]) -> Elsewhere {
     let leaves_one_out = || {
         let mut named: Vec<PartitionNo> = parts.iter().map(|part| part.rows.partition.pid).collect();
         named.sort_unstable();

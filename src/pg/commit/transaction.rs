@@ -16,7 +16,7 @@ pub use crate::pg::process::xact::{nest_level, old_snapshot};
 use crate::pg::process::{clock, error, interrupts, report, unbound};
 use crate::pg::shared::{bell, change_log, rollback_times, waiters, worker_times};
 use pgrx::pg_sys;
-use queen_core::types::QueueNo;
+use queen_core::types::{LeaseId, QueueNo};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::c_void;
@@ -60,7 +60,7 @@ struct State {
     /// The number of locks that this transaction has taken to keep queues from being dropped.
     queue_locks: usize,
     /// For each lease, how often this transaction has renewed rows that it had written itself.
-    repeated_renewals: BTreeMap<u128, usize>,
+    repeated_renewals: BTreeMap<LeaseId, usize>,
     /// Whether a call has answered that something is done already, perhaps without writing.
     has_confirmed: bool,
     /// Whether a trigger on a table of queen has been fired or deferred since [`fire_deferred_triggers`].
@@ -221,7 +221,7 @@ pub fn count_queue_lock() -> usize {
 }
 
 /// Increments and returns how often this transaction has renewed rows of a lease that it had written itself.
-pub fn count_repeated_renewal(lease: u128) -> usize {
+pub fn count_repeated_renewal(lease: LeaseId) -> usize {
     with(|s| *s.repeated_renewals.entry(lease).and_modify(|count| *count += 1).or_insert(1))
 }
 

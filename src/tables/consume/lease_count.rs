@@ -7,12 +7,11 @@ use crate::pg::commit::statement_snapshot::StatementSnapshot;
 use crate::pg::process::clock;
 use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
-use crate::pg::values::datum::Value;
 use crate::tables::common::scan_starts::MAX_REMEMBERED;
 use crate::tables::position::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use queen_core::id::{lease_id, unix_micros};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -50,7 +49,7 @@ pub struct Full {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
-    lease: u128,
+    lease: LeaseId,
     pid: PartitionNo,
     first: i64,
     last: i64,
@@ -70,12 +69,12 @@ pub fn forget() {
 
 /// Returns whether a pop may add messages under a limit to the lease that it has begun in another partition. Other
 /// backends would not count them if the lease is too old. The caller holds the lock of the limit.
-pub fn may_grow(lease: u128) -> bool {
+pub fn may_grow(lease: LeaseId) -> bool {
     lease >= first_lease_at(clock::now() - MAX_GROWTH)
 }
 
 /// Lease ids begin with the time of their pop.
-fn first_lease_at(time: i64) -> u128 {
+fn first_lease_at(time: i64) -> LeaseId {
     lease_id(clock::to_unix(time), GroupNo::NONE, PartitionNo::NONE)
 }
 
@@ -93,7 +92,7 @@ impl Leases {
         let start = start.begin(now);
         let from = first_lease_at(start.from);
         old.truncate(old.partition_point(|row| row.lease < from));
-        let new = self.read(tables, (!start.is_full()).then_some((from, u128::MAX)), now, caller);
+        let new = self.read(tables, (!start.is_full()).then_some((from, LeaseId::MAX)), now, caller);
 
         let messages = |rows: &[Row]| rows.iter().map(|row| row.last - row.first + 1).sum::<i64>();
         let mut free = i64::from(limit) - messages(&old) - messages(&new);
@@ -123,7 +122,7 @@ impl Leases {
     }
 
     /// Reads the running leases whose ids lie between the two of `ids`, or all of them.
-    fn read(self, tables: &Tables, ids: Option<(u128, u128)>, now: i64, caller: StatementSnapshot) -> Vec<Row> {
+    fn read(self, tables: &Tables, ids: Option<(LeaseId, LeaseId)>, now: i64, caller: StatementSnapshot) -> Vec<Row> {
         let table = tables.delivery().borrow();
         let gid = self.gid;
         let mut rows = Vec::new();
@@ -135,8 +134,8 @@ impl Leases {
             }
             let mut next = match (ids, self.pid) {
                 (Some((from, upto)), pid) => {
-                    let from = cmp(1, Compare::GreaterOrEqual, Value::Uuid(from));
-                    let mut keys = vec![from, cmp(1, Compare::LessOrEqual, Value::Uuid(upto)), eq(2, gid)];
+                    let from = cmp(1, Compare::GreaterOrEqual, from);
+                    let mut keys = vec![from, cmp(1, Compare::LessOrEqual, upto), eq(2, gid)];
                     keys.extend(pid.map(|pid| eq(3, pid)));
                     Some(table.scan(BY_LEASE, &keys, visibility))
                 }

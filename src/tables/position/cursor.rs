@@ -17,7 +17,7 @@ use crate::tables::storage::delivery_hint;
 use pgrx::pg_sys::{INT8OID, UUIDOID};
 use queen_core::delivery::ack::{DeliveryCounts, Lease};
 use queen_core::id::cursor_of_lease;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -28,14 +28,14 @@ const PID: Column<PartitionNo> = Column::at(1);
 const SEQ: Column<i64> = Column::at(2);
 const COMMITTED: Column<i64> = Column::at(3);
 const RETRIES: Column<i32> = Column::at(4);
-pub(in crate::tables) const LEASE_ID: Column<Option<u128>> = Column::at(5);
+pub(in crate::tables) const LEASE_ID: Column<Option<LeaseId>> = Column::at(5);
 const BATCH_END: Column<i64> = Column::at(6);
 pub(in crate::tables) const EXPIRES_AT: Column<i64> = Column::at(7);
 const DELIVERIES: Column<Option<&[u8]>> = Column::at(8);
 const FAILING_SINCE: Column<Option<i64>> = Column::at(9);
 const NOT_BEFORE: Column<Option<i64>> = Column::at(10);
 const HINT_AT: Column<Option<i64>> = Column::at(11);
-const INDEXED_LEASE_ID: Column<Option<u128>> = Column::at(12);
+const INDEXED_LEASE_ID: Column<Option<LeaseId>> = Column::at(12);
 
 /// The state of a consumer group in a partition. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ pub struct Cursor {
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
     /// The cursor's last lease whose id does not encode its group and partition, for the index that finds cursors by lease.
-    indexed_lease: Option<u128>,
+    indexed_lease: Option<LeaseId>,
 }
 
 impl Cursor {
@@ -285,7 +285,7 @@ pub fn lock_unless(
 thread_local! {
     static LAST_SEQ: NewestRowCache<(GroupNo, PartitionNo)> = const { NewestRowCache::new() };
     /// The leases that this transaction has created or changed, as (group id, partition id, lease id).
-    static OWN_LEASES: RefCell<HashSet<(GroupNo, PartitionNo, u128)>> = RefCell::default();
+    static OWN_LEASES: RefCell<HashSet<(GroupNo, PartitionNo, LeaseId)>> = RefCell::default();
 }
 
 /// When a transaction ends, forgets which leases it has created or changed.
@@ -442,14 +442,14 @@ fn write(tables: &Tables, cursor: &Cursor) {
             Value::Int8(seq),
             Value::Int8(cursor.committed),
             Value::Int4(cursor.retries),
-            Value::opt_uuid(lease.map(|l| l.id)),
+            lease.map(|l| l.id).into(),
             Value::opt_int8(lease.map(|l| l.batch_end)),
             Value::opt_time(lease.map(|l| l.expires_at)),
             if deliveries.is_empty() { Value::Null } else { Value::Bytes(&deliveries) },
             Value::opt_time(cursor.failing_since),
             Value::opt_time(cursor.not_before),
             Value::opt_time(cursor.hint_at),
-            Value::opt_uuid(indexed_lease),
+            indexed_lease.into(),
         ]
     };
     if let Some(tid) = cursor.tid
@@ -479,8 +479,8 @@ fn with_block<'r, 'v>(table: &Table, cursor: &Cursor, row: &'r [Value<'v>]) -> C
 
 /// Returns the group id and partition id of each cursor in which `lease` might be stored, in the order in which to lock
 /// them. The caller must lock each returned cursor and check that the cursor's row still contains this lease id.
-pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(GroupNo, PartitionNo)> {
-    let mut found = pairs(tables, 1, Value::Uuid(lease), |row| row.get(LEASE_ID) == Some(lease));
+pub fn of_lease(tables: &Tables, lease: LeaseId) -> Vec<(GroupNo, PartitionNo)> {
+    let mut found = pairs(tables, 1, lease.into(), |row| row.get(LEASE_ID) == Some(lease));
     found.push(cursor_of_lease(lease));
     found.sort_unstable_by_key(|&(gid, pid)| (pid, gid));
     found.dedup();

@@ -10,7 +10,7 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use queen_core::id::lease_id;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo};
 use std::collections::HashSet;
 
 const GID: Column<GroupNo> = Column::at(0);
@@ -18,7 +18,7 @@ const PID: Column<PartitionNo> = Column::at(1);
 pub(in crate::tables) const DUE_AT: Column<i64> = Column::at(2);
 const FIRST_OFFSET: Column<i64> = Column::at(3);
 const LAST_OFFSET: Column<i64> = Column::at(4);
-const LEASE_ID: Column<Option<u128>> = Column::at(5);
+const LEASE_ID: Column<Option<LeaseId>> = Column::at(5);
 const ATTEMPTS: Column<i32> = Column::at(6);
 const FAILURES: Column<i32> = Column::at(7);
 const DEFERRALS: Column<i32> = Column::at(8);
@@ -43,7 +43,7 @@ pub struct Delivery {
     pub first: i64,
     pub last: i64,
     /// The id of the lease, or `None` if the messages are waiting to be delivered again.
-    pub lease: Option<u128>,
+    pub lease: Option<LeaseId>,
     /// The number of times that the consumer group has received the messages of this delivery.
     pub attempts: i32,
     pub failures: i32,
@@ -164,7 +164,7 @@ fn insert_row(table: &Table, delivery: &Delivery, due_at: i64) -> Tid {
         Value::Time(due_at),
         Value::Int8(delivery.first),
         Value::Int8(delivery.last),
-        Value::opt_uuid(delivery.lease),
+        delivery.lease.into(),
         Value::Int4(delivery.attempts),
         Value::Int4(delivery.failures),
         Value::Int4(delivery.deferrals),
@@ -197,14 +197,14 @@ pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
 }
 
 /// Returns the rows that list a lease's messages, in the order in which transactions must lock them.
-pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
-    all(tables, BY_LEASE, &[eq(1, Value::Uuid(lease))])
+pub fn of_lease(tables: &Tables, lease: LeaseId) -> Vec<Delivery> {
+    all(tables, BY_LEASE, &[eq(1, lease)])
 }
 
 /// Returns partition and first offset of the lease's rows that other open transactions are changing.
-pub fn being_changed(tables: &Tables, lease: u128) -> HashSet<(PartitionNo, i64)> {
+pub fn being_changed(tables: &Tables, lease: LeaseId) -> HashSet<(PartitionNo, i64)> {
     let table = tables.delivery().borrow();
-    let mut scan = table.scan(BY_LEASE, &[eq(1, Value::Uuid(lease))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(BY_LEASE, &[eq(1, lease)], Visibility::IncludingUncommitted);
     let mut found = HashSet::new();
     while let Some(one) = read(&mut scan) {
         found.extend(scan.in_progress().map(|_| (one.pid, one.first)));
@@ -217,8 +217,7 @@ pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
     // Lease ids begin with the time of their pop, so the scan can skip all leases that began before the expiry.
     let from = lease_id(clock::to_unix(expired.due_at), GroupNo::NONE, PartitionNo::NONE);
     let table = tables.delivery().borrow();
-    let mut scan =
-        table.scan(BY_LEASE, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(BY_LEASE, &[cmp(1, Compare::GreaterOrEqual, from)], Visibility::IncludingUncommitted);
     std::iter::from_fn(|| read(&mut scan)).any(|other| {
         (other.gid, other.pid) == (expired.gid, expired.pid)
             && other.lease != expired.lease

@@ -5,10 +5,10 @@ use crate::pg::rows::index_scan::{InProgress, Key, Visibility, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::tables::position::{cursor, delivery};
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo};
 
 pub struct StoredLease {
-    pub id: u128,
+    pub id: LeaseId,
     pub ends_at: i64,
     /// The open transaction that changes it, as `pg_stat_activity` shows it. No pop takes its messages meanwhile.
     pub writer: Option<u32>,

@@ -6,10 +6,10 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo};
 
 const FIRST_AT: Column<i64> = Column::at(4);
-const LEASE_ID: Column<u128> = Column::at(5);
+const LEASE_ID: Column<LeaseId> = Column::at(5);
 
 pub struct Refusal {
     pub first_at: i64,
@@ -17,7 +17,7 @@ pub struct Refusal {
     pub is_repeated: bool,
 }
 
-pub fn add(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, lease: u128) -> Refusal {
+pub fn add(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, lease: LeaseId) -> Refusal {
     let (table, now) = (tables.refused_job().borrow(), clock::now());
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, offset)], Visibility::CommittedNow);
     let refusal = scan.backward().map_or(Refusal { first_at: now, is_repeated: false }, |last| {
@@ -31,7 +31,7 @@ pub fn add(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, lea
         offset.into(),
         Value::Time(now),
         Value::Time(refusal.first_at),
-        Value::Uuid(lease),
+        lease.into(),
     ]);
     refusal
 }

@@ -12,7 +12,7 @@ use queen_core::checkup::is_library;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
-use queen_core::types::TenantId;
+use queen_core::types::{LeaseId, TenantId};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
@@ -202,7 +202,7 @@ pub fn remove_old() {
 }
 
 /// Returns the worker of the session's tenant that has last named each of these leases.
-pub fn holders(leases: impl Iterator<Item = u128>) -> std::collections::HashMap<u128, String> {
+pub fn holders(leases: impl Iterator<Item = LeaseId>) -> std::collections::HashMap<LeaseId, String> {
     let statement = "SELECT l.id::uuid, w.name FROM queen.worker_report w, string_to_table(w.leases, ',') l (id) \
           WHERE w.tenant = queen.current_tenant() AND l.id = ANY ($1) ORDER BY w.seen_at";
     let leases: Vec<String> = leases.map(queen_core::id::format).collect();

@@ -16,7 +16,7 @@
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
 //! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
 
-use crate::types::{GroupNo, PartitionId, PartitionNo, UuidBits};
+use crate::types::{GroupNo, LeaseId, PartitionId, PartitionNo, UuidBits};
 use std::cell::RefCell;
 use uuid::{Uuid, Variant};
 
@@ -168,16 +168,15 @@ pub fn partition_id(partition: PartitionNo) -> PartitionId {
 /// lease.
 ///
 /// If a key is too large for the id, its highest bits are cut, and [`cursor_of_lease`] returns a wrong key.
-pub fn lease_id(unix_micros: u64, group: GroupNo, partition: PartitionNo) -> u128 {
-    id_at(
-        unix_micros,
-        ((group.raw() as u128) << PARTITION_BITS | partition.raw() as u128 & PARTITION_MASK) & COUNTER_MASK,
-    )
+pub fn lease_id(unix_micros: u64, group: GroupNo, partition: PartitionNo) -> LeaseId {
+    let cursor = (group.raw() as u128) << PARTITION_BITS | partition.raw() as u128 & PARTITION_MASK;
+    LeaseId::new(id_at(unix_micros, cursor & COUNTER_MASK))
 }
 
 /// Returns the keys of the group and the partition that a lease id contains. The result has no meaning if the id is not
 /// a lease id.
-pub fn cursor_of_lease(lease: u128) -> (GroupNo, PartitionNo) {
+pub fn cursor_of_lease(lease: LeaseId) -> (GroupNo, PartitionNo) {
+    let lease = lease.raw();
     (GroupNo::new(((lease & COUNTER_MASK) >> PARTITION_BITS) as i64), PartitionNo::new((lease & PARTITION_MASK) as i64))
 }
 

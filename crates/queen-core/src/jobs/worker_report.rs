@@ -2,6 +2,7 @@
 
 use crate::secrets::mask;
 use crate::segment::transaction_hash;
+use crate::types::LeaseId;
 use crate::{id, input, names};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -88,6 +89,6 @@ impl Details {
     }
 }
 
-fn read_ids(list: &Value) -> Option<Vec<u128>> {
-    list.as_array()?.iter().map(|id| Some(input::id::read(id.as_str()?).ok()?.as_u128())).collect()
+fn read_ids(list: &Value) -> Option<Vec<LeaseId>> {
+    list.as_array()?.iter().map(|id| Some(input::id::read(id.as_str()?).ok()?.into())).collect()
 }

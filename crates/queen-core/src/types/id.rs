@@ -8,6 +8,8 @@ use std::marker::PhantomData;
 pub type TenantId = Id<of::Tenant>;
 /// The id by which users name a partition: the column `partition_id`.
 pub type PartitionId = Id<of::Partition>;
+/// The id of a lease. It contains the time of its pop, and the numbers of its group and of its first partition.
+pub type LeaseId = Id<of::Lease>;
 
 /// A UUID, sorted as PostgreSQL sorts it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,16 +2,17 @@
 
 use super::Status::{Completed, DeadLetter, Failed, NonRetryable, Release, Retry};
 use super::*;
+use crate::types::LeaseId;
 use proptest::prelude::*;
 
 const NOW: i64 = 1_000;
-const LEASE_ID: u128 = 77;
+const LEASE_ID: LeaseId = 77;
 
 /// Applies the rules of [`settle`] message by message, which is simple but slow. The last result is the number of
 /// earlier failures of the message that has failed.
 fn reference(
     cursor: &Cursor,
-    lease_id: Option<u128>,
+    lease_id: Option<LeaseId>,
     acks: &[Acknowledgment],
     policy: &FailurePolicy,
 ) -> (Cursor, Option<i64>, Vec<AckResult>, i32) {
@@ -108,7 +109,7 @@ fn any_acknowledgment() -> impl Strategy<Value = Acknowledgment> {
 #[derive(Clone, Debug)]
 enum Step {
     Pop { size: i64, lease_expired: bool },
-    Ack { lease_id: Option<u128>, acks: Vec<Acknowledgment> },
+    Ack { lease_id: Option<LeaseId>, acks: Vec<Acknowledgment> },
 }
 
 fn any_step() -> impl Strategy<Value = Step> {

@@ -5,6 +5,7 @@
 //! each acknowledgment. The caller then stores the cursor and any dead letter in one transaction.
 
 pub use crate::delivery::delivery_counts::{DeliveryCounts, Returned};
+use crate::types::LeaseId;
 pub use counting::{Counting, RetryRequest, Subscribers};
 use narrowing::{Clue, FailedLease};
 pub use narrowing::{Elsewhere, Narrowing, NextLease};
@@ -117,7 +118,7 @@ pub struct Cursor {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lease {
     /// Id of the lease. No two leases have the same id.
-    pub id: u128,
+    pub id: LeaseId,
     /// Last offset of the leased batch.
     pub batch_end: i64,
     /// Time at which the lease expires, in microseconds since the Unix epoch.
@@ -227,7 +228,7 @@ enum Caller {
 
 impl Caller {
     /// Compares the caller's lease id with the active lease. Returns `None` if the caller has passed another lease id.
-    fn identify(cursor: &Cursor, lease_id: Option<u128>, now: i64) -> Option<Self> {
+    fn identify(cursor: &Cursor, lease_id: Option<LeaseId>, now: i64) -> Option<Self> {
         let is_active = |lease: &Lease| lease.expires_at > now;
         match (lease_id, &cursor.lease) {
             (Some(id), Some(lease)) if lease.id == id && is_active(lease) => Some(Self::LeaseHolder),
@@ -253,7 +254,7 @@ impl Caller {
 /// epoch.
 pub fn settle(
     cursor: &Cursor,
-    lease_id: Option<u128>,
+    lease_id: Option<LeaseId>,
     now: i64,
     acks: &[Acknowledgment],
     policy: &FailurePolicy,

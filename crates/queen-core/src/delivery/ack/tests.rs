@@ -2,6 +2,7 @@
 
 use super::Status::{Completed, DeadLetter, Failed, NonRetryable, Retry};
 use super::*;
+use crate::types::LeaseId;
 
 const NOW: i64 = 1_000;
 const LEASE_ID: u128 = 77;
@@ -41,7 +42,7 @@ fn acknowledgment(offset: i64, status: Status) -> Acknowledgment {
     Acknowledgment { position: AckedOffset::At(offset), status }
 }
 
-fn ack(cursor: &Cursor, lease_id: Option<u128>, items: &[(i64, Status)], policy: FailurePolicy) -> Settlement {
+fn ack(cursor: &Cursor, lease_id: Option<LeaseId>, items: &[(i64, Status)], policy: FailurePolicy) -> Settlement {
     let items: Vec<_> = items.iter().map(|(offset, status)| acknowledgment(*offset, *status)).collect();
     settle(cursor, lease_id, NOW, &items, &policy)
 }
