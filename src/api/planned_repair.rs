@@ -7,6 +7,7 @@ use crate::pg::calls::function_arguments::{Json, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::values::datum::Value;
 use pgrx::pg_sys::Datum;
+use queen_core::types::PlanId;
 
 arguments! {
     pub struct SealArguments<'a> {
@@ -25,7 +26,7 @@ pub fn seal_repair(call: &Call, args: SealArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct ShowArguments {
-        plan_id: u128,
+        plan_id: PlanId,
         redacted: Option<bool>,
     }
 }
@@ -47,7 +48,7 @@ pub fn dlq_plan_repair(call: &Call, args: ShowArguments) -> Result<Datum> {
 
 arguments! {
     pub struct SendArguments {
-        plan_id: u128,
+        plan_id: PlanId,
     }
 }
 

@@ -11,10 +11,11 @@ use crate::pg::shared::waiters::Waiter;
 use crate::pg::values::datum::Value;
 use pgrx::pg_sys::Datum;
 use queen_core::replay::replay_plan::Step;
+use queen_core::types::PlanId;
 
 arguments! {
     pub struct PlanArguments {
-        plan_id: u128,
+        plan_id: PlanId,
     }
 }
 

@@ -11,7 +11,7 @@ use crate::settings;
 use crate::tables::database::hold;
 use crate::tables::dead_letters::{discard_request, planned_repair, replay_item, replay_plan};
 use queen_core::replay::replay_plan::{Plan, State, Step};
-use queen_core::types::TenantId;
+use queen_core::types::{PlanId, TenantId};
 use queen_core::{id, limits};
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ const BLOCKED_PAUSE: i64 = 250_000;
 
 /// Applies a step, such as approving or pausing, to a replay plan. Returns the new status of the replay plan. Returns
 /// `PlanNotFound` if the replay plan does not exist, or another error if its status does not allow `step`.
-pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value> {
+pub fn take_step(plan_id: PlanId, step: Step, note: Option<&str>) -> Result<Value> {
     limits::check_note("note", note.unwrap_or_default())?;
     let actor = settings::actor()?;
     let mut plan = replay_plan::lock(settings::tenant()?, plan_id).ok_or_else(|| no_such_plan(plan_id))?;
@@ -41,7 +41,7 @@ pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value>
     Ok(replay_plan::status(plan_id))
 }
 
-pub fn no_such_plan(plan_id: u128) -> queen_core::Error {
+pub fn no_such_plan(plan_id: PlanId) -> queen_core::Error {
     error(ErrorKind::PlanNotFound, format!("there is no replay plan {}", id::format(plan_id)))
 }
 

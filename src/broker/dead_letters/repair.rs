@@ -19,6 +19,7 @@ use crate::tables::queues::queue;
 use queen_core::payload::{check_json, indent};
 use queen_core::replay::replay_plan::{Plan, State, Step};
 use queen_core::secrets::redact::payload_hash;
+use queen_core::types::PlanId;
 use queen_core::{id, limits};
 use serde_json::{Value, json};
 
@@ -49,7 +50,7 @@ pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) ->
 }
 
 /// Replays the dead letter of a plan with the plan's payload, reason and destination.
-pub fn send_planned(plan_id: u128) -> Result<Value> {
+pub fn send_planned(plan_id: PlanId) -> Result<Value> {
     let tenant = settings::tenant()?;
     let mut plan = replay_plan::lock(tenant, plan_id).ok_or_else(|| no_such_plan(plan_id))?;
     let refuse = |kind, problem: &str| error(kind, format!("replay plan {} {problem}", id::format(plan_id)));
@@ -136,7 +137,7 @@ pub fn seal(dlq_id: u128, payload: &str, to_queue: Option<&str>) -> Result<Optio
 }
 
 /// Returns the payload of a plan, or `None` if it has none or its key is missing.
-fn open(plan_id: u128, planned: &PlannedRepair) -> Result<Option<String>> {
+fn open(plan_id: PlanId, planned: &PlannedRepair) -> Result<Option<String>> {
     let Some(kept) = &planned.payload else { return Ok(None) };
     let text = match kept.is_encrypted {
         false => String::from_utf8_lossy(&kept.bytes),
@@ -172,7 +173,7 @@ impl Comparison {
 
 /// Returns both payloads of a planned repair, or `None` for another kind of plan. If they have values that viewers may
 /// not see, the audit log records the reader.
-pub fn compare(plan_id: u128, redaction: Redaction) -> Result<Option<Comparison>> {
+pub fn compare(plan_id: PlanId, redaction: Redaction) -> Result<Option<Comparison>> {
     let tenant = settings::tenant()?;
     let planned = planned_repair::find(tenant, plan_id).ok_or_else(|| no_such_plan(plan_id))?;
     if planned.hash.is_none() {

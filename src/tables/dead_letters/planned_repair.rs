@@ -1,7 +1,7 @@
 //! The corrected payload that a replay plan keeps until it ends.
 
 use crate::pg::calls::spi::{self, read_id, uuid};
-use queen_core::types::TenantId;
+use queen_core::types::{PlanId, TenantId};
 
 pub struct KeptPayload {
     pub bytes: Vec<u8>,
@@ -32,17 +32,17 @@ fn read(row: &pgrx::spi::SpiHeapTupleData<'_>) -> spi::Result<PlannedRepair> {
 }
 
 /// Returns `None` if there is no such plan. Works on a standby.
-pub fn find(tenant: TenantId, plan_id: u128) -> Option<PlannedRepair> {
+pub fn find(tenant: TenantId, plan_id: PlanId) -> Option<PlannedRepair> {
     spi::select("reading a planned repair", SELECT, &[uuid(tenant).into(), uuid(plan_id).into()], read).pop()
 }
 
 /// Like [`find`], for a caller that has locked the plan and needs its newest state.
-pub fn find_locked(tenant: TenantId, plan_id: u128) -> Option<PlannedRepair> {
+pub fn find_locked(tenant: TenantId, plan_id: PlanId) -> Option<PlannedRepair> {
     spi::query("reading a planned repair", SELECT, &[uuid(tenant).into(), uuid(plan_id).into()], read).pop()
 }
 
 /// Returns the approved plan that is to repair a dead letter, and the hash of its payload. Prefers a plan with `hash`.
-pub fn find_approved(dlq_id: u128, hash: &str) -> Option<(u128, String)> {
+pub fn find_approved(dlq_id: u128, hash: &str) -> Option<(PlanId, String)> {
     let statement = "SELECT p.plan_id, p.repair_hash FROM queen.replay_item i JOIN queen.replay_plan p USING (plan_id) \
           WHERE i.dlq_id = $1 AND p.state = 'approved' AND p.expires_at > clock_timestamp() AND p.repair_hash IS NOT NULL \
           ORDER BY p.repair_hash <> $2, p.planned_at LIMIT 1";

@@ -3,7 +3,7 @@
 use crate::pg::calls::spi::{self, Prepared, read_id, time, uuid};
 use pgrx::datum::JsonB;
 use queen_core::replay::replay_plan::Plan;
-use queen_core::types::PartitionId;
+use queen_core::types::{PartitionId, PlanId};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -56,7 +56,7 @@ pub fn fail_canaries_unless(
             AND i.to_partition_id = $1 AND i.at_offset BETWEEN $2 AND $3 AND NOT i.failed_again";
     let items =
         spi::query("reading canaries", statement, &[uuid(partition_id).into(), first.into(), last.into()], |row| {
-            Ok((read_id::<u128>(&row[1])?.zip(row[2].value::<i32>()?))
+            Ok((read_id::<PlanId>(&row[1])?.zip(row[2].value::<i32>()?))
                 .zip(row[3].value::<String>()?.zip(spi::read_int8(&row[4])?)))
         });
     for ((plan_id, n), _) in items.into_iter().flatten().filter(|(_, (group, offset))| !is_completed(group, *offset)) {
@@ -66,7 +66,7 @@ pub fn fail_canaries_unless(
 }
 
 /// Stores the outcomes of replays, counts them in their replay plan's totals, and records them in the audit log.
-pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: i64) {
+pub fn save_outcomes(plan_id: PlanId, actor: &str, outcomes: &[Outcome], done_at: i64) {
     // The redundant bounds on the item number `i.n` keep PostgreSQL from reading all items of the replay plan.
     thread_local! {
         static SAVE: Prepared = const { Prepared::new(STATEMENT) };

@@ -6,7 +6,7 @@ use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::ReplayTo;
 use queen_core::replay::replay_plan::{Contents, Pace, Plan, State};
-use queen_core::types::TenantId;
+use queen_core::types::{PlanId, TenantId};
 use serde_json::Value;
 
 /// The SQL condition for replay plans that have not ended, which matches the partial index `replay_plan_live_idx`.
@@ -55,7 +55,7 @@ fn select(rest: &str, args: &[DatumWithOid<'_>]) -> Vec<Plan> {
 }
 
 /// Returns a replay plan and locks it until the transaction ends.
-pub fn lock(tenant: TenantId, id: u128) -> Option<Plan> {
+pub fn lock(tenant: TenantId, id: PlanId) -> Option<Plan> {
     select("p.tenant = $1 AND p.plan_id = $2 FOR UPDATE", &[uuid(tenant).into(), uuid(id).into()]).pop()
 }
 
@@ -90,7 +90,7 @@ pub fn find_approval(
     to_partition: Option<&str>,
     repair_hash: Option<&str>,
     replay_to: Option<ReplayTo>,
-) -> Option<(u128, ReplayTo)> {
+) -> Option<(PlanId, ReplayTo)> {
     let statement = "SELECT p.plan_id, g.is_only FROM queen.dead_letter_record r JOIN queen.replay_item i ON i.dlq_id = r.id \
            JOIN queen.replay_plan p ON p.plan_id = i.plan_id \
           CROSS JOIN LATERAL (SELECT r.queue = ANY (queen.replay_group_queues(p.sources)) IS TRUE) g (is_only) \
@@ -115,7 +115,7 @@ pub fn find_approval(
 
 /// Returns how many dead letters a replay plan has, whether it needs an approval, and whether it is unchanged since it
 /// was created and approved.
-pub fn contents(id: u128) -> Contents {
+pub fn contents(id: PlanId) -> Contents {
     let statement = "WITH plan AS MATERIALIZED ( \
               SELECT p, ARRAY(SELECT i.dlq_id FROM queen.replay_item i WHERE i.plan_id = $1 ORDER BY i.n) AS ids \
                 FROM queen.replay_plan p WHERE p.plan_id = $1) \
@@ -178,7 +178,7 @@ pub fn save_progress(plan: &Plan) {
 }
 
 /// Stores who has approved a replay plan, and marks the plan's dead letters as approved.
-pub fn approve(id: u128, actor: &str, note: Option<&str>) {
+pub fn approve(id: PlanId, actor: &str, note: Option<&str>) {
     let statement = "UPDATE queen.replay_plan SET approved_by = $2, approved_at = clock_timestamp(), approval_note = $3, \
             approved_digest = digest WHERE plan_id = $1";
     let args = [uuid(id).into(), actor.into(), note.into()];
@@ -188,7 +188,7 @@ pub fn approve(id: u128, actor: &str, note: Option<&str>) {
 
 /// Updates the status of a replay plan's dead letters. Until a dead letter is replayed or discarded, its status is
 /// `approved` if an approved replay plan is going to replay it, and `pending` otherwise.
-fn update_approvals(id: u128, actor: &str) {
+fn update_approvals(id: PlanId, actor: &str) {
     let statement = "WITH record AS MATERIALIZED ( \
               SELECT r.id, CASE WHEN EXISTS ( \
                          SELECT FROM queen.replay_item i JOIN queen.replay_plan p ON p.plan_id = i.plan_id \
@@ -220,7 +220,7 @@ pub fn canary(plan: &Plan) -> Value {
 }
 
 /// Returns a replay plan's state and progress as JSON, as the SQL function `queen.dlq_plan_status` reports them.
-pub fn status(id: u128) -> Value {
+pub fn status(id: PlanId) -> Value {
     read_json("SELECT queen.dlq_plan_status($1)", &[uuid(id).into()])
 }
 

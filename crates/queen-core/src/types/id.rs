@@ -10,6 +10,8 @@ pub type TenantId = Id<of::Tenant>;
 pub type PartitionId = Id<of::Partition>;
 /// The id of a lease. It contains the time of its pop, and the numbers of its group and of its first partition.
 pub type LeaseId = Id<of::Lease>;
+/// The id of a plan for replays.
+pub type PlanId = Id<of::Plan>;
 
 /// A UUID, sorted as PostgreSQL sorts it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -15,7 +15,7 @@ pub use pace::Pace;
 use crate::error::{Error, ErrorKind};
 use crate::id;
 use crate::replay::actor_name::is_same_person;
-use crate::types::TenantId;
+use crate::types::{PlanId, TenantId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -112,7 +112,7 @@ impl Step {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Plan {
     /// Id of the plan.
-    pub id: u128,
+    pub id: PlanId,
     /// Tenant to which the plan belongs.
     pub tenant: TenantId,
     /// The queue to which the plan replays messages, or `None` for the original queue of each message.
