@@ -18,7 +18,7 @@ use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::failure::classify::Class;
 use queen_core::names;
-use queen_core::types::PartitionId;
+use queen_core::types::{DeadLetterId, PartitionId};
 
 fn return_rows(call: &Call, records: &Listed, redaction: Redaction, mut payloads: Payloads) -> Result<Datum> {
     let mut reader = PayloadReader::new(redaction);
@@ -46,7 +46,7 @@ arguments! {
 
 arguments! {
     pub struct MoreDlqArguments {
-        ids: Option<Vec<u128>>,
+        ids: Option<Vec<DeadLetterId>>,
         redacted: Option<bool>,
     }
 }

@@ -8,7 +8,7 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
-use queen_core::types::PartitionId;
+use queen_core::types::{DeadLetterId, PartitionId};
 
 arguments! {
     pub struct DlqDeleteArguments<'a> {
@@ -24,7 +24,7 @@ pub fn dlq_delete(call: &Call, args: DlqDeleteArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct DlqDeleteRowArguments {
-        dlq_id: u128,
+        dlq_id: DeadLetterId,
     }
 }
 

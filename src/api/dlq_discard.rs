@@ -9,10 +9,11 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use crate::tables::dead_letters::discard::{self, Discard};
 use pgrx::pg_sys::Datum;
+use queen_core::types::DeadLetterId;
 
 arguments! {
     pub struct DiscardArguments<'a> {
-        ids: Option<Vec<u128>>,
+        ids: Option<Vec<DeadLetterId>>,
         cause: Option<&'a str>,
         note: Option<&'a str>,
         filter: Option<Jsonb<'a>>,
@@ -34,7 +35,7 @@ pub fn dlq_discard(call: &Call, args: DiscardArguments<'_>) -> Result<Datum> {
 }
 
 /// Leaves out unknown ids, because their dead letters could appear before the discard.
-fn checked_ids(ids: &[u128]) -> Result<Vec<u128>> {
+fn checked_ids(ids: &[DeadLetterId]) -> Result<Vec<DeadLetterId>> {
     let found = discard::owners(settings::tenant()?, ids).into_iter();
     found.map(|(id, queue, group)| operate::require_for_dead_letter(&queue, &group).map(|()| id)).collect()
 }

@@ -13,6 +13,7 @@ use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{blocked_key, dead_letter};
 use pgrx::pg_sys::Datum;
 use queen_core::id;
+use queen_core::types::DeadLetterId;
 use serde_json::value::RawValue;
 use std::fmt::Write;
 
@@ -65,7 +66,7 @@ pub fn dlq_list_json(
 
 arguments! {
     pub struct DlqRecordJsonArguments {
-        dlq_id: u128,
+        dlq_id: DeadLetterId,
         redacted: Option<bool>,
     }
 }

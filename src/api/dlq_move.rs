@@ -15,6 +15,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
+use queen_core::types::DeadLetterId;
 use queen_core::{input, limits, names};
 use serde_json::json;
 
@@ -27,7 +28,7 @@ arguments! {
 
 impl<'a> DestinationArguments<'a> {
     /// Returns the destination for a dead letter. Drops the outer spaces of a name, unless a queue or partition has them.
-    fn check(&self, dlq_id: u128) -> Result<Destination<'a>> {
+    fn check(&self, dlq_id: DeadLetterId) -> Result<Destination<'a>> {
         let queue = self.to_queue.map(meant_queue).transpose()?;
         let mut to = Destination { queue, partition: self.to_partition.map(str::trim), group_queues: None };
         to.check()?;
@@ -62,7 +63,7 @@ pub fn replay_destination(call: &Call, args: ReplayDestinationArguments<'_>) -> 
 
 arguments! {
     pub struct DlqMoveArguments {
-        dlq_id: u128,
+        dlq_id: DeadLetterId,
     }
 }
 
@@ -99,7 +100,7 @@ pub fn dlq_move_all(call: &Call, args: DlqMoveAllArguments<'_>) -> Result<Datum>
 
 arguments! {
     pub struct OvertakenArguments {
-        ids: Vec<u128>,
+        ids: Vec<DeadLetterId>,
     }
 }
 
@@ -107,14 +108,14 @@ pub fn dlq_overtaken(call: &Call, args: OvertakenArguments) -> Result<Datum> {
     let overtaken = order::overtaken(settings::tenant()?, &args.ids)?;
     let mut rows = call.rows();
     for (id, later) in overtaken {
-        rows.put(&[Value::Uuid(id), Value::Int8(later)]);
+        rows.put(&[id.into(), Value::Int8(later)]);
     }
     rows.done()
 }
 
 arguments! {
     pub struct DlqRepairArguments<'a> {
-        dlq_id: u128,
+        dlq_id: DeadLetterId,
         payload: Option<Json<'a>>,
         reason: &'a str,
     }

@@ -12,11 +12,12 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::dead_letters::dead_letter_state::Source;
 use pgrx::pg_sys::Datum;
 use queen_core::options::ReplayTo;
+use queen_core::types::DeadLetterId;
 use serde_json::json;
 
 arguments! {
     pub struct ReplayArguments<'a> {
-        ids: Vec<u128>,
+        ids: Vec<DeadLetterId>,
         to_queue: Option<&'a str>,
         to_partition: Option<&'a str>,
         group_queues: Option<Vec<Option<&'a str>>>,
@@ -44,7 +45,7 @@ pub fn replay_gaps(call: &Call, args: ReplayArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct DiscardArguments<'a> {
-        ids: Vec<u128>,
+        ids: Vec<DeadLetterId>,
         cause: &'a str,
     }
 }

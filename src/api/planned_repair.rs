@@ -7,11 +7,11 @@ use crate::pg::calls::function_arguments::{Json, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::values::datum::Value;
 use pgrx::pg_sys::Datum;
-use queen_core::types::PlanId;
+use queen_core::types::{DeadLetterId, PlanId};
 
 arguments! {
     pub struct SealArguments<'a> {
-        dlq_id: u128,
+        dlq_id: DeadLetterId,
         repair: Json<'a>,
         to_queue: Option<&'a str>,
     }
@@ -36,7 +36,7 @@ pub fn dlq_plan_repair(call: &Call, args: ShowArguments) -> Result<Datum> {
     let mut rows = call.rows();
     if let Some(comparison) = comparison {
         rows.put(&[
-            Value::opt_uuid(comparison.dlq_id),
+            comparison.dlq_id.into(),
             Value::opt_text(comparison.original.as_deref()),
             Value::opt_text(comparison.repaired.as_deref()),
             Value::opt_text(comparison.difference().as_deref()),

@@ -9,10 +9,11 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::tables::dead_letters::dead_letter_state::{self, Status};
 use pgrx::pg_sys::Datum;
+use queen_core::types::DeadLetterId;
 
 arguments! {
     pub struct UnblockArguments<'a> {
-        ids: Vec<Option<u128>>,
+        ids: Vec<Option<DeadLetterId>>,
         cause: &'a str,
     }
 }

@@ -13,7 +13,7 @@ use crate::tables::dead_letters::dlq_event;
 use crate::tables::queues::queue;
 use queen_core::id;
 use queen_core::options::QueueOptions;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{DeadLetterId, PartitionId, TenantId};
 use serde_json::json;
 use std::collections::HashSet;
 
@@ -67,7 +67,7 @@ pub fn of_message(tenant: TenantId, partition_id: PartitionId, transaction_id: &
 }
 
 /// Deletes one dead letter and returns 1, or returns 0 if the dead letter does not exist.
-pub fn one(tenant: TenantId, dlq_id: u128) -> Result<i64> {
+pub fn one(tenant: TenantId, dlq_id: DeadLetterId) -> Result<i64> {
     let Some(record) = dead_letter::find(tenant, dlq_id) else { return Ok(0) };
     let deleted = free_keys(&dead_letter::delete_row(tenant, dlq_id, deletable_in(tenant, &record.queue)?)?);
     if deleted > 0 {

@@ -38,7 +38,7 @@ use queen_core::replay::replay_headers;
 use queen_core::secrets::mask;
 use queen_core::secrets::redact::{AllowedPaths, redact};
 use queen_core::segment::{Frame, OwnedFrame};
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{DeadLetterId, PartitionNo, TenantId};
 use queen_core::{id, names};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -131,7 +131,7 @@ pub fn file(
     group: &Subscription,
     failure: &Failure<'_>,
     found: Option<Found>,
-) -> Result<Option<u128>> {
+) -> Result<Option<DeadLetterId>> {
     let traceback = failure.traceback.and_then(|text| failure_text::traceback(&queue.options, text));
     file_with_traceback(&Consumer { tables, queue, partition, group }, failure, found, traceback)
 }
@@ -142,7 +142,7 @@ pub fn file_undeliverable(
     consumer: &Consumer<'_>,
     failure: &Failure<'_>,
     last: Option<FailedAttempt>,
-) -> Result<Option<u128>> {
+) -> Result<Option<DeadLetterId>> {
     let Consumer { tables, queue, partition, group } = *consumer;
     let own = last.and_then(|FailedAttempt { job, error, traceback, .. }| {
         failure_text::last_reported(&queue.options, job.as_deref(), error.as_deref(), traceback.as_deref())
@@ -161,7 +161,7 @@ fn file_with_traceback(
     failure: &Failure<'_>,
     found: Option<Found>,
     masked_traceback: Option<String>,
-) -> Result<Option<u128>> {
+) -> Result<Option<DeadLetterId>> {
     let Consumer { tables, queue, partition, group } = *consumer;
     transaction::require_durable();
     let offset = failure.offset;
@@ -193,7 +193,7 @@ fn file_with_traceback(
     let transaction_id = frame.transaction_id_text();
     let by_broker = is_by_broker(queue.tenant, &frame, &transaction_id, found.stored_at);
     let mut record = Record {
-        id: new_message_ids(failure.now, 1),
+        id: DeadLetterId::new(new_message_ids(failure.now, 1)),
         tenant: queue.tenant,
         qid: queue.qid,
         queue: queue.name.clone(),

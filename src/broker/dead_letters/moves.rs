@@ -12,7 +12,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use crate::tables::dead_letters::{dead_letter, dead_letter_place, dlq_event};
 use queen_core::id;
-use queen_core::types::TenantId;
+use queen_core::types::{DeadLetterId, TenantId};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -23,7 +23,7 @@ const BATCH_LETTERS: usize = 256;
 const BATCH_BYTES: usize = 2 << 20;
 
 /// Returns the answer of `dlq_move_v1`.
-pub fn move_one(tenant: TenantId, dlq_id: u128, to: Destination<'_>) -> Result<Value> {
+pub fn move_one(tenant: TenantId, dlq_id: DeadLetterId, to: Destination<'_>) -> Result<Value> {
     let unmoved = |result: &str| Ok(json!({"result": result, "dlqId": id::format(dlq_id)}));
     let Some(record) = dead_letter::lock(tenant, dlq_id) else { return unmoved("gone") };
     operate::require_for_dead_letter(&record.queue, &record.group)?;
@@ -80,13 +80,13 @@ pub fn move_all(tenant: TenantId, filter: &Value) -> Result<Counts> {
 
 struct Mover {
     tenant: TenantId,
-    overtaken: HashSet<u128>,
+    overtaken: HashSet<DeadLetterId>,
     counts: Counts,
     decisions: Decisions,
 }
 
 impl Mover {
-    fn move_batch(&mut self, ids: &[u128]) -> Result<()> {
+    fn move_batch(&mut self, ids: &[DeadLetterId]) -> Result<()> {
         let records = dead_letter::lock_all(self.tenant, ids);
         self.counts.gone += (ids.len() - records.len()) as i64;
         let position = |id| records.binary_search_by_key(id, |record| record.id).ok();

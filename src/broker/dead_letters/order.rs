@@ -21,7 +21,7 @@ use queen_core::defaults::Rule;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::replay::replay_headers::has_replay_prefix;
-use queen_core::types::TenantId;
+use queen_core::types::{DeadLetterId, TenantId};
 use serde_json::Value;
 
 /// The partitions of one call share so many handled messages that are counted one by one.
@@ -61,7 +61,7 @@ fn count_without_dead(dead: &[i64], after: i64, upto: i64) -> i64 {
 }
 
 /// Returns the overtaken ones of these dead letters, each with the number of newer messages.
-pub fn overtaken(tenant: TenantId, ids: &[u128]) -> Result<Vec<(u128, i64)>> {
+pub fn overtaken(tenant: TenantId, ids: &[DeadLetterId]) -> Result<Vec<(DeadLetterId, i64)>> {
     let (tables, places) = (Tables::default(), dead_letter_place::of(ids));
     let keys: Vec<_> = places.chunk_by(|a, b| (a.partition_id, &a.group) == (b.partition_id, &b.group)).collect();
     // One handled original has overtaken everything before it, so the budget limits only the precision of the counts.

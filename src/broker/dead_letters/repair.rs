@@ -19,7 +19,7 @@ use crate::tables::queues::queue;
 use queen_core::payload::{check_json, indent};
 use queen_core::replay::replay_plan::{Plan, State, Step};
 use queen_core::secrets::redact::payload_hash;
-use queen_core::types::PlanId;
+use queen_core::types::{DeadLetterId, PlanId};
 use queen_core::{id, limits};
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ pub fn check_payload(payload: &str) -> Result<()> {
 }
 
 /// Replays a dead letter with this payload, and completes the plan in which that was approved, if there is one.
-pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
+pub fn repair(dlq_id: DeadLetterId, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
     let (tenant, hash) = (settings::tenant()?, payload_hash(payload.as_bytes()));
     // To avoid deadlocks, lock the replay plan before the dead letter, like all other code that locks both.
     let mut plan = replay_plan::find_approval(dlq_id, to.queue, to.partition, Some(&hash), None)
@@ -82,7 +82,7 @@ fn complete(plan: &mut Plan) -> Result<()> {
     plan.apply(Step::Repair, &settings::actor()?, clock::now(), || replay_plan::contents(plan_id))
 }
 
-fn push(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>, plan: Option<&Plan>) -> Result<Value> {
+fn push(dlq_id: DeadLetterId, payload: &str, reason: &str, to: Destination<'_>, plan: Option<&Plan>) -> Result<Value> {
     let actor = settings::actor()?;
     let Some(record) = dead_letter::lock(settings::tenant()?, dlq_id) else {
         let message = format!("there is no dead letter {} to repair", id::format(dlq_id));
@@ -112,7 +112,7 @@ fn push(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>, plan: Op
 /// Returns a corrected payload as its plan stores it, or `None` if it must be encrypted and no key can be used.
 ///
 /// For a redacted dead letter, a server without keys stores plain text, as its queue does for the original.
-pub fn seal(dlq_id: u128, payload: &str, to_queue: Option<&str>) -> Result<Option<KeptPayload>> {
+pub fn seal(dlq_id: DeadLetterId, payload: &str, to_queue: Option<&str>) -> Result<Option<KeptPayload>> {
     check_payload(payload)?;
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
     let Some(record) = dead_letter::find(tenant, dlq_id) else { return Ok(None) };
@@ -156,7 +156,7 @@ fn open(plan_id: PlanId, planned: &PlannedRepair) -> Result<Option<String>> {
 /// A planned repair, as far as the caller may see it.
 #[derive(Default)]
 pub struct Comparison {
-    pub dlq_id: Option<u128>,
+    pub dlq_id: Option<DeadLetterId>,
     pub original: Option<String>,
     pub repaired: Option<String>,
     pub is_redacted: bool,

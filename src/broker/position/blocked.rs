@@ -14,7 +14,7 @@ use crate::tables::storage::{delivery_hint, segment};
 use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{DeadLetterId, GroupNo, PartitionNo};
 use std::ops::RangeInclusive;
 
 /// What a dead letter means for the later messages of its key.
@@ -49,7 +49,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Makes the messages behind a locked cursor wait for a dead letter. They will come as if they were new.
-    pub fn block(&self, cursor: &mut Cursor, dlq_id: u128) {
+    pub fn block(&self, cursor: &mut Cursor, dlq_id: DeadLetterId) {
         if let Some(last) = cursor.deliveries.ends().last() {
             ignored_event::clear(self.tables, self.ids(), cursor.committed + 1..=last);
         }
@@ -63,7 +63,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns the open dead letter that keeps pops from the key.
-    pub fn blocking_dead_letter(&self, cursor: &Cursor) -> Option<u128> {
+    pub fn blocking_dead_letter(&self, cursor: &Cursor) -> Option<DeadLetterId> {
         cursor.blocked_by.filter(|&id| self.waits_for(id))
     }
 
@@ -75,12 +75,12 @@ impl<'a> Consumer<'a> {
     }
 
     /// Returns whether a cursor that reaches the place of this dead letter must stay there.
-    pub fn waits_for(&self, id: u128) -> bool {
+    pub fn waits_for(&self, id: DeadLetterId) -> bool {
         !self.is_freed() && dead_letter_state::is_open(self.tables, id)
     }
 
     /// Returns the dead letter that blocks the key, provided that it is still open.
-    pub(super) fn awaited_dead_letter(&self, cursor: &Cursor) -> Option<u128> {
+    pub(super) fn awaited_dead_letter(&self, cursor: &Cursor) -> Option<DeadLetterId> {
         cursor.blocked_by.filter(|_| !self.is_freed())
     }
 
@@ -181,7 +181,7 @@ pub fn lock_if_blocked(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Optio
 }
 
 /// Returns the place at which the key waits, or will wait, for the dead letter of the message at `offset`. Takes no lock.
-pub fn place_awaiting(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option<i64> {
+pub fn place_awaiting(key: Substitutes<'_>, dlq_id: DeadLetterId, offset: i64) -> Option<i64> {
     // In this order, because a pop turns a reservation into a block.
     if let Some(place) = reserved_place(key, dlq_id, offset) {
         return Some(place);
@@ -190,13 +190,13 @@ pub fn place_awaiting(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option
 }
 
 /// Returns the place at which the key waits for this dead letter now.
-pub fn place_blocked_by(key: Substitutes<'_>, dlq_id: u128) -> Option<i64> {
+pub fn place_blocked_by(key: Substitutes<'_>, dlq_id: DeadLetterId) -> Option<i64> {
     let cursor = cursor::newest(key.tables, key.group.gid, key.pid)?;
     (cursor.blocked_by == Some(dlq_id)).then_some(cursor.committed)
 }
 
 /// Returns the place that is reserved for the dead letter of the message at `offset`, which may be a replay.
-pub fn reserved_place(key: Substitutes<'_>, dlq_id: u128, offset: i64) -> Option<i64> {
+pub fn reserved_place(key: Substitutes<'_>, dlq_id: DeadLetterId, offset: i64) -> Option<i64> {
     let is_reserved = |&place: &i64| key.reserved_for(place) == Some(dlq_id);
     Some(offset).filter(is_reserved).or_else(|| key.of_replay(offset).map(|one| one.place).filter(is_reserved))
 }

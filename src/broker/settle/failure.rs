@@ -19,6 +19,7 @@ use queen_core::failure_text;
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
 use queen_core::options::WorkerRetries;
+use queen_core::types::DeadLetterId;
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -149,7 +150,7 @@ pub fn file(
     span: &Span<'_>,
     followers: Followers,
     now: i64,
-) -> Result<Option<u128>> {
+) -> Result<Option<DeadLetterId>> {
     let said = read_report(ack.reason, ack.error);
     let usual_reason = if ack.status == Status::Failed { "retries_exhausted" } else { "fatal" };
     let failure = Failure {

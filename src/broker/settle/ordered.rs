@@ -19,7 +19,7 @@ use queen_core::delivery::ack::{
     AckResult, AckedOffset, Acknowledgment, Elsewhere, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers,
     UNRESOLVABLE, first_failure, settle,
 };
-use queen_core::types::LeaseId;
+use queen_core::types::{DeadLetterId, LeaseId};
 use std::cell::LazyCell;
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none.
@@ -131,7 +131,7 @@ fn store_failure(
     report: &Report<'_>,
     span: &Span<'_>,
     now: i64,
-) -> Result<Option<u128>> {
+) -> Result<Option<DeadLetterId>> {
     let Some(ack) = report.acks.first() else { return Ok(None) };
     if let Some(offset) = settlement.dead_letter {
         let failures = settlement.failures_of_dead_letter(&cursor.deliveries);
@@ -183,7 +183,7 @@ fn store_cursor(
     before: &Cursor,
     settlement: &Settlement,
     report: &Report<'_>,
-    blocked_by: Option<u128>,
+    blocked_by: Option<DeadLetterId>,
     now: i64,
 ) {
     if !settlement.cursor_changed {

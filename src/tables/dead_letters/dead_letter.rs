@@ -16,7 +16,7 @@ use crate::tables::groups::subscription;
 use pgrx::datum::Uuid;
 use queen_core::failure::classify::Class;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{DeadLetterId, PartitionId, TenantId};
 use std::collections::HashMap;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
@@ -67,7 +67,7 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 
 /// Makes the group's discarded dead letter of this message pending again, with the failure of `r`. Returns its id, or
 /// `None` if it is not discarded.
-pub fn reopen(r: &Record) -> Option<u128> {
+pub fn reopen(r: &Record) -> Option<DeadLetterId> {
     let statement = "WITH reopened AS ( \
             UPDATE queen.dead_letter_record SET status = 'pending', error = $5, reason = $6, retry_count = $7, \
                    first_failed_at = $8, failed_at = $9, failure_class = $10, error_code = $11, fingerprint = $12, \
@@ -100,7 +100,7 @@ pub fn reopen(r: &Record) -> Option<u128> {
 
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
-    pub id: u128,
+    pub id: DeadLetterId,
     /// The hashes, in the indexed column [`kind`], by which to find dead letters with the same error as this one,
     /// whichever failure class (such as transient) they have. All failure classes are searched, because one error may
     /// be classified differently over time.
@@ -223,7 +223,7 @@ pub struct Page {
     /// Selects only dead letters that failed before this time.
     pub to: Option<i64>,
     /// Failure time and id of the last dead letter on the previous page, or `None` to select the first page.
-    pub after: Option<(i64, u128)>,
+    pub after: Option<(i64, DeadLetterId)>,
     pub limit: i32,
     pub skip: i32,
 }
@@ -234,9 +234,12 @@ const IN_BOUNDS: &str = "r.failed_at >= $3 AND (r.failed_at, r.id) < ($4, $5)";
 
 impl Page {
     /// Returns the parameters of [`IN_BOUNDS`]. A missing bound becomes the lowest or highest possible time.
-    fn bounds(&self) -> (i64, i64, u128) {
-        let (end, end_id) =
-            [self.to.map(|to| (to, 0)), self.after].into_iter().flatten().min().unwrap_or((i64::MAX, 0));
+    fn bounds(&self) -> (i64, i64, DeadLetterId) {
+        let (end, end_id) = [self.to.map(|to| (to, DeadLetterId::NIL)), self.after]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or((i64::MAX, DeadLetterId::NIL));
         (self.from.unwrap_or(i64::MIN), end, end_id)
     }
 }
@@ -328,7 +331,7 @@ pub fn at(
     tenant: TenantId,
     partition_id: Option<PartitionId>,
     transaction_id: Option<&str>,
-    ids: Option<&[u128]>,
+    ids: Option<&[DeadLetterId]>,
     filter: &Filter<'_>,
     page: &Page,
 ) -> Listed {
@@ -354,18 +357,18 @@ pub fn at(
 }
 
 /// Returns the dead letter with this id, whatever its status is.
-pub fn find(tenant: TenantId, id: u128) -> Option<Record> {
+pub fn find(tenant: TenantId, id: DeadLetterId) -> Option<Record> {
     select("queen.dead_letter_record r WHERE r.tenant = $1 AND r.id = $2", &[uuid(tenant).into(), uuid(id).into()])
         .pop()
 }
 
 /// Returns the dead letter `id` and locks it until the transaction ends, unless it was replayed or discarded.
-pub fn lock(tenant: TenantId, id: u128) -> Option<Record> {
+pub fn lock(tenant: TenantId, id: DeadLetterId) -> Option<Record> {
     lock_all(tenant, &[id]).pop()
 }
 
 /// Like [`lock`], in the order of the ids.
-pub fn lock_all(tenant: TenantId, ids: &[u128]) -> Vec<Record> {
+pub fn lock_all(tenant: TenantId, ids: &[DeadLetterId]) -> Vec<Record> {
     // The subquery keeps the planner from reading all dead letters of the tenant.
     let statement = format!(
         "SELECT {COLUMNS} FROM (SELECT unnest($2) ORDER BY 1) i (id) CROSS JOIN LATERAL ( \
@@ -376,7 +379,7 @@ pub fn lock_all(tenant: TenantId, ids: &[u128]) -> Vec<Record> {
     spi::query("locking dead letters", &statement, &[uuid(tenant).into(), ids.into()], read)
 }
 
-pub fn set_replayed(ids: &[u128]) {
+pub fn set_replayed(ids: &[DeadLetterId]) {
     let statement = "UPDATE queen.dead_letter_record SET status = 'replayed' WHERE id = ANY (ARRAY(SELECT unnest($1)))";
     spi::execute("marking dead letters", statement, &[ids.iter().copied().map(uuid).collect::<Vec<Uuid>>().into()]);
 }
@@ -446,11 +449,11 @@ pub(in crate::tables) fn delete(
     Ok(Deleted { count: rows.len() as i64, maybe_blocking: rows.into_iter().flatten().filter(may_block).collect() })
 }
 
-pub fn delete_row(tenant: TenantId, id: u128, deletable: Deletable) -> Result<Deleted> {
+pub fn delete_row(tenant: TenantId, id: DeadLetterId, deletable: Deletable) -> Result<Deleted> {
     delete("tenant = $1 AND id = $2", &[uuid(tenant).into(), uuid(id).into()], deletable)
 }
 
-pub fn delete_rows(ids: impl Iterator<Item = u128>, deletable: Deletable) -> Result<Deleted> {
+pub fn delete_rows(ids: impl Iterator<Item = DeadLetterId>, deletable: Deletable) -> Result<Deleted> {
     delete("id = ANY (ARRAY(SELECT unnest($1)))", &[ids.map(uuid).collect::<Vec<Uuid>>().into()], deletable)
 }
 

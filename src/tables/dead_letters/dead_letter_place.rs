@@ -10,10 +10,10 @@ use pgrx::datum::Uuid;
 use queen_core::id;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{DeadLetterId, PartitionId, TenantId};
 
 pub struct Place {
-    pub dlq_id: u128,
+    pub dlq_id: DeadLetterId,
     pub partition_id: PartitionId,
     pub group: String,
     pub offset: i64,
@@ -35,7 +35,7 @@ impl From<&Record> for Place {
 }
 
 /// Returns the places of these dead letters, sorted by partition and group.
-pub fn of(ids: &[u128]) -> Vec<Place> {
+pub fn of(ids: &[DeadLetterId]) -> Vec<Place> {
     let statement = "SELECT r.* FROM unnest($1) i (id) CROSS JOIN LATERAL ( \
             SELECT id, partition_id, consumer_group, at_offset, message_id, transaction_id \
               FROM queen.dead_letter_record WHERE id = i.id OFFSET 0) r ORDER BY 2, 3";
@@ -54,7 +54,7 @@ pub fn of(ids: &[u128]) -> Vec<Place> {
 
 /// Locks the pending dead letters that match a plan's filter. Returns their ids and sizes in bytes, in the order in which all
 /// transactions lock partitions, and within a partition in the order of a plan.
-pub fn lock_in_order(tenant: TenantId, filter: &str) -> Vec<(u128, usize)> {
+pub fn lock_in_order(tenant: TenantId, filter: &str) -> Vec<(DeadLetterId, usize)> {
     let statement = "SELECT r.id, r.size FROM (SELECT * FROM queen.dlq_select($1, NULL, $2::jsonb, NULL) ORDER BY id OFFSET 0) s \
           CROSS JOIN LATERAL (SELECT id, partition, octet_length(payload)::bigint + coalesce(octet_length(headers), 0) \
                                                     + coalesce(octet_length(traceback), 0) AS size \

@@ -9,10 +9,10 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{PartitionId, QueueNo, TenantId};
+use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId};
 use xxhash_rust::xxh3::xxh3_128;
 
-pub(in crate::tables) const ID: Column<u128> = Column::at(0);
+pub(in crate::tables) const ID: Column<DeadLetterId> = Column::at(0);
 pub(in crate::tables) const TENANT: Column<TenantId> = Column::at(1);
 pub(in crate::tables) const QID: Column<QueueNo> = Column::at(2);
 pub(in crate::tables) const QUEUE: Column<&str> = Column::at(3);
@@ -28,7 +28,7 @@ pub(in crate::tables) const STATUS: Column<&[u8]> = Column::at(29);
 stored_record! {
     /// A row of `dead_letter_record`, in the order of the table. It leaves out the two columns that [`insert`] computes.
     Record;
-    id: u128 = "id",
+    id: DeadLetterId = "id",
     tenant: TenantId = "tenant",
     qid: QueueNo = "qid",
     queue: String = "queue",
@@ -123,7 +123,7 @@ pub(in crate::tables) fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Record>
 impl Record {
     /// Returns the pagination token with which a client lists the dead letters after this one.
     pub fn page_cursor(&self) -> String {
-        format!("{:x}-{:032x}", self.failed_at, self.id)
+        format!("{:x}-{:032x}", self.failed_at, self.id.raw())
     }
 
     /// Returns the dead letter as columns of the SQL type `queen.dead_letter`. `payload` and `payload_text` contain
@@ -136,7 +136,7 @@ impl Record {
         cursor: &'a str,
     ) -> [Value<'a>; 34] {
         [
-            Value::Uuid(self.id),
+            self.id.into(),
             Value::Text(&self.queue),
             Value::Text(&self.partition),
             self.partition_id.into(),
@@ -174,7 +174,7 @@ impl Record {
     }
 }
 
-pub fn parse_page_cursor(text: &str) -> Option<(i64, u128)> {
+pub fn parse_page_cursor(text: &str) -> Option<(i64, DeadLetterId)> {
     let (time, id) = text.split_once('-').filter(|(_, id)| id.len() == 32)?;
-    Some((i64::from_str_radix(time, 16).ok()?, u128::from_str_radix(id, 16).ok()?))
+    Some((i64::from_str_radix(time, 16).ok()?, DeadLetterId::new(u128::from_str_radix(id, 16).ok()?)))
 }

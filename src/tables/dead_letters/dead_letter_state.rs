@@ -10,14 +10,14 @@ use crate::tables::dead_letters::dead_letter_record::{
 };
 use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{PartitionId, QueueNo, TenantId};
+use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId};
 
 const BY_MESSAGE: usize = 0;
 const BY_ID: usize = 1;
 
 /// A dead letter, with its group and the position of its message.
 pub struct Address {
-    pub id: u128,
+    pub id: DeadLetterId,
     pub qid: QueueNo,
     pub partition_id: PartitionId,
     pub group: String,
@@ -71,17 +71,16 @@ fn failed_at_if_open(row: &Row<'_>) -> Option<i64> {
 
 /// Tells when open dead letters have failed.
 #[derive(Default)]
-pub struct FailureTimes(HashMap<u128, Option<i64>>);
+pub struct FailureTimes(HashMap<DeadLetterId, Option<i64>>);
 
 impl FailureTimes {
     /// Ids rise with time, so one scan finds those of keys that have failed together. It gives up if it meets mostly others.
-    pub fn read_ahead(tables: &Tables, mut ids: Vec<u128>) -> Self {
+    pub fn read_ahead(tables: &Tables, mut ids: Vec<DeadLetterId>) -> Self {
         const SPARE_MISSES: usize = 16;
         ids.sort_unstable();
         let [first, .., last] = ids[..] else { return Self::default() };
         let table = tables.dead_letter_record().borrow();
-        let keys =
-            [cmp(1, Compare::GreaterOrEqual, Value::Uuid(first)), cmp(1, Compare::LessOrEqual, Value::Uuid(last))];
+        let keys = [cmp(1, Compare::GreaterOrEqual, first), cmp(1, Compare::LessOrEqual, last)];
         let mut scan = table.scan(BY_ID, &keys, Visibility::CommittedNow);
         let mut found = HashMap::with_capacity(ids.len());
         let mut misses = 0;
@@ -97,15 +96,15 @@ impl FailureTimes {
     }
 
     /// Returns `None` if the dead letter is closed or deleted.
-    pub fn of_open(&self, tables: &Tables, id: u128) -> Option<i64> {
-        let look_up = || tables.dead_letter_record().borrow().find(BY_ID, &[eq(1, Value::Uuid(id))], failed_at_if_open);
+    pub fn of_open(&self, tables: &Tables, id: DeadLetterId) -> Option<i64> {
+        let look_up = || tables.dead_letter_record().borrow().find(BY_ID, &[eq(1, id)], failed_at_if_open);
         self.0.get(&id).copied().or_else(look_up)?
     }
 }
 
-pub fn find(tables: &Tables, id: u128) -> Option<State> {
+pub fn find(tables: &Tables, id: DeadLetterId) -> Option<State> {
     let table = tables.dead_letter_record().borrow();
-    table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::LatestSnapshot).forward().map(|row| from_row(&row))
+    table.scan(BY_ID, &[eq(1, id)], Visibility::LatestSnapshot).forward().map(|row| from_row(&row))
 }
 
 /// Where and when the message of a dead letter was stored, and with which headers.
@@ -131,9 +130,9 @@ impl Source {
         }
     }
 
-    pub fn find(tables: &Tables, id: u128) -> Option<Self> {
+    pub fn find(tables: &Tables, id: DeadLetterId) -> Option<Self> {
         let table = tables.dead_letter_record().borrow();
-        table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::LatestSnapshot).forward().map(|row| Self {
+        table.scan(BY_ID, &[eq(1, id)], Visibility::LatestSnapshot).forward().map(|row| Self {
             address: from_row(&row).address,
             tenant: row.get(TENANT),
             headers: (!row.is_null(HEADERS)).then(|| row.copy_bytes(HEADERS)),
@@ -144,7 +143,7 @@ impl Source {
     }
 }
 
-pub fn is_open(tables: &Tables, id: u128) -> bool {
+pub fn is_open(tables: &Tables, id: DeadLetterId) -> bool {
     find(tables, id).is_some_and(|state| state.status == Status::Open)
 }
 
@@ -169,9 +168,9 @@ pub fn count_open(tables: &Tables, partition_id: PartitionId, group: &str, is_wa
 }
 
 /// Returns whether another open transaction has updated or deleted the dead letter.
-pub fn is_changing(tables: &Tables, id: u128) -> bool {
+pub fn is_changing(tables: &Tables, id: DeadLetterId) -> bool {
     let table = tables.dead_letter_record().borrow();
-    let mut scan = table.scan(BY_ID, &[eq(1, Value::Uuid(id))], Visibility::IncludingUncommitted);
+    let mut scan = table.scan(BY_ID, &[eq(1, id)], Visibility::IncludingUncommitted);
     scan.forward().is_some() && scan.in_progress().is_some()
 }
 

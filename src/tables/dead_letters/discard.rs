@@ -3,11 +3,11 @@
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::spi::{self, read_id, uuid};
 use pgrx::datum::Uuid;
-use queen_core::types::TenantId;
+use queen_core::types::{DeadLetterId, TenantId};
 
 /// The arguments of `queen.discard_records`, which validates them.
 pub struct Discard<'a> {
-    pub ids: Option<&'a [u128]>,
+    pub ids: Option<&'a [DeadLetterId]>,
     pub cause: Option<&'a str>,
     pub note: Option<&'a str>,
     pub filter: Option<&'a str>,
@@ -17,14 +17,15 @@ pub struct Discard<'a> {
 impl Discard<'_> {
     /// Returns the number of dead letters, and the ids that may need a warning. The function is volatile, so it takes its
     /// own snapshots, and a dry run works on a standby.
-    pub fn run(&self) -> Result<(i64, Vec<u128>)> {
+    pub fn run(&self) -> Result<(i64, Vec<DeadLetterId>)> {
         let statement = "SELECT * FROM queen.discard_records($1, $2, $3, $4::jsonb, $5)";
         let ids = self.ids.map(uuids);
         let args = [ids.into(), self.cause.into(), self.note.into(), self.filter.into(), self.is_dry_run.into()];
         let mut answers = spi::select("discarding dead letters", statement, &args, |row| {
             let Some(state) = row[2].value::<String>()? else {
                 let warn_of = row[5].value::<Vec<Uuid>>()?.unwrap_or_default();
-                let warn_of: Vec<u128> = warn_of.iter().map(|id| u128::from_be_bytes(*id.as_bytes())).collect();
+                let warn_of: Vec<DeadLetterId> =
+                    warn_of.iter().map(|id| DeadLetterId::new(u128::from_be_bytes(*id.as_bytes()))).collect();
                 return Ok(Ok((row[1].value::<i64>()?.unwrap_or(0), warn_of)));
             };
             let kind = ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state);
@@ -38,7 +39,7 @@ impl Discard<'_> {
 }
 
 /// Returns the id, the queue and the group of each of these dead letters that exists.
-pub fn owners(tenant: TenantId, ids: &[u128]) -> Vec<(u128, String, String)> {
+pub fn owners(tenant: TenantId, ids: &[DeadLetterId]) -> Vec<(DeadLetterId, String, String)> {
     let statement =
         "SELECT id, queue, consumer_group FROM queen.dead_letter_record WHERE id = ANY ($2) AND tenant = $1";
     spi::select("reading dead letters", statement, &[uuid(tenant).into(), uuids(ids).into()], |row| {
@@ -50,6 +51,6 @@ pub fn owners(tenant: TenantId, ids: &[u128]) -> Vec<(u128, String, String)> {
     })
 }
 
-fn uuids(ids: &[u128]) -> Vec<Uuid> {
+fn uuids(ids: &[DeadLetterId]) -> Vec<Uuid> {
     ids.iter().copied().map(uuid).collect()
 }

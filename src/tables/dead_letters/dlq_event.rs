@@ -2,17 +2,17 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use queen_core::id;
-use queen_core::types::TenantId;
+use queen_core::types::{DeadLetterId, TenantId};
 use serde_json::Value;
 
 /// Adds an action of the session's user to the audit log. The audit log takes the user's name from the setting
 /// `queen.actor`, or from the PostgreSQL login if that setting is empty.
-pub fn note(action: &str, dlq_id: Option<u128>, queue: Option<&str>, detail: &Value) {
+pub fn note(action: &str, dlq_id: Option<DeadLetterId>, queue: Option<&str>, detail: &Value) {
     insert(None, action, dlq_id, queue, detail);
 }
 
 /// Like [`note`], for several dead letters in this order. Takes the id, the queue and the detail of each.
-pub fn note_each<'a>(action: &str, events: impl Iterator<Item = (u128, &'a str, Value)>) {
+pub fn note_each<'a>(action: &str, events: impl Iterator<Item = (DeadLetterId, &'a str, Value)>) {
     let statement = "INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail) \
          SELECT (SELECT queen.current_tenant()), (SELECT queen.actor()), $1, (e ->> 0)::uuid, e ->> 1, \
                 e -> 2 ->> 'consumerGroup', e -> 2 FROM jsonb_array_elements($2::jsonb) e";
@@ -36,7 +36,13 @@ pub fn has_replay(tenant: TenantId, message_id: u128) -> bool {
     !spi::select("looking for a replay in the audit log", statement, &args, |_| Ok(())).is_empty()
 }
 
-fn insert(own_tenant: Option<TenantId>, action: &str, dlq_id: Option<u128>, queue: Option<&str>, detail: &Value) {
+fn insert(
+    own_tenant: Option<TenantId>,
+    action: &str,
+    dlq_id: Option<DeadLetterId>,
+    queue: Option<&str>,
+    detail: &Value,
+) {
     let statement = "INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail) \
          SELECT coalesce($1, queen.current_tenant()), CASE WHEN $1 IS NULL THEN queen.actor() ELSE 'queen' END, \
                 $2, $3, $4, d ->> 'consumerGroup', d FROM (SELECT $5::jsonb) one (d)";

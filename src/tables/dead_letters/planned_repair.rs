@@ -1,7 +1,7 @@
 //! The corrected payload that a replay plan keeps until it ends.
 
 use crate::pg::calls::spi::{self, read_id, uuid};
-use queen_core::types::{PlanId, TenantId};
+use queen_core::types::{DeadLetterId, PlanId, TenantId};
 
 pub struct KeptPayload {
     pub bytes: Vec<u8>,
@@ -10,7 +10,7 @@ pub struct KeptPayload {
 
 pub struct PlannedRepair {
     /// `None` if the plan is empty, because its dead letter was not pending.
-    pub dlq_id: Option<u128>,
+    pub dlq_id: Option<DeadLetterId>,
     pub reason: String,
     /// `None` if the plan is not for a repair.
     pub hash: Option<String>,
@@ -42,7 +42,7 @@ pub fn find_locked(tenant: TenantId, plan_id: PlanId) -> Option<PlannedRepair> {
 }
 
 /// Returns the approved plan that is to repair a dead letter, and the hash of its payload. Prefers a plan with `hash`.
-pub fn find_approved(dlq_id: u128, hash: &str) -> Option<(PlanId, String)> {
+pub fn find_approved(dlq_id: DeadLetterId, hash: &str) -> Option<(PlanId, String)> {
     let statement = "SELECT p.plan_id, p.repair_hash FROM queen.replay_item i JOIN queen.replay_plan p USING (plan_id) \
           WHERE i.dlq_id = $1 AND p.state = 'approved' AND p.expires_at > clock_timestamp() AND p.repair_hash IS NOT NULL \
           ORDER BY p.repair_hash <> $2, p.planned_at LIMIT 1";

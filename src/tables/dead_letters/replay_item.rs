@@ -3,7 +3,7 @@
 use crate::pg::calls::spi::{self, Prepared, read_id, time, uuid};
 use pgrx::datum::JsonB;
 use queen_core::replay::replay_plan::Plan;
-use queen_core::types::{PartitionId, PlanId};
+use queen_core::types::{DeadLetterId, PartitionId, PlanId};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -23,7 +23,7 @@ pub struct Outcome {
 
 /// Returns the ids of a plan's next `count` dead letters, even if they were deleted. Ends the list after `max_bytes` of
 /// payloads.
-pub fn next(plan: &Plan, count: i32, max_bytes: usize) -> Vec<u128> {
+pub fn next(plan: &Plan, count: i32, max_bytes: usize) -> Vec<DeadLetterId> {
     let statement = "SELECT dlq_id FROM ( \
             SELECT n, dlq_id, sum((SELECT octet_length(payload) FROM queen.dead_letter_record WHERE id = dlq_id)) \
                               OVER (ORDER BY n ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS before \

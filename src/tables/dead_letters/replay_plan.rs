@@ -6,7 +6,7 @@ use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::ReplayTo;
 use queen_core::replay::replay_plan::{Contents, Pace, Plan, State};
-use queen_core::types::{PlanId, TenantId};
+use queen_core::types::{DeadLetterId, PlanId, TenantId};
 use serde_json::Value;
 
 /// The SQL condition for replay plans that have not ended, which matches the partial index `replay_plan_live_idx`.
@@ -85,7 +85,7 @@ pub fn next_at(tenant: Option<TenantId>) -> Option<i64> {
 /// paused, or waits after its canary, approves nothing. Also returns who gets the replay by that plan, which must be
 /// `replay_to` if that is given.
 pub fn find_approval(
-    dlq_id: u128,
+    dlq_id: DeadLetterId,
     to_queue: Option<&str>,
     to_partition: Option<&str>,
     repair_hash: Option<&str>,

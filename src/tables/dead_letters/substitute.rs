@@ -10,13 +10,13 @@ use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::rare_feature::{self, Users};
 use crate::tables::dead_letters::dead_letter_state;
 use crate::tables::groups::subscription::Subscription;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{DeadLetterId, PartitionNo, QueueNo};
 use std::ops::RangeInclusive;
 
 const PID: Column<PartitionNo> = Column::at(1);
 const PLACE: Column<i64> = Column::at(2);
 const REPLAY_AT: Column<Option<i64>> = Column::at(3);
-const DLQ_ID: Column<Option<u128>> = Column::at(4);
+const DLQ_ID: Column<Option<DeadLetterId>> = Column::at(4);
 const TAKEN: Column<bool> = Column::at(5);
 const CONSUMER_GROUP: Column<&str> = Column::at(6);
 
@@ -29,7 +29,7 @@ pub struct Substitute {
     pub place: i64,
     pub replay_at: Option<i64>,
     /// `None` if the message was dropped without a dead letter.
-    pub dlq_id: Option<u128>,
+    pub dlq_id: Option<DeadLetterId>,
     /// Whether it stands in the place. An untaken replay is delivered at its own offset.
     pub is_taken: bool,
     pub origin: Origin,
@@ -38,16 +38,16 @@ pub struct Substitute {
 
 impl Substitute {
     /// The group gets nothing in this place.
-    pub fn empty(place: i64, dlq_id: Option<u128>) -> Self {
+    pub fn empty(place: i64, dlq_id: Option<DeadLetterId>) -> Self {
         Self { place, replay_at: None, dlq_id, is_taken: true, origin: Origin::NONE, tid: None }
     }
 
-    pub fn replay(place: i64, dlq_id: u128, offset: i64) -> Self {
+    pub fn replay(place: i64, dlq_id: DeadLetterId, offset: i64) -> Self {
         Self { replay_at: Some(offset), is_taken: false, ..Self::empty(place, Some(dlq_id)) }
     }
 
     /// The replay has come from another key, so its own offset is its place.
-    pub fn arrival(dlq_id: u128, offset: i64) -> Self {
+    pub fn arrival(dlq_id: DeadLetterId, offset: i64) -> Self {
         Self::replay(offset, dlq_id, offset)
     }
 
@@ -57,11 +57,11 @@ impl Substitute {
     }
 
     /// The dead letter will block the key when the cursor reaches this place.
-    pub fn reservation(place: i64, dlq_id: u128) -> Self {
+    pub fn reservation(place: i64, dlq_id: DeadLetterId) -> Self {
         Self { is_taken: false, ..Self::empty(place, Some(dlq_id)) }
     }
 
-    pub fn reserved_for(&self) -> Option<u128> {
+    pub fn reserved_for(&self) -> Option<DeadLetterId> {
         self.dlq_id.filter(|_| !self.is_taken && self.replay_at.is_none())
     }
 
@@ -188,12 +188,12 @@ impl<'a> Substitutes<'a> {
     }
 
     /// Returns the dead letter for which a place is reserved.
-    pub fn reserved_for(self, place: i64) -> Option<u128> {
+    pub fn reserved_for(self, place: i64) -> Option<DeadLetterId> {
         self.of_places(place..=place).iter().find_map(Substitute::reserved_for)
     }
 
     /// Returns the row that the closing of a dead letter has written.
-    pub fn decision(self, place: i64, dlq_id: u128) -> Option<Substitute> {
+    pub fn decision(self, place: i64, dlq_id: DeadLetterId) -> Option<Substitute> {
         let is_decision = |one: &Substitute| one.dlq_id == Some(dlq_id) && one.reserved_for().is_none();
         // A dead letter that was discarded, reopened and replayed has two.
         self.of_places(place..=place).into_iter().filter(is_decision).max_by_key(|one| one.replay_at)
@@ -217,7 +217,7 @@ impl<'a> Substitutes<'a> {
             self.pid.into(),
             Value::Int8(substitute.place),
             Value::opt_int8(substitute.replay_at),
-            Value::opt_uuid(substitute.dlq_id),
+            substitute.dlq_id.into(),
             Value::Bool(substitute.is_taken),
             Value::Text(&self.group.name),
         ]);

@@ -17,7 +17,7 @@ use crate::tables::storage::delivery_hint;
 use pgrx::pg_sys::{INT8OID, UUIDOID};
 use queen_core::delivery::ack::{DeliveryCounts, Lease};
 use queen_core::id::cursor_of_lease;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo};
+use queen_core::types::{DeadLetterId, GroupNo, LeaseId, PartitionNo};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -60,7 +60,7 @@ pub struct Cursor {
     /// deleted it.
     pub hint_at: Option<i64>,
     /// The dead letter for which the messages behind `committed` wait. It may have been closed since the last pop.
-    pub blocked_by: Option<u128>,
+    pub blocked_by: Option<DeadLetterId>,
     /// The offset of the replay that comes before them. The lease, the pause and the counts are then those of the replay.
     pub replay_at: Option<i64>,
     /// Whether the stored row has `blocked_by`.
@@ -197,7 +197,7 @@ impl Cursor {
 }
 
 /// Returns the columns `blocked_by` and `replay_at`, which an update may have added behind an administrator's columns.
-fn block_columns(table: &Table) -> (Column<Option<u128>>, Column<Option<i64>>) {
+fn block_columns(table: &Table) -> (Column<Option<DeadLetterId>>, Column<Option<i64>>) {
     let found = table.added_column("blocked_by", UUIDOID).zip(table.added_column("replay_at", INT8OID));
     found.unwrap_or_else(|| pgrx::error!("table queen.cursor has lost its column blocked_by or replay_at"))
 }
@@ -472,7 +472,7 @@ fn with_block<'r, 'v>(table: &Table, cursor: &Cursor, row: &'r [Value<'v>]) -> C
     let (blocked_by, replay_at) = (blocked_by.position(), replay_at.position());
     let mut row = row.to_vec();
     row.resize(blocked_by.max(replay_at) + 1, Value::Null);
-    row[blocked_by] = Value::opt_uuid(cursor.blocked_by);
+    row[blocked_by] = cursor.blocked_by.into();
     row[replay_at] = Value::opt_int8(cursor.replay_at);
     row.into()
 }

@@ -12,6 +12,8 @@ pub type PartitionId = Id<of::Partition>;
 pub type LeaseId = Id<of::Lease>;
 /// The id of a plan for replays.
 pub type PlanId = Id<of::Plan>;
+/// The id of a dead letter, which differs from that of its message.
+pub type DeadLetterId = Id<of::DeadLetter>;
 
 /// A UUID, sorted as PostgreSQL sorts it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

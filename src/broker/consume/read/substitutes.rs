@@ -6,6 +6,7 @@ use crate::tables::dead_letters::group_replay;
 use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::outcomes::outcome;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::DeadLetterId;
 
 /// What a range is to its group.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,7 +23,7 @@ pub enum Reading {
 #[derive(Clone, Copy)]
 pub enum Detour {
     /// Wait for this dead letter.
-    Block(u128),
+    Block(DeadLetterId),
     /// Deliver the replay at this offset.
     Replay(i64),
 }

@@ -14,7 +14,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::options::ReplayTo;
-use queen_core::types::QueueNo;
+use queen_core::types::{DeadLetterId, QueueNo};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -165,7 +165,7 @@ impl Decisions {
 }
 
 /// Returns the warnings for a discard of these dead letters.
-pub fn of_discard(ids: &[u128], cause: &str) -> Vec<String> {
+pub fn of_discard(ids: &[DeadLetterId], cause: &str) -> Vec<String> {
     let tables = Tables::default();
     let in_place = if cause == "satisfied" { InPlace::Original } else { InPlace::Other };
     let mut decisions = Decisions::default();

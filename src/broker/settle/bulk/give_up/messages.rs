@@ -16,6 +16,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::failure::classify::read_report;
 use queen_core::options::{DeadLetterPayload, GroupOptions};
+use queen_core::types::DeadLetterId;
 use std::collections::BTreeSet;
 
 /// The reason and the code of the dead letters.
@@ -78,7 +79,7 @@ impl<'a> Messages<'a> {
     }
 
     /// Files a message that the caller settles. `past` has its counts. Returns the dead letter's id if the followers wait.
-    pub fn file(&mut self, offset: i64, past: &Delivery, followers: Followers) -> Result<Option<u128>> {
+    pub fn file(&mut self, offset: i64, past: &Delivery, followers: Followers) -> Result<Option<DeadLetterId>> {
         let Consumer { tables, queue, partition, group } = self.consumer;
         let found = self.find(offset)?;
         if found.is_none() {

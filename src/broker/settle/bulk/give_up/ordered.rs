@@ -15,6 +15,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::storage::overlap::{self, Gap};
 use crate::tables::storage::segment;
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::DeadLetterId;
 use std::collections::BTreeSet;
 
 /// What a pop would find in a place.
@@ -24,14 +25,14 @@ enum Content {
     Message(i64),
     /// A replay that belongs to another place or group.
     Foreign,
-    OpenDeadLetter(u128),
+    OpenDeadLetter(DeadLetterId),
     ClosedDeadLetter(Option<Substitute>),
     /// In an earlier reading, the original was discarded, or replaced by the replay at this offset.
     Replaced(Option<i64>),
 }
 
 impl Content {
-    fn of_dead_letter(consumer: &Consumer<'_>, place: i64, id: u128) -> Self {
+    fn of_dead_letter(consumer: &Consumer<'_>, place: i64, id: DeadLetterId) -> Self {
         if consumer.waits_for(id) {
             return Self::OpenDeadLetter(id);
         }
