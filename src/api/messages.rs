@@ -129,7 +129,7 @@ fn columns<'v>(
         payload,
         payload_text,
         content.headers.as_deref().map_or(Value::Null, Value::Jsonb),
-        Value::opt_uuid(frame.trace_id),
+        frame.trace_id.into(),
         Value::opt_text(frame.producer),
         Value::Time(segment.created_at),
         Value::Text(message.status.as_str()),

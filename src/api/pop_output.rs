@@ -44,7 +44,7 @@ pub(super) fn put_rows(rows: &mut Rows, batches: &[Batch], jsonb_payload: Option
             if with_jsonb { Value::Jsonb(&text) } else { Value::Null },
             Value::Text(&text),
             frame.headers.and_then(|h| std::str::from_utf8(h).ok()).map_or(Value::Null, Value::Jsonb),
-            Value::opt_uuid(frame.trace_id),
+            frame.trace_id.into(),
             Value::opt_text(frame.producer),
             Value::Time(created_at),
             batch.lease.into(),

@@ -21,7 +21,7 @@ use queen_core::jobs::job_queue;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::{self, PushItem, PushOptions};
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{PartitionId, TenantId, TraceId};
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -60,7 +60,7 @@ arguments! {
         payload: Option<Jsonb<'a>>,
         partition: Option<&'a str>,
         transaction_id: Option<&'a str>,
-        trace_id: Option<u128>,
+        trace_id: Option<TraceId>,
         headers: Option<Jsonb<'a>>,
         delay: Option<Interval>,
         deliver_at: Option<Timestamp>,

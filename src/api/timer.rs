@@ -69,7 +69,7 @@ pub fn timer(call: &Call, args: TimerArguments<'_>) -> Result<Datum> {
         Value::Jsonb(&content.payload),
         Value::Text(&content.payload),
         content.headers.as_deref().map_or(Value::Null, Value::Jsonb),
-        Value::opt_uuid(timer.trace_id),
+        timer.trace_id.into(),
         Value::opt_text(timer.producer.as_deref()),
         Value::Time(timer.deliver_at),
         Value::Text("scheduled"),

@@ -1,7 +1,7 @@
 //! SQL functions that write, read and delete traces, the notes that consumers attach to messages.
 
 use crate::api::arguments;
-use crate::broker::produce::message::new_message_ids;
+use crate::broker::produce::message::new_id;
 use crate::broker::produce::push::check_size;
 use crate::broker::rights;
 use crate::broker::storage::partitions::partition_of;
@@ -42,7 +42,7 @@ pub fn record_trace(call: &Call, args: RecordTraceArguments<'_>) -> Result<Datum
     rights::require_for_partition(&queue.name, Some(group))?;
     let created_at = clock::now();
     let trace = Trace {
-        id: new_message_ids(created_at, 1),
+        id: new_id(created_at),
         queue: queue.name,
         partition: partition.name,
         partition_id,
@@ -54,7 +54,7 @@ pub fn record_trace(call: &Call, args: RecordTraceArguments<'_>) -> Result<Datum
         created_at,
     };
     trace::insert(queue.tenant, &trace);
-    Ok(call.value(Value::Uuid(trace.id)))
+    Ok(call.value(trace.id.into()))
 }
 
 /// Validates the names under which a trace (a consumer's note on a message) can be looked up, and removes duplicates.
@@ -75,7 +75,7 @@ fn return_rows(call: &Call, traces: &[Trace]) -> Result<Datum> {
     let mut rows = call.rows();
     for t in traces {
         rows.put(&[
-            Value::Uuid(t.id),
+            t.id.into(),
             Value::Text(&t.queue),
             Value::Text(&t.partition),
             t.partition_id.into(),

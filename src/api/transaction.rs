@@ -2,7 +2,7 @@
 
 use crate::api::ack::check_statuses;
 use crate::api::timer;
-use crate::broker::produce::message::new_message_ids;
+use crate::broker::produce::message::new_id;
 use crate::broker::rights::caller;
 use crate::broker::transaction::{Done, Undone, run};
 use crate::error::{ErrorKind, Result, error};
@@ -65,7 +65,7 @@ pub fn transaction_json(call: &Call, args: TransactionJsonArguments<'_>) -> Resu
 /// Pushes, acknowledges, schedules and cancels the messages of a request atomically. Returns the results as JSON, in
 /// the format of the HTTP API.
 fn respond(request: TransactionRequest<'_>, producer: Option<&str>, interface: Interface) -> Result<String> {
-    let transaction_id = id::format(new_message_ids(clock::now(), 1));
+    let transaction_id = id::format(new_id::<()>(clock::now()));
     let response = match run(settings::tenant()?, request, producer, interface) {
         Ok(results) => {
             let results: serde_json::Value = results.into_iter().enumerate().map(as_json).collect();

@@ -120,7 +120,7 @@ pub fn decode_segment(call: &Call, args: DecodeSegmentArguments<'_>) -> Result<D
             Value::Jsonb(text),
             Value::Text(text),
             frame.headers.and_then(|h| std::str::from_utf8(h).ok()).map_or(Value::Null, Value::Jsonb),
-            Value::opt_uuid(frame.trace_id),
+            frame.trace_id.into(),
             Value::opt_text(frame.producer),
             Value::opt_time(created_at),
             Value::Bool(frame.encrypted),

@@ -7,7 +7,7 @@
 use crate::broker::groups::pause;
 use crate::broker::position::Consumer;
 use crate::broker::position::blocked::Followers;
-use crate::broker::produce::message::{Push, new_message_ids};
+use crate::broker::produce::message::{Push, new_id};
 use crate::broker::produce::pending;
 use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::broker::storage::{original, segment_cache};
@@ -193,7 +193,7 @@ fn file_with_traceback(
     let transaction_id = frame.transaction_id_text();
     let by_broker = is_by_broker(queue.tenant, &frame, &transaction_id, found.stored_at);
     let mut record = Record {
-        id: DeadLetterId::new(new_message_ids(failure.now, 1)),
+        id: new_id(failure.now),
         tenant: queue.tenant,
         qid: queue.qid,
         queue: queue.name.clone(),

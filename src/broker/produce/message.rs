@@ -5,7 +5,7 @@ use crate::tables::storage::partition;
 use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;
 use queen_core::segment::NewFrame;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{Id, PartitionId, TenantId, TraceId};
 use std::borrow::Cow;
 use std::cell::RefCell;
 
@@ -13,13 +13,13 @@ thread_local! {
     static IDS: RefCell<IdGenerator> = RefCell::new(IdGenerator::new());
 }
 
-/// Reserves `n` consecutive message ids, and returns the first one. Each id embeds a timestamp: the argument `at`
-/// (microseconds since 2000-01-01 UTC) or, if later, the timestamp of this backend's previous id.
-pub fn new_message_ids(at: i64, n: u64) -> u128 {
-    IDS.with_borrow_mut(|ids| ids.reserve(clock::to_unix(at), n))
+/// Returns an id for something that is not a message. It contains the time `at`, or that of this backend's previous id if
+/// that is later.
+pub fn new_id<Of>(at: i64) -> Id<Of> {
+    IDS.with_borrow_mut(|ids| ids.other_id(clock::to_unix(at)))
 }
 
-/// Reserves ids like [`new_message_ids`], which also tell the partition of their messages.
+/// Reserves `n` consecutive message ids, and returns the first. They contain a time like [`new_id`], and a tag of the partition.
 pub fn new_message_ids_in(partition: &str, at: i64, n: u64) -> u128 {
     IDS.with_borrow_mut(|ids| ids.reserve_tagged(clock::to_unix(at), n, partition::tag(partition)))
 }
@@ -34,7 +34,7 @@ pub struct Push<'a> {
     pub transaction_id: Option<Cow<'a, str>>,
     /// How long a repeated push counts as a duplicate, or `None` to use the queue's deduplication window.
     pub unique_until: Option<UniqueUntil>,
-    pub trace_id: Option<u128>,
+    pub trace_id: Option<TraceId>,
     pub headers: Option<Cow<'a, str>>,
     pub producer: Option<Cow<'a, str>>,
     /// Whether the broker itself pushes the message, because it replays a dead letter or copies it to another queue.

@@ -8,7 +8,7 @@ use crate::pg::process::temp_file::TempFile;
 use crate::settings;
 use queen_core::options::Interface;
 use queen_core::secrets::file_cipher::FileCipher;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, TraceId};
 use std::borrow::Cow;
 use std::ops::Range;
 use std::rc::Rc;
@@ -197,7 +197,7 @@ fn decode(record: &[u8], count: usize) -> (Push<'_>, &[u8]) {
         transaction_id,
         unique_until: (has(UNTIL_SETTLED).then_some(UniqueUntil::Settled))
             .or(has(UNTIL_STARTED).then_some(UniqueUntil::Started)),
-        trace_id: has(HAS_TRACE_ID).then(|| u128::from_le_bytes(id_bytes(2))),
+        trace_id: has(HAS_TRACE_ID).then(|| TraceId::from_le_bytes(id_bytes(2))),
         headers,
         producer,
         by_broker: has(BY_BROKER),

@@ -45,7 +45,7 @@ column_types! {
     [T: Bigint + Default] for T: INT8OID, |entry| Ok(read_int8(entry)?.unwrap_or_default()), |number| (*number).into();
     for Time as i64: TIMESTAMPTZOID, |entry| Ok(read_time(entry)?.unwrap_or_default()), |time| Value::Time(*time);
     for u128: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| Value::Uuid(*id);
-    for Option<u128>: UUIDOID, |entry| read_id(entry), |id| Value::opt_uuid(*id);
+    [Of: Copy] for Option<Id<Of>>: UUIDOID, |entry| read_id(entry), |id| (*id).into();
     [Of: Copy + Default] for Id<Of>: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| (*id).into();
     for String: TEXTOID, |entry| Ok(entry.value()?.unwrap_or_default()), |text| Value::Text(text);
     for Option<String>: TEXTOID, |entry| entry.value(), |text| Value::opt_text(text.as_deref());

@@ -9,7 +9,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId};
+use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId, TraceId};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(in crate::tables) const ID: Column<DeadLetterId> = Column::at(0);
@@ -40,7 +40,7 @@ stored_record! {
     transaction_id: String = "transaction_id",
     payload: Vec<u8> = "payload",
     headers: Option<Vec<u8>> = "headers",
-    trace_id: Option<u128> = "trace_id",
+    trace_id: Option<TraceId> = "trace_id",
     producer: Option<String> = "producer",
     error: Option<String> = "error",
     reason: String = "reason",
@@ -147,7 +147,7 @@ impl Record {
             payload,
             payload_text,
             headers.map_or(Value::Null, Value::Jsonb),
-            Value::opt_uuid(self.trace_id),
+            self.trace_id.into(),
             Value::opt_text(self.producer.as_deref()),
             Value::opt_text(self.error.as_deref()),
             Value::Text(&self.reason),

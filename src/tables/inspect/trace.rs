@@ -3,10 +3,10 @@
 use crate::pg::calls::spi::{self, read_id, read_time, uuid};
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{PartitionId, TenantId, TraceId};
 
 pub struct Trace {
-    pub id: u128,
+    pub id: TraceId,
     pub queue: String,
     pub partition: String,
     pub partition_id: PartitionId,

@@ -15,7 +15,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
 use queen_core::options::Interface;
 use queen_core::segment::transaction_hash;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, TraceId};
 
 const PAYLOAD: Column<&str> = Column::at(8);
 const IS_ENCRYPTED: Column<bool> = Column::at(9);
@@ -33,7 +33,7 @@ pub struct Timer {
     pub payload: String,
     pub is_encrypted: bool,
     pub headers: Option<String>,
-    pub trace_id: Option<u128>,
+    pub trace_id: Option<TraceId>,
     pub producer: Option<String>,
     /// The API (SQL, or the HTTP API for clients of the broker Queen MQ) that scheduled the message, whose default
     /// options apply if the queue must be created.
@@ -97,7 +97,7 @@ pub struct NewTimer<'a> {
     pub payload: &'a str,
     pub is_encrypted: bool,
     pub headers: Option<&'a str>,
-    pub trace_id: Option<u128>,
+    pub trace_id: Option<TraceId>,
     pub producer: Option<&'a str>,
     pub interface: Interface,
     pub is_unique: bool,

@@ -16,7 +16,7 @@
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
 //! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
 
-use crate::types::{GroupNo, LeaseId, PartitionId, PartitionNo, UuidBits};
+use crate::types::{GroupNo, Id, LeaseId, PartitionId, PartitionNo, UuidBits};
 use std::cell::RefCell;
 use uuid::{Uuid, Variant};
 
@@ -95,6 +95,11 @@ impl IdGenerator {
         }
         self.last = first + (n - 1);
         first
+    }
+
+    /// Returns an id for something that is not a message.
+    pub fn other_id<Of>(&mut self, unix_micros: u64) -> Id<Of> {
+        Id::new(self.reserve(unix_micros, 1).bits())
     }
 
     /// Reserves ids with the tag [`PartitionTag::Default`].

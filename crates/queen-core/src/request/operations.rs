@@ -198,7 +198,7 @@ fn push<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<Operation<'a>,
         trace_id: raw::not_null(trace_id)
             .and_then(raw::text)
             .and_then(|t| crate::input::id::read(&t).ok())
-            .map(|id| id.as_u128()),
+            .map(Into::into),
         headers,
         producer: None,
     }))

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::id;
 use crate::segment::compression;
+use crate::types::TraceId;
 
 /// A message that will be stored in a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -19,7 +20,7 @@ pub struct NewFrame<'a> {
     /// Headers of the message.
     pub headers: Option<&'a [u8]>,
     /// Trace id of the message.
-    pub trace_id: Option<u128>,
+    pub trace_id: Option<TraceId>,
     /// Name of the producer.
     pub producer: Option<&'a str>,
     /// Whether the broker has encrypted the payload.

@@ -16,6 +16,7 @@
 
 use super::NewFrame;
 use crate::id;
+use crate::types::TraceId;
 use std::borrow::Cow;
 
 const TRANSACTION_ID: u8 = 1;
@@ -40,7 +41,7 @@ pub struct Frame<'a> {
     /// Headers of the message, byte for byte as pushed.
     pub headers: Option<&'a [u8]>,
     /// Trace id of the message.
-    pub trace_id: Option<u128>,
+    pub trace_id: Option<TraceId>,
     /// Name of the producer.
     pub producer: Option<&'a str>,
     /// Whether the broker has encrypted the payload.
@@ -86,7 +87,7 @@ pub struct OwnedFrame {
     /// Headers of the message, byte for byte as pushed.
     pub headers: Option<Vec<u8>>,
     /// Trace id of the message.
-    pub trace_id: Option<u128>,
+    pub trace_id: Option<TraceId>,
     /// Name of the producer.
     pub producer: Option<String>,
     /// Whether the broker has encrypted the payload.
@@ -181,7 +182,7 @@ pub fn read(id: u128, raw: &[u8]) -> Result<Frame<'_>, &'static str> {
         transaction_id,
         payload: rest.0,
         headers,
-        trace_id: trace_id.map(u128::from_le_bytes),
+        trace_id: trace_id.map(TraceId::from_le_bytes),
         producer,
         encrypted: has(ENCRYPTED),
         by_broker: has(BY_BROKER),

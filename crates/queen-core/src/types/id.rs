@@ -14,6 +14,8 @@ pub type LeaseId = Id<of::Lease>;
 pub type PlanId = Id<of::Plan>;
 /// The id of a dead letter, which differs from that of its message.
 pub type DeadLetterId = Id<of::DeadLetter>;
+/// The id of a trace, or of one of its events.
+pub type TraceId = Id<of::Trace>;
 
 /// A UUID, sorted as PostgreSQL sorts it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

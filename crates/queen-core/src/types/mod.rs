@@ -7,5 +7,5 @@ mod id;
 mod number;
 pub mod of;
 
-pub use id::{DeadLetterId, Id, LeaseId, PartitionId, PlanId, TenantId, UuidBits};
+pub use id::{DeadLetterId, Id, LeaseId, PartitionId, PlanId, TenantId, TraceId, UuidBits};
 pub use number::{GroupNo, Number, PartitionNo, QueueNo};

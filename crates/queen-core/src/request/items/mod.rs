@@ -2,6 +2,7 @@
 
 use crate::names;
 use crate::payload::{PayloadError, raw};
+use crate::types::TraceId;
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
@@ -17,7 +18,7 @@ pub struct PushItem<'a> {
     /// Transaction id of the message.
     pub transaction_id: Option<Cow<'a, str>>,
     /// Trace id of the message.
-    pub trace_id: Option<u128>,
+    pub trace_id: Option<TraceId>,
     /// The headers, which are a JSON object, byte for byte as in the request.
     pub headers: Option<&'a str>,
     /// Name of the producer, or `None` unless the message was read by [`parse_items_with_producer`].
@@ -219,7 +220,7 @@ fn item<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<PushItem<'a>, 
         text(transaction_id, "transactionId must be a string")?.or_else(|| raw::snake_case_id(snake_case_id));
     let trace_id = match text(trace_id, "traceId must be a string")? {
         Some(text) => match crate::input::id::read(&text) {
-            Ok(id) => Some(id.as_u128()),
+            Ok(id) => Some(id.into()),
             Err(_) => {
                 let shown = names::cut(&text, names::MAX_SHOWN_CHARS);
                 return Err(PayloadError::TraceId { index, shown });
