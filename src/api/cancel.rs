@@ -12,11 +12,12 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
+use queen_core::types::MessageId;
 
 arguments! {
     pub struct CancelArguments<'a> {
         queue: &'a str,
-        message_id: u128,
+        message_id: MessageId,
         consumer_group: Option<&'a str>,
     }
 }

@@ -16,7 +16,7 @@ use crate::tables::workers::worker_report;
 use pgrx::pg_sys::Datum;
 use queen_core::checkup::{self, Finding};
 use queen_core::id::PartitionTag;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 
 pub fn queue_findings(call: &Call, _: NoArguments) -> Result<Datum> {
     let tables = Tables::default();
@@ -55,7 +55,7 @@ fn short_marks(tables: &Tables, tenant: TenantId, queues: &[Queue]) -> Option<(S
     }
     let needed = Lifetimes::of_queues(tables, queues);
     let owners = processed_mark::recent_owners(tables, tenant).into_iter();
-    let need_of = |owner: &str, message_id: u128| {
+    let need_of = |owner: &str, message_id: MessageId| {
         if needed.has_group(tenant, owner) {
             return Some(needed.of_group(tenant, owner));
         }

@@ -100,5 +100,5 @@ pub fn unschedule(call: &Call, args: NameArguments<'_>) -> Result<Datum> {
 
 pub fn run_schedule(call: &Call, args: NameArguments<'_>) -> Result<Datum> {
     let message_id = cron::run_now(&Tables::default(), key(&args)?)?;
-    Ok(message_id.map_or_else(|| call.null(), |id| call.value(Value::Uuid(id))))
+    Ok(message_id.map_or_else(|| call.null(), |id| call.value(id.into())))
 }

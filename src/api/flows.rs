@@ -19,6 +19,7 @@ use queen_core::names;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::PushItem;
+use queen_core::types::FlowId;
 use serde_json::json;
 
 const MAX_NAME_CHARS: usize = 255;
@@ -30,7 +31,7 @@ arguments! {
         partition: Option<&'a str>,
         headers: Option<Jsonb<'a>>,
         name: Option<&'a str>,
-        parent: Option<u128>,
+        parent: Option<FlowId>,
         consumer_group: Option<&'a str>,
     }
 }
@@ -51,12 +52,12 @@ pub fn open_flow(call: &Call, args: OpenArguments<'_>) -> Result<Datum> {
     let flow_id =
         flows::open(&tables, last, Settings { name: args.name, parent: args.parent, group: args.consumer_group })?;
     report_missing_workers();
-    Ok(call.value(Value::Uuid(flow_id)))
+    Ok(call.value(flow_id.into()))
 }
 
 arguments! {
     pub struct SealArguments {
-        flow_id: u128,
+        flow_id: FlowId,
     }
 }
 
@@ -66,7 +67,7 @@ pub fn seal_flow(call: &Call, args: SealArguments) -> Result<Datum> {
 
 arguments! {
     pub struct ConfigureArguments {
-        flow_id: u128,
+        flow_id: FlowId,
         keep_members: Option<bool>,
         stop_on_failure: Option<bool>,
     }
@@ -78,12 +79,12 @@ pub fn configure_flow(call: &Call, args: ConfigureArguments) -> Result<Datum> {
         stops_on_failure: args.stop_on_failure == Some(true),
     };
     flows::configure(&Tables::default(), settings::tenant()?, args.flow_id, options)?;
-    Ok(call.value(Value::Uuid(args.flow_id)))
+    Ok(call.value(args.flow_id.into()))
 }
 
 arguments! {
     pub struct MemberArguments {
-        flow_id: u128,
+        flow_id: FlowId,
         redacted: Option<bool>,
     }
 }
@@ -93,7 +94,7 @@ pub fn flow_members(call: &Call, args: MemberArguments) -> Result<Datum> {
     rights::require_by_id("flow", rights::READ, &flow.queue, None)?;
     members::each(&flow, args.redacted == Some(true), |member, report| {
         rows.put(&[
-            Value::Uuid(member.member_id),
+            member.member_id.into(),
             Value::Text(&member.queue),
             Value::Text(report.stage.as_str()),
             Value::opt_text(report.outcome().map(|outcome| outcome.as_str())),
@@ -108,7 +109,7 @@ pub fn flow_members(call: &Call, args: MemberArguments) -> Result<Datum> {
 
 arguments! {
     pub struct StateArguments {
-        id: Option<u128>,
+        id: Option<FlowId>,
     }
 }
 
@@ -117,10 +118,10 @@ pub fn flow_state(call: &Call, args: StateArguments) -> Result<Datum> {
     if let Some(flow) = args.id.and_then(flow_state::find) {
         rights::require_by_id("flow", rights::READ, &flow.queue, None)?;
         let first = [
-            Value::opt_uuid(args.id),
+            args.id.into(),
             Value::opt_text(flow.name.as_deref()),
             Value::Text(&flow.queue),
-            Value::opt_uuid(flow.parent_id),
+            flow.parent_id.into(),
             Value::opt_text(flow.state.as_deref()),
         ];
         let counts: Vec<_> = flow.counts.iter().copied().map(Value::opt_int8).collect();

@@ -12,11 +12,12 @@ use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
+use queen_core::types::MessageId;
 
 arguments! {
     pub struct JobStateArguments<'a> {
         queue: &'a str,
-        message_id: Option<u128>,
+        message_id: Option<MessageId>,
         consumer_group: Option<&'a str>,
     }
 }

@@ -17,12 +17,12 @@ use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::names;
-use queen_core::types::PartitionId;
+use queen_core::types::{MessageId, PartitionId};
 
 arguments! {
     pub struct RunNowArguments<'a> {
         queue: &'a str,
-        message_id: u128,
+        message_id: MessageId,
         consumer_group: Option<&'a str>,
     }
 }
@@ -38,7 +38,7 @@ pub fn run_now(call: &Call, args: RunNowArguments<'_>) -> Result<Datum> {
 arguments! {
     pub struct LocateArguments<'a> {
         queue: &'a str,
-        message_id: u128,
+        message_id: MessageId,
     }
 }
 
@@ -62,7 +62,7 @@ pub fn resolve_job(call: &Call, args: LocateArguments<'_>) -> Result<Datum> {
     };
     let asked = Job::new(tenant, args.queue, args.message_id, None);
     if let Some(job) = job_id::resolve(&tables, &asked, Replacements::Follow, if_present, Option::is_none)? {
-        rows.put(&[Value::Text(&job.queue), Value::Uuid(job.message_id)]);
+        rows.put(&[Value::Text(&job.queue), job.message_id.into()]);
     }
     rows.done()
 }

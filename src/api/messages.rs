@@ -124,7 +124,7 @@ fn columns<'v>(
         Value::Text(&partition.name),
         partition.id.into(),
         Value::Int8(message.offset),
-        Value::Uuid(frame.id),
+        frame.id.into(),
         Value::Text(message.transaction_id),
         payload,
         payload_text,

@@ -16,14 +16,14 @@ use pgrx::pg_sys::Datum;
 use queen_core::delivery::ack::Status;
 use queen_core::jobs::outcome::JobResult;
 use queen_core::request::{self, AckItem};
-use queen_core::types::{LeaseId, PartitionId};
+use queen_core::types::{LeaseId, MessageId, PartitionId};
 use queen_core::{id, names};
 use serde_json::json;
 
 arguments! {
     pub struct MarkArguments<'a> {
         consumer: &'a str,
-        message_ids: Vec<Option<u128>>,
+        message_ids: Vec<Option<MessageId>>,
         consumer_group: &'a str,
     }
 }
@@ -39,8 +39,8 @@ impl<'a> MarkArguments<'a> {
     }
 }
 
-fn without_nulls(message_ids: Vec<Option<u128>>) -> Result<Vec<u128>> {
-    let ids: Option<Vec<u128>> = message_ids.into_iter().collect();
+fn without_nulls(message_ids: Vec<Option<MessageId>>) -> Result<Vec<MessageId>> {
+    let ids: Option<Vec<MessageId>> = message_ids.into_iter().collect();
     ids.ok_or_else(|| error(ErrorKind::InvalidArgument, "message_ids must not contain NULL"))
 }
 
@@ -105,7 +105,7 @@ fn completions(json: &str, lease: LeaseId) -> Result<Vec<AckItem>> {
 arguments! {
     pub struct FailArguments<'a> {
         lease_id: LeaseId,
-        message_ids: Vec<Option<u128>>,
+        message_ids: Vec<Option<MessageId>>,
         failure: Json<'a>,
     }
 }

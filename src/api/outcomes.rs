@@ -27,10 +27,10 @@ use pgrx::pg_sys::Datum;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::{Outcome, next_look};
 use queen_core::names;
-use queen_core::types::{GroupNo, LeaseId, PartitionId, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, MessageId, PartitionId, PartitionNo};
 use std::time::Duration;
 
-fn job(queue: &str, message_id: u128, group: Option<&str>) -> Result<Job> {
+fn job(queue: &str, message_id: MessageId, group: Option<&str>) -> Result<Job> {
     names::check_queue(queue)?;
     group.map(names::check_group).transpose()?;
     rights::require(rights::READ, queue, group)?;
@@ -40,7 +40,7 @@ fn job(queue: &str, message_id: u128, group: Option<&str>) -> Result<Job> {
 arguments! {
     pub struct JobResultArguments<'a> {
         queue: &'a str,
-        message_id: u128,
+        message_id: MessageId,
         consumer_group: Option<&'a str>,
         redacted: Option<bool>,
     }
@@ -72,7 +72,7 @@ pub fn job_result(call: &Call, args: JobResultArguments<'_>) -> Result<Datum> {
 arguments! {
     pub struct WaitJobArguments<'a> {
         queue: &'a str,
-        message_id: u128,
+        message_id: MessageId,
         timeout_ms: Option<i32>,
         consumer_group: Option<&'a str>,
         _state: Option<&'a str>,
@@ -153,7 +153,7 @@ pub fn message_outcomes(call: &Call, args: PlaceArguments) -> Result<Datum> {
 arguments! {
     pub struct RunArguments<'a> {
         queue: &'a str,
-        message_id: Option<u128>,
+        message_id: Option<MessageId>,
     }
 }
 

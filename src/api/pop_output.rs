@@ -11,7 +11,7 @@ use crate::pg::values::timestamp::iso;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::segment::Frame;
-use queen_core::types::UuidBits;
+use queen_core::types::Id;
 use std::fmt::Write;
 
 fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Frame<'_>) -> Result<()>) -> Result<()> {
@@ -39,7 +39,7 @@ pub(super) fn put_rows(rows: &mut Rows, batches: &[Batch], jsonb_payload: Option
             Value::Text(&batch.partition.name),
             batch.partition.id.into(),
             Value::Int8(offset),
-            Value::Uuid(frame.id),
+            frame.id.into(),
             Value::Text(frame.transaction_id.unwrap_or_else(|| id::write(frame.id, &mut buffer))),
             if with_jsonb { Value::Jsonb(&text) } else { Value::Null },
             Value::Text(&text),
@@ -180,7 +180,7 @@ pub(super) fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
     Ok(call.value(Value::Text(&out)))
 }
 
-fn push_id(out: &mut String, id: Option<impl UuidBits>) {
+fn push_id<Of>(out: &mut String, id: Option<Id<Of>>) {
     match id {
         None => out.push_str("null"),
         Some(id) => {

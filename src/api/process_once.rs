@@ -10,11 +10,12 @@ use crate::settings;
 use crate::tables::settle::processed_mark::Mark;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
+use queen_core::types::MessageId;
 
 arguments! {
     pub struct ProcessOnceArguments<'a> {
         consumer: Option<&'a str>,
-        message_id: Option<u128>,
+        message_id: Option<MessageId>,
         consumer_group: Option<&'a str>,
     }
 }

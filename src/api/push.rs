@@ -21,7 +21,7 @@ use queen_core::jobs::job_queue;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::{self, PushItem, PushOptions};
-use queen_core::types::{PartitionId, TenantId, TraceId};
+use queen_core::types::{FlowId, MessageId, PartitionId, TenantId, TraceId};
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -29,7 +29,7 @@ use std::fmt::Write;
 /// offset, or `None` if the message is not stored yet.
 fn columns<'a>(
     position: usize,
-    message_id: u128,
+    message_id: MessageId,
     transaction_id: &'a str,
     queue: &'a str,
     place: Option<(PartitionId, i64)>,
@@ -37,7 +37,7 @@ fn columns<'a>(
 ) -> [Value<'a>; 7] {
     [
         Value::Int4(position as i32),
-        Value::Uuid(message_id),
+        message_id.into(),
         Value::Text(transaction_id),
         Value::Text(queue),
         place.map(|(partition_id, _)| partition_id).into(),
@@ -150,7 +150,7 @@ pub fn report_missing_workers() {
 
 /// What the caller learns about a message that is stored at the commit, or later.
 struct Accepted {
-    message_id: u128,
+    message_id: MessageId,
     /// The partition and the offset of a duplicate's original.
     original: Option<(PartitionId, i64)>,
     status: &'static str,
@@ -158,7 +158,7 @@ struct Accepted {
     member: Member,
 }
 
-fn member(message_id: u128, is_duplicate: bool) -> Member {
+fn member(message_id: MessageId, is_duplicate: bool) -> Member {
     if is_duplicate { Member::DuplicateOf(message_id) } else { Member::New(message_id) }
 }
 
@@ -208,7 +208,7 @@ pub fn push(call: &Call, args: PushArguments<'_>) -> Result<Datum> {
 
 arguments! {
     pub struct FlowArgument {
-        flow_id: u128,
+        flow_id: FlowId,
     }
 }
 

@@ -18,7 +18,7 @@ use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::input;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::PartitionId;
+use queen_core::types::{MessageId, PartitionId};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
@@ -113,7 +113,7 @@ pub fn find_messages(call: &Call, args: FindArguments<'_>) -> Result<Datum> {
     let meant = input::id::read(args.id).map_or_else(|_| input::text::trim(args.id).to_owned(), |id| id.to_string());
     let mut spellings = vec![args.id, input::text::trim(args.id), &meant];
     spellings.dedup();
-    let successor = |&id: &u128| job_alias::find(&tables, tenant, id).map(|alias| alias.leads_to);
+    let successor = |&id: &MessageId| job_alias::find(&tables, tenant, id).map(|alias| alias.leads_to);
     let stored_as = std::iter::successors(queen_core::id::parse_canonical(&meant), successor)
         .skip(1)
         .last()

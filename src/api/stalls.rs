@@ -21,6 +21,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::stall::{Cause, STALL_TIME};
+use queen_core::types::{FlowId, MessageId};
 use std::collections::BTreeMap;
 
 const MAX_FLOWS: i64 = 20;
@@ -33,7 +34,7 @@ arguments! {
 
 pub fn stalls(call: &Call, args: StallArguments<'_>) -> Result<Datum> {
     let (tables, tenant, mut rows) = (&Tables::default(), settings::tenant()?, call.rows());
-    let mut put = |what, stall: Stall, name: Option<&str>, flow_id, message_id| {
+    let mut put = |what, stall: Stall, name: Option<&str>, flow_id: Option<FlowId>, message_id: Option<MessageId>| {
         rows.put(&[
             Value::Text(what),
             Value::Text(&stall.queue),
@@ -41,8 +42,8 @@ pub fn stalls(call: &Call, args: StallArguments<'_>) -> Result<Datum> {
             Value::Text(stall.cause.as_str()),
             Value::Time(stall.since),
             Value::opt_text(name),
-            Value::opt_uuid(flow_id),
-            Value::opt_uuid(message_id),
+            flow_id.into(),
+            message_id.into(),
         ]);
     };
     let queues = match args.of_queues {

@@ -64,7 +64,7 @@ pub fn timer(call: &Call, args: TimerArguments<'_>) -> Result<Datum> {
         Value::Text(&timer.partition),
         Value::Null,
         Value::Null,
-        Value::Uuid(timer.message_id),
+        timer.message_id.into(),
         Value::Text(timer.transaction_id.as_deref().unwrap_or_else(|| id::write(timer.message_id, &mut buffer))),
         Value::Jsonb(&content.payload),
         Value::Text(&content.payload),

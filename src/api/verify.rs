@@ -115,7 +115,7 @@ pub fn decode_segment(call: &Call, args: DecodeSegmentArguments<'_>) -> Result<D
         let created_at = id::unix_micros(frame.id).map(clock::from_unix);
         rows.put(&[
             Value::Int4(i as i32),
-            Value::Uuid(frame.id),
+            frame.id.into(),
             Value::Text(&frame.transaction_id_text()),
             Value::Jsonb(text),
             Value::Text(text),

@@ -11,7 +11,7 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::settle::processed_mark::Mark;
 use queen_core::request::AckItem;
-use queen_core::types::{LeaseId, TenantId};
+use queen_core::types::{LeaseId, MessageId, TenantId};
 use std::collections::HashSet;
 
 /// The marks for one call of a handler.
@@ -19,7 +19,7 @@ pub struct Marks<'a> {
     pub tenant: TenantId,
     pub consumer: &'a str,
     pub group: &'a str,
-    pub message_ids: Vec<u128>,
+    pub message_ids: Vec<MessageId>,
 }
 
 impl Marks<'_> {

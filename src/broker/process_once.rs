@@ -17,7 +17,7 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::settle::processed_mark::{self, Mark};
 use queen_core::id::PartitionTag;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Refuses marks for the group of another service. A mark for all groups needs the right for a group with the consumer's name.
@@ -29,7 +29,7 @@ pub fn require_right(
     tenant: TenantId,
     consumer: &str,
     group: Option<&str>,
-    ids: &[u128],
+    ids: &[MessageId],
 ) -> Result<()> {
     let owner = group.unwrap_or(consumer);
     rights::require_group(owner)?;

@@ -14,14 +14,14 @@ use crate::tables::groups::subscription::QUEUE_MODE;
 use queen_core::delivery::ack::{AckResult, Status, UNRESOLVABLE};
 use queen_core::options::Interface;
 use queen_core::request::{AckItem, Operation, PushItem, TransactionRequest};
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use queen_core::{id, names};
 use std::collections::{BTreeMap, HashSet};
 
 pub enum Done {
     Pushed {
         queue: String,
-        message_id: u128,
+        message_id: MessageId,
         transaction_id: Option<String>,
         /// Whether the message was not stored because it is a duplicate of an earlier push in the same request.
         duplicate: bool,

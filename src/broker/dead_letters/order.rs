@@ -21,7 +21,7 @@ use queen_core::defaults::Rule;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::replay::replay_headers::has_replay_prefix;
-use queen_core::types::{DeadLetterId, TenantId};
+use queen_core::types::{DeadLetterId, MessageId, TenantId};
 use serde_json::Value;
 
 /// The partitions of one call share so many handled messages that are counted one by one.
@@ -144,7 +144,7 @@ fn place_of(consumer: &Consumer<'_>, letter: &Place) -> i64 {
 }
 
 /// An original whose offset is unknown was deleted, so it lies before all stored messages.
-fn place_of_replay(consumer: &Consumer<'_>, message_id: u128, offset: i64) -> i64 {
+fn place_of_replay(consumer: &Consumer<'_>, message_id: MessageId, offset: i64) -> i64 {
     dead_letter_place::first_offset(consumer.partition.id, &consumer.group.name, message_id, offset)
         .unwrap_or_else(|| segment::trimmed(consumer.tables, consumer.partition.pid).min(offset))
 }

@@ -38,7 +38,7 @@ use queen_core::replay::earlier_failure::EarlierFailure;
 use queen_core::replay::replay_headers;
 use queen_core::replay::replay_plan::Plan;
 use queen_core::secrets::redact::payload_hash;
-use queen_core::types::PartitionId;
+use queen_core::types::{MessageId, PartitionId};
 use queen_core::{id, names};
 use std::borrow::Cow;
 
@@ -80,7 +80,7 @@ pub struct Replayed {
     pub queue: String,
     pub partition: String,
     pub partition_id: PartitionId,
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub transaction_id: String,
     pub offset: i64,
     pub hops: i32,
@@ -324,7 +324,7 @@ pub fn prepare<'r>(
         queue: queue_name.to_owned(),
         partition: partition_name.to_owned(),
         partition_id: PartitionId::NIL,
-        message_id: 0,
+        message_id: MessageId::NIL,
         transaction_id,
         offset: 0,
         hops,

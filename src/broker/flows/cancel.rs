@@ -3,7 +3,7 @@
 use crate::broker::groups::subscribe;
 use crate::broker::rights;
 use crate::pg::process::interrupts;
-use queen_core::types::{GroupNo, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, MessageId, PartitionNo, TenantId};
 
 use crate::broker::outcomes::lookout::Lookout;
 use crate::broker::position::ConsumerRows;
@@ -54,13 +54,13 @@ struct Cancellation<'a> {
     tenant: TenantId,
     tally: Tally,
     /// The ids to cancel, by queue and group.
-    jobs: BTreeMap<(String, Option<String>), BTreeSet<u128>>,
+    jobs: BTreeMap<(String, Option<String>), BTreeSet<MessageId>>,
     /// The originals of members that were duplicates. Their own producers still want them.
-    shared: BTreeSet<u128>,
+    shared: BTreeSet<MessageId>,
 }
 
 impl Cancellation<'_> {
-    fn add(&mut self, queue: String, group: Option<String>, message_id: u128) {
+    fn add(&mut self, queue: String, group: Option<String>, message_id: MessageId) {
         self.jobs.entry((queue, group)).or_default().insert(message_id);
     }
 
@@ -80,7 +80,7 @@ impl Cancellation<'_> {
             }
             flow_wait::wake_for(tenant, &queue, [flow_id]);
             flow_wait::wake(tables, flow_id);
-            for (_, job) in watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, usize::MAX) {
+            for (_, job) in watched_job::of_watcher(tables, flow_id, MessageId::NIL..=MessageId::MAX, usize::MAX) {
                 if job.is_duplicate {
                     let original = kept_duplicates::original_of(job.message_id);
                     self.shared.insert(original.map_or(job.message_id, |original| original.message_id));
@@ -142,7 +142,7 @@ impl Cancellation<'_> {
         &mut self,
         name: &str,
         group: Option<&str>,
-        ids: &BTreeSet<u128>,
+        ids: &BTreeSet<MessageId>,
         offsets: &mut BTreeMap<(GroupNo, PartitionNo), BTreeSet<i64>>,
     ) -> Result<()> {
         let (tables, tenant) = (self.tables, self.tenant);

@@ -22,7 +22,7 @@ use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::jobs::stall::STALL_TIME;
 use queen_core::options::Interface;
-use queen_core::types::TenantId;
+use queen_core::types::{FlowId, MessageId, TenantId};
 use std::cell::LazyCell;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub fn take_turn(tenant: Option<TenantId>) -> Option<Duration> {
 }
 
 /// Returns the least pause before the next turn.
-fn count_due(tenant: Option<TenantId>, reached: &[(Tid, u128)]) -> Result<Duration> {
+fn count_due(tenant: Option<TenantId>, reached: &[(Tid, FlowId)]) -> Result<Duration> {
     let (tables, parking) = (Tables::default(), Parking::now());
     parking::wake(&tables, reached);
     let began = clock::steady();
@@ -92,10 +92,10 @@ fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: i64)
     if ended > 0 || has_replays {
         flow.changed_at = now;
     }
-    let is_at_end = flow.is_sealed && looked_at == ended && flow.next_member == 0;
+    let is_at_end = flow.is_sealed && looked_at == ended && flow.next_member == MessageId::NIL;
     let verdict = if is_at_end { members::judge_end(tables, flow) } else { Verdict::Wait };
     flow.is_stalled = now - flow.changed_at > STALL_TIME && stalls::of_flow(tables, flow.flow_id).is_some();
-    let rest = if flow.next_member == 0 { parking.pause(tables, flow, verdict) } else { 0 };
+    let rest = if flow.next_member == MessageId::NIL { parking.pause(tables, flow, verdict) } else { 0 };
     let wasted = (clock::steady() - began).min(MAX_WASTED) * (looked_at - ended) / looked_at.max(1);
     flow_turn::write_counts(flow, now + pause_after(wasted).max(rest));
     if verdict == Verdict::GiveUp {
@@ -110,8 +110,8 @@ fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: i64)
 /// Goes on through the flow's members, and counts those that have ended. Returns how many it has looked at.
 fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
     // The members are read first, so that their queues and groups are at least as new.
-    let members = watched_job::of_watcher(tables, flow.flow_id, flow.next_member..=u128::MAX, MAX_MEMBERS);
-    flow.next_member = members.get(MAX_MEMBERS - 1).map_or(0, |(_, last)| last.message_id + 1);
+    let members = watched_job::of_watcher(tables, flow.flow_id, flow.next_member..=MessageId::MAX, MAX_MEMBERS);
+    flow.next_member = members.get(MAX_MEMBERS - 1).map_or(MessageId::NIL, |(_, last)| last.message_id.next());
     let mut count = |tid, job: &Watched, outcome| {
         let is_listed = flow.options.keeps_members;
         // Whoever deletes the evidence of an outcome changes the row, so a stale verdict is not counted.
@@ -160,10 +160,10 @@ pub fn is_last_job_near(tables: &Tables, tenant: TenantId, queue: &str) -> bool 
     let mut queues = Lookouts::new(tables);
     flow::awaited_by(tenant, queue).into_iter().any(|flow_id| {
         let keeps_members = LazyCell::new(|| flow::find(tenant, flow_id).is_some_and(|flow| flow.keeps_members));
-        let mut from = 0;
+        let mut from = MessageId::NIL;
         loop {
             interrupts::check();
-            let Some((_, job)) = watched_job::of_watcher(tables, flow_id, from..=u128::MAX, 1).pop() else {
+            let Some((_, job)) = watched_job::of_watcher(tables, flow_id, from..=MessageId::MAX, 1).pop() else {
                 return true;
             };
             let waits = match job.outcome.map(Stage::from).or_else(|| queues.stage(&job)) {
@@ -176,14 +176,14 @@ pub fn is_last_job_near(tables: &Tables, tenant: TenantId, queue: &str) -> bool 
             if waits {
                 return false;
             }
-            from = job.message_id + 1;
+            from = job.message_id.next();
         }
     })
 }
 
 fn end_if_empty(tables: &Tables, flow: &Counting) {
     // Look again under the lock, because a member may have added others before it ended.
-    let is_empty = || watched_job::of_watcher(tables, flow.flow_id, 0..=u128::MAX, 1).is_empty();
+    let is_empty = || watched_job::of_watcher(tables, flow.flow_id, MessageId::NIL..=MessageId::MAX, 1).is_empty();
     if is_empty()
         && flow::exclude_new_members(flow.flow_id)
         && is_empty()

@@ -16,7 +16,7 @@ use crate::tables::outcomes::message_fate;
 use queen_core::id;
 use queen_core::jobs::lifecycle::{Report, Stage, Subject};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::TenantId;
+use queen_core::types::{FlowId, MessageId, TenantId};
 use std::collections::HashMap;
 
 /// Number of replays that a flow notices in one turn.
@@ -26,7 +26,7 @@ const MAX_REPLAYS: usize = 2000;
 const MAX_FAILED: usize = 20;
 
 /// Finds a flow by its id, or by that of a replay of its last job.
-pub fn find_flow(tenant: TenantId, asked: u128) -> Result<Found> {
+pub fn find_flow(tenant: TenantId, asked: FlowId) -> Result<Found> {
     let mut message_id = asked;
     loop {
         if let Some(found) = flow::find(tenant, message_id) {
@@ -49,7 +49,7 @@ pub fn each(flow: &Found, is_redacted: bool, mut visit: impl FnMut(&Listed, &Rep
         return Err(flows::unknown(flow.flow_id));
     }
     members.sort_by_key(|(_, member)| member.added_at);
-    let mut replays = HashMap::<u128, Vec<Subject>>::new();
+    let mut replays = HashMap::<MessageId, Vec<Subject>>::new();
     for (_, replay) in
         flow_member::of_flow(&Tables::default(), flow.flow_id, Kind::NewReplay..=Kind::Replay, usize::MAX)
     {

@@ -14,7 +14,7 @@ use crate::tables::flows::watched_job;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, WakeUps, pause_between_rounds, pause_while_parked};
-use queen_core::types::PartitionNo;
+use queen_core::types::{FlowId, MessageId, PartitionNo};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ impl Parking {
 
 /// Returns how long the flow cannot end unless it is woken.
 fn park(tables: &Tables, flow: &Counting) -> (i64, WakeUps) {
-    let members = watched_job::of_watcher(tables, flow.flow_id, 0..=u128::MAX, 2);
+    let members = watched_job::of_watcher(tables, flow.flow_id, MessageId::NIL..=MessageId::MAX, 2);
     // The seal wakes it, or a replay. The discard of a stopped flow's dead letter does not.
     let Some((_, first)) = members.first() else { return (i64::MAX, WakeUps::Usual) };
     // The member's own message has ended, so the flow waits for a replay, which does not wake it.
@@ -104,7 +104,7 @@ pub fn time_to_next_look() -> Duration {
 }
 
 /// Returns the flows that can go on, with their rows of `flow_wait`. Writes nothing.
-pub fn look() -> Vec<(Tid, u128)> {
+pub fn look() -> Vec<(Tid, FlowId)> {
     let (tables, began) = (Tables::default(), clock::steady());
     let mut reached = Line::default().reached(&tables, MAX_WOKEN, |_| true);
     let (due_at, mut line) = NEXT_LOOK.with_borrow(Clone::clone);
@@ -124,7 +124,7 @@ pub fn look() -> Vec<(Tid, u128)> {
     reached
 }
 
-fn reached_in(tables: &Tables, line: &Line) -> Vec<(Tid, u128)> {
+fn reached_in(tables: &Tables, line: &Line) -> Vec<(Tid, FlowId)> {
     let place =
         partition::by_pid(tables, line.pid).and_then(|found| Some((queue::by_qid(tables, found.qid).ok()??, found)));
     let Some((queue, partition)) = place else { return line.reached(tables, MAX_WOKEN, |_| true) };
@@ -135,7 +135,7 @@ fn reached_in(tables: &Tables, line: &Line) -> Vec<(Tid, u128)> {
     })
 }
 
-pub fn wake(tables: &Tables, reached: &[(Tid, u128)]) {
+pub fn wake(tables: &Tables, reached: &[(Tid, FlowId)]) {
     for same in reached.chunk_by(|(_, a), (_, b)| a == b) {
         if same[0].1 == flow_wait::ALL_FLOWS {
             flow_turn::make_due(clock::now());

@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::transaction_id;
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{PartitionId, PartitionNo, QueueNo};
+use queen_core::types::{MessageId, PartitionId, PartitionNo, QueueNo};
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -64,7 +64,7 @@ impl IdSearch<'_> {
         Ok(matches)
     }
 
-    fn message_ids(&self) -> impl Iterator<Item = u128> {
+    fn message_ids(&self) -> impl Iterator<Item = MessageId> {
         self.ids.iter().filter_map(|text| id::parse_canonical(text)).filter(|&id| id::unix_micros(id).is_some())
     }
 

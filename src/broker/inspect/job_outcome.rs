@@ -23,7 +23,7 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::{self, Asker, Evidence, Report, Source, Stage, Subject};
 use queen_core::jobs::outcome::{Outcome, SHOW_PAYLOAD};
 use queen_core::secrets::mask::CAUSED_BY;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -131,7 +131,7 @@ impl Evidence for Database<'_> {
         Ok(self.visit(message).successor(self.tables, asked_group, replacements)?.as_ref().map(subject))
     }
 
-    fn replays_in_queue(&self, message: &Subject) -> Vec<u128> {
+    fn replays_in_queue(&self, message: &Subject) -> Vec<MessageId> {
         let replays = message_fate::all_replays(self.tenant, message.message_id).into_iter();
         replays.filter(|(queue, _)| *queue == message.queue).map(|(_, id)| id).collect()
     }
@@ -221,7 +221,7 @@ impl Job {
 }
 
 /// Adds what a group has done with the message.
-fn add_work(report: &mut Report, consumer: &Consumer<'_>, place: Place, message_id: u128) -> Result<()> {
+fn add_work(report: &mut Report, consumer: &Consumer<'_>, place: Place, message_id: MessageId) -> Result<()> {
     let value = |kind| job_value::find(consumer.tables, consumer.ids(), place.offset, kind);
 
     let state = consumer.delivery_state_of(place.offset);

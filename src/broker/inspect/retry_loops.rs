@@ -15,14 +15,14 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::stall::{STALL_TIME, Streak, Turn};
-use queen_core::types::PartitionNo;
+use queen_core::types::{MessageId, PartitionNo};
 
 /// Number of messages of a group that are watched at a time.
 const MAX_WATCHED: usize = 200;
 
 pub struct Loop {
     pub partition: String,
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub since: i64,
 }
 

@@ -17,7 +17,7 @@ use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME, Turn};
-use queen_core::types::PartitionNo;
+use queen_core::types::{FlowId, MessageId, PartitionNo};
 use std::collections::BTreeSet;
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
@@ -161,8 +161,10 @@ pub fn of_job(queues: &mut Lookouts<'_>, job: &Watched) -> Option<Stall> {
 }
 
 /// Returns a stalled member with its id.
-pub fn of_flow(tables: &Tables, flow_id: u128) -> Option<(u128, Stall)> {
-    let (members, mut queues) =
-        (watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, MAX_SEARCHED), Lookouts::new(tables));
+pub fn of_flow(tables: &Tables, flow_id: FlowId) -> Option<(MessageId, Stall)> {
+    let (members, mut queues) = (
+        watched_job::of_watcher(tables, flow_id, MessageId::NIL..=MessageId::MAX, MAX_SEARCHED),
+        Lookouts::new(tables),
+    );
     members.iter().find_map(|(_, job)| Some((job.message_id, of_job(&mut queues, job)?)))
 }

@@ -12,13 +12,13 @@ use crate::tables::outcomes::message_fate::{self, Event};
 use crate::tables::produce::job_alias;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment;
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{MessageId, PartitionNo, TenantId};
 
 #[derive(Clone)]
 pub struct Job {
     pub tenant: TenantId,
     pub queue: String,
-    pub message_id: u128,
+    pub message_id: MessageId,
     /// `None` if the caller has named none, or if the queue of a replay lacks that group.
     pub group: Option<String>,
 }
@@ -31,7 +31,7 @@ pub enum Replacements {
 }
 
 impl Job {
-    pub fn new(tenant: TenantId, queue: &str, message_id: u128, group: Option<&str>) -> Self {
+    pub fn new(tenant: TenantId, queue: &str, message_id: MessageId, group: Option<&str>) -> Self {
         Self { tenant, queue: queue.to_owned(), message_id, group: group.map(str::to_owned) }
     }
 
@@ -49,7 +49,7 @@ impl Job {
     }
 
     /// Returns the id of the replay that the group has got in the message's place. The audit log has it only for the group that has failed.
-    fn substitute(&self, tables: &Tables) -> Result<Option<u128>> {
+    fn substitute(&self, tables: &Tables) -> Result<Option<MessageId>> {
         let Some(queue) = queue::find(tables, self.tenant, &self.queue)? else { return Ok(None) };
         let name = self.one_group(tables)?;
         if !subscription::find(tables, queue.qid, &name)

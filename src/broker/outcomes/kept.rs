@@ -13,12 +13,13 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Kept, Loss, Stage};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::MessageId;
 
 /// Number of members that are in memory at once.
 const PAGE: usize = 1000;
 
 /// Only this function writes a kept record.
-fn keep(reader: &Consumer<'_>, message_id: u128, offset: i64, ending: Ending, loss: Loss) {
+fn keep(reader: &Consumer<'_>, message_id: MessageId, offset: i64, ending: Ending, loss: Loss) {
     let Consumer { tables, queue, partition, group } = *reader;
     let listed = flow_member::of_message(tables, queue.tenant, &queue.name, message_id);
     if listed.is_empty() {
@@ -40,7 +41,7 @@ fn keep(reader: &Consumer<'_>, message_id: u128, offset: i64, ending: Ending, lo
     }
 }
 
-pub(super) fn before_deletion(lookout: &mut Lookout<'_>, message_id: u128, if_unfinished: Outcome) {
+pub(super) fn before_deletion(lookout: &mut Lookout<'_>, message_id: MessageId, if_unfinished: Outcome) {
     // A damaged message has nothing to keep.
     _ = lookout.visit(message_id, None, |_, place, readers, judge| {
         for reader in readers {
@@ -95,19 +96,19 @@ fn keep_results_of_segment(reader: &Consumer<'_>, first: i64) -> Option<i64> {
 }
 
 /// Visits the listed messages of a queue that a group has settled, with their ids, offsets and endings.
-fn each_ended(queue: &Queue, group: &str, visit: impl Fn(&Consumer<'_>, u128, i64, Ending)) {
+fn each_ended(queue: &Queue, group: &str, visit: impl Fn(&Consumer<'_>, MessageId, i64, Ending)) {
     let visit_if_ended = |message_id, place: Place, reader: &Consumer<'_>, judge: &mut Judge| -> Result<()> {
         if let Stage::Ended(ending) = judge.stage(reader, place)? {
             visit(reader, message_id, place.offset, ending);
         }
         Ok(())
     };
-    let (mut from, memory) = (Some(0), TemporaryContext::new());
+    let (mut from, memory) = (Some(MessageId::NIL), TemporaryContext::new());
     while let Some(first) = from {
         from = memory.run(|| {
             let tables = Tables::default();
-            let page = flow_member::of_queue(&tables, queue.tenant, &queue.name, first..=u128::MAX, PAGE);
-            let next = page.last()?.1.message_id.checked_add(1);
+            let page = flow_member::of_queue(&tables, queue.tenant, &queue.name, first..=MessageId::MAX, PAGE);
+            let next = page.last()?.1.message_id.plus(1);
             let mut lookout = Lookout::new(&tables, queue.clone());
             for same in page.chunk_by(|(_, a), (_, b)| a.message_id == b.message_id) {
                 let message_id = same[0].1.message_id;

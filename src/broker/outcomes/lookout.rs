@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::{self, Stored};
 use queen_core::jobs::lifecycle::Stage;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use std::collections::HashMap;
 
 /// Looks at many messages of one queue, within a short time.
@@ -23,10 +23,10 @@ pub struct Lookout<'a> {
     pub(super) groups: Vec<Subscription>,
     judge: Judge,
     /// The segment of the last message, which mostly has the next one too.
-    pub(super) segment: Option<(Partition, HashMap<u128, Place>)>,
+    pub(super) segment: Option<(Partition, HashMap<MessageId, Place>)>,
 }
 
-pub(super) fn places(stored: &Stored) -> Result<HashMap<u128, Place>> {
+pub(super) fn places(stored: &Stored) -> Result<HashMap<MessageId, Place>> {
     let parsed = stored.parse()?;
     let place = |i: usize| Place { offset: stored.base + i as i64, stored_at: stored.created_at };
     Ok((0..parsed.len()).filter_map(|i| Some((parsed.id(i)?, place(i)))).collect())
@@ -48,7 +48,7 @@ impl<'a> Lookout<'a> {
     }
 
     /// Returns `None` if the queue does not have the message. Without `group`, all groups count that read it.
-    pub fn stage(&mut self, message_id: u128, group: Option<&str>) -> Result<Option<Stage>> {
+    pub fn stage(&mut self, message_id: MessageId, group: Option<&str>) -> Result<Option<Stage>> {
         self.visit(message_id, group, |_, place, readers, judge| {
             let stages = readers.iter().map(|reader| judge.stage_of_work(reader, place)).collect::<Result<Vec<_>>>()?;
             Ok(stages.into_iter().max_by_key(Stage::rank).unwrap_or(Stage::Waiting))
@@ -58,7 +58,7 @@ impl<'a> Lookout<'a> {
     /// Calls `visit` with a message's place, and the groups that count for [`Self::stage`].
     pub fn visit<T>(
         &mut self,
-        message_id: u128,
+        message_id: MessageId,
         group: Option<&str>,
         visit: impl FnOnce(&Partition, Place, &[Consumer<'_>], &mut Judge) -> Result<T>,
     ) -> Result<Option<T>> {

@@ -11,12 +11,12 @@ use crate::tables::produce::cron::Key;
 use crate::tables::queues::queue;
 use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 
 /// Number of runs that a schedule keeps, besides the last completed one.
 const KEPT_RUNS: usize = 10;
 
-pub fn record(tables: &Tables, key: Key<'_>, message_id: u128) {
+pub fn record(tables: &Tables, key: Key<'_>, message_id: MessageId) {
     if schedule_run::insert(key, message_id) {
         let (tenant, queue) = (key.tenant, key.queue.to_owned());
         let job =
@@ -28,7 +28,7 @@ pub fn record(tables: &Tables, key: Key<'_>, message_id: u128) {
 pub fn forget_old(tables: &Tables, key: Key<'_>) {
     let runs = schedule_run::of_schedule(key);
     if runs.len() > KEPT_RUNS {
-        let is_completed = |id: &&u128| {
+        let is_completed = |id: &&MessageId| {
             stage(tables, key.tenant, key.queue, **id).and_then(|stage| stage.outcome()) == Some(Outcome::Completed)
         };
         let completed = runs.iter().find(is_completed);
@@ -37,13 +37,13 @@ pub fn forget_old(tables: &Tables, key: Key<'_>) {
 }
 
 /// Returns whether the newest run waits or runs. `last_due` is the last one that was not an extra run.
-pub fn is_last_unfinished(tables: &Tables, key: Key<'_>, last_due: Option<u128>) -> bool {
+pub fn is_last_unfinished(tables: &Tables, key: Key<'_>, last_due: Option<MessageId>) -> bool {
     let mut runs = schedule_run::of_schedule(key).into_iter().take(1).chain(last_due);
     runs.any(|id| matches!(stage(tables, key.tenant, key.queue, id), Some(Stage::Waiting | Stage::Running)))
 }
 
 /// Returns how far a run is for all groups that read it, or how far its replay is. Returns `None` if nothing tells.
-pub fn stage(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Option<Stage> {
+pub fn stage(tables: &Tables, tenant: TenantId, queue: &str, message_id: MessageId) -> Option<Stage> {
     let stored = |queue: &str, message_id| {
         Lookout::new(tables, queue::find(tables, tenant, queue).ok()??).stage(message_id, None).ok()?
     };
@@ -69,7 +69,7 @@ fn is_death(stage: &Stage) -> bool {
 }
 
 /// Returns whether the message may have failed for a group that has no replay of it.
-fn has_unanswered_failure(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> bool {
+fn has_unanswered_failure(tables: &Tables, tenant: TenantId, queue: &str, message_id: MessageId) -> bool {
     let Ok(Some(found)) = queue::find(tables, tenant, queue) else { return false };
     let groups = subscription::of_queue(tables, found.qid);
     let mut lookout = Lookout::new(tables, found);

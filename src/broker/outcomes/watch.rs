@@ -16,6 +16,7 @@ use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Loss, Stage};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::MessageId;
 use std::collections::BTreeSet;
 
 /// Number of rows that are in memory at once.
@@ -34,14 +35,14 @@ impl<'a> Lookout<'a> {
     pub fn before_deletion(&mut self, partition: &Partition, base: i64, if_unfinished: Outcome) -> bool {
         let tables = self.tables;
         let Some(Ok(places)) = segment::holding(tables, partition.pid, base).as_ref().map(places) else { return true };
-        let mut ids: Vec<u128> = places.keys().copied().collect();
+        let mut ids: Vec<MessageId> = places.keys().copied().collect();
         ids.sort_unstable();
         self.segment = Some((partition.clone(), places));
-        let of_run = |run: &[u128]| {
+        let of_run = |run: &[MessageId]| {
             watched_job::of_queue(tables, self.queue.tenant, &self.queue.name, run[0]..=run[run.len() - 1], usize::MAX)
         };
         let jobs: Vec<_> =
-            ids.chunk_by(|a, b| a + 1 == *b).flat_map(of_run).filter(|(_, job)| job.outcome.is_none()).collect();
+            ids.chunk_by(|a, b| a.next() == *b).flat_map(of_run).filter(|(_, job)| job.outcome.is_none()).collect();
         if !jobs.iter().all(|&(tid, _)| watched_job::try_lock(tables, tid)) {
             return false;
         }
@@ -53,9 +54,9 @@ impl<'a> Lookout<'a> {
         }
         let (tenant, queue) = (self.queue.tenant, &self.queue.name);
         let of_run =
-            |run: &[u128]| flow_member::of_queue(tables, tenant, queue, run[0]..=run[run.len() - 1], usize::MAX);
-        let listed: BTreeSet<u128> =
-            ids.chunk_by(|a, b| a + 1 == *b).flat_map(of_run).map(|(_, one)| one.message_id).collect();
+            |run: &[MessageId]| flow_member::of_queue(tables, tenant, queue, run[0]..=run[run.len() - 1], usize::MAX);
+        let listed: BTreeSet<MessageId> =
+            ids.chunk_by(|a, b| a.next() == *b).flat_map(of_run).map(|(_, one)| one.message_id).collect();
         listed.into_iter().for_each(|message_id| kept::before_deletion(self, message_id, if_unfinished));
         true
     }
@@ -104,12 +105,12 @@ pub fn before_erasure(queue: &Queue) {
 }
 
 fn keep(queue: &Queue, is_wanted: fn(&Watched) -> bool, if_unfinished: Option<Outcome>, if_locked: IfLocked) {
-    let (mut from, memory) = (Some(0), TemporaryContext::new());
+    let (mut from, memory) = (Some(MessageId::NIL), TemporaryContext::new());
     while let Some(first) = from {
         from = memory.run(|| {
             let tables = Tables::default();
-            let page = watched_job::of_queue(&tables, queue.tenant, &queue.name, first..=u128::MAX, PAGE);
-            let next = page.last()?.1.message_id.checked_add(1);
+            let page = watched_job::of_queue(&tables, queue.tenant, &queue.name, first..=MessageId::MAX, PAGE);
+            let next = page.last()?.1.message_id.plus(1);
             let mut lookout = Lookout::new(&tables, queue.clone());
             let mut woken = Vec::new();
             for (tid, job) in page.into_iter().filter(|(_, job)| job.outcome.is_none() && is_wanted(job)) {

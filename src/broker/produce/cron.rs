@@ -24,7 +24,7 @@ use crate::tables::produce::timer::Timer;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::jobs::cron::{self, Cron};
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use queen_core::{headers, id, names};
 use serde_json::json;
 
@@ -267,7 +267,7 @@ pub fn remove(key: Key<'_>) -> bool {
 }
 
 /// Pushes the message of a schedule once more, and returns its id. The schedule does not change.
-pub fn run_now(tables: &Tables, key: Key<'_>) -> Result<Option<u128>> {
+pub fn run_now(tables: &Tables, key: Key<'_>) -> Result<Option<MessageId>> {
     let stored = if transaction::old_snapshot() { lock_for_change(key) } else { table::find(key) };
     let Some(schedule) = stored.filter(|schedule| !schedule.has_ended()) else { return Ok(None) };
     let payload = plain_payload(&schedule)?;
@@ -356,7 +356,7 @@ fn judge_run(key: Key<'_>, time: i64) -> Verdict<'static> {
 }
 
 /// Sets the next time of a schedule whose run `push` is stored as the message `message_id`.
-pub fn advance(tables: &Tables, run: Run<'_>, push: &Push<'_>, message_id: u128) -> Result<()> {
+pub fn advance(tables: &Tables, run: Run<'_>, push: &Push<'_>, message_id: MessageId) -> Result<()> {
     let (payload, is_encrypted) = sealed(tables, push, Some(&run.after))?;
     schedule_runs::record(tables, run.key, message_id);
     schedule_runs::forget_old(tables, run.key);

@@ -17,10 +17,10 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::id;
 use queen_core::jobs::flow::member_headers;
-use queen_core::types::TenantId;
+use queen_core::types::{FlowId, MessageId, TenantId};
 
 /// Opens a flow that ends with `last`. Returns its id, which is also the message id of that job.
-pub fn open(tables: &Tables, mut last: Push<'_>, settings: Settings<'_>) -> Result<u128> {
+pub fn open(tables: &Tables, mut last: Push<'_>, settings: Settings<'_>) -> Result<FlowId> {
     let now = clock::now();
     let flow_id = id::scheduled(clock::to_unix(now), partition::tag(&last.partition));
     if let Some(parent) = settings.parent {
@@ -44,29 +44,31 @@ pub fn open(tables: &Tables, mut last: Push<'_>, settings: Settings<'_>) -> Resu
 }
 
 /// Lets a flow end when all its members have. Returns `false` if it was sealed before.
-pub fn seal(tenant: TenantId, flow_id: u128) -> Result<bool> {
+pub fn seal(tenant: TenantId, flow_id: FlowId) -> Result<bool> {
     keep(tenant, flow_id)?;
     transaction::wake_worker_at(clock::now());
     Ok(flow::seal(flow_id))
 }
 
 /// Turns options on, before the first member.
-pub fn configure(tables: &Tables, tenant: TenantId, flow_id: u128, options: Options) -> Result<()> {
+pub fn configure(tables: &Tables, tenant: TenantId, flow_id: FlowId, options: Options) -> Result<()> {
     rights::require_for_flow(&flow::find(tenant, flow_id).ok_or_else(|| unknown(flow_id))?.queue)?;
-    if flow::turn_on(flow_id, options) && watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, 1).is_empty() {
+    if flow::turn_on(flow_id, options)
+        && watched_job::of_watcher(tables, flow_id, MessageId::NIL..=MessageId::MAX, 1).is_empty()
+    {
         return Ok(());
     }
     let problem = format!("flow {} has members or is sealed, so its options cannot change", id::format(flow_id));
     Err(error(ErrorKind::InvalidArgument, problem).with_hint("Call queen.configure_flow right after queen.open_flow."))
 }
 
-fn keep(tenant: TenantId, flow_id: u128) -> Result<Kept> {
+fn keep(tenant: TenantId, flow_id: FlowId) -> Result<Kept> {
     let kept = flow::keep(tenant, flow_id).ok_or_else(|| unknown(flow_id))?;
     rights::require_for_flow(&kept.queue)?;
     Ok(kept)
 }
 
-pub fn unknown(flow_id: u128) -> Error {
+pub fn unknown(flow_id: FlowId) -> Error {
     error(ErrorKind::InvalidArgument, format!("there is no flow {}", id::format(flow_id))).with_hint(
         "Pass the id that queen.open_flow has returned. Other transactions know it once that call is committed.",
     )
@@ -75,20 +77,20 @@ pub fn unknown(flow_id: u128) -> Error {
 /// The message for which a member waits.
 #[derive(Clone, Copy)]
 pub enum Member {
-    New(u128),
-    DuplicateOf(u128),
+    New(MessageId),
+    DuplicateOf(MessageId),
 }
 
 /// A flow that cannot end before this transaction does.
 pub struct Joined {
     tenant: TenantId,
-    pub flow_id: u128,
+    pub flow_id: FlowId,
     group: Option<String>,
     keeps_members: bool,
 }
 
 impl Joined {
-    pub fn lock(tenant: TenantId, flow_id: u128) -> Result<Self> {
+    pub fn lock(tenant: TenantId, flow_id: FlowId) -> Result<Self> {
         let Kept { has_ended, group, keeps_members, .. } = keep(tenant, flow_id)?;
         if has_ended {
             let problem =

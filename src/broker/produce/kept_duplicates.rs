@@ -5,12 +5,13 @@ use crate::broker::storage::find_message::Found;
 use crate::pg::commit::transaction::nest_level;
 use crate::pg::process::out_of_memory;
 use foldhash::HashMap;
+use queen_core::types::MessageId;
 use std::cell::RefCell;
 
 /// A message in the partition of its duplicate.
 #[derive(Clone, Copy)]
 pub struct Original {
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub offset: i64,
 }
 
@@ -23,35 +24,35 @@ impl From<Found> for Original {
 /// What a rollback to a savepoint must restore.
 struct Change {
     level: i32,
-    duplicate: u128,
+    duplicate: MessageId,
     before: Option<Original>,
 }
 
 thread_local! {
-    static ORIGINALS: RefCell<HashMap<u128, Original>> = RefCell::default();
+    static ORIGINALS: RefCell<HashMap<MessageId, Original>> = RefCell::default();
     static CHANGES: RefCell<Vec<Change>> = const { RefCell::new(Vec::new()) };
 }
 
-pub(super) fn note(duplicate: u128, original: Original) {
+pub(super) fn note(duplicate: MessageId, original: Original) {
     ORIGINALS.with_borrow_mut(|originals| out_of_memory::reserve(|| originals.try_reserve(1)));
     change(duplicate, Some(original));
 }
 
 /// Makes the duplicate an ordinary push.
-pub(super) fn forget(duplicate: u128) {
+pub(super) fn forget(duplicate: MessageId) {
     if original_of(duplicate).is_some() {
         change(duplicate, None);
     }
 }
 
-fn change(duplicate: u128, original: Option<Original>) {
+fn change(duplicate: MessageId, original: Option<Original>) {
     let (before, level) = (replace(duplicate, original), nest_level());
     if level > 1 {
         CHANGES.with_borrow_mut(|changes| changes.push(Change { level, duplicate, before }));
     }
 }
 
-fn replace(duplicate: u128, original: Option<Original>) -> Option<Original> {
+fn replace(duplicate: MessageId, original: Option<Original>) -> Option<Original> {
     ORIGINALS.with_borrow_mut(|originals| match original {
         Some(original) => originals.insert(duplicate, original),
         None => originals.remove(&duplicate),
@@ -72,12 +73,12 @@ pub(super) fn discard(level: i32) {
     }
 }
 
-pub fn original_of(duplicate: u128) -> Option<Original> {
+pub fn original_of(duplicate: MessageId) -> Option<Original> {
     ORIGINALS.with_borrow(|originals| originals.get(&duplicate).copied())
 }
 
 /// Returns the id of the newest kept duplicate of a message.
-pub fn of(original: u128) -> Option<u128> {
+pub fn of(original: MessageId) -> Option<MessageId> {
     ORIGINALS.with_borrow(|originals| {
         originals.iter().filter(|(_, one)| one.message_id == original).map(|(&duplicate, _)| duplicate).max()
     })

@@ -5,7 +5,7 @@ use crate::tables::storage::partition;
 use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;
 use queen_core::segment::NewFrame;
-use queen_core::types::{Id, PartitionId, TenantId, TraceId};
+use queen_core::types::{Id, MessageId, PartitionId, TenantId, TraceId};
 use std::borrow::Cow;
 use std::cell::RefCell;
 
@@ -20,7 +20,7 @@ pub fn new_id<Of>(at: i64) -> Id<Of> {
 }
 
 /// Reserves `n` consecutive message ids, and returns the first. They contain a time like [`new_id`], and a tag of the partition.
-pub fn new_message_ids_in(partition: &str, at: i64, n: u64) -> u128 {
+pub fn new_message_ids_in(partition: &str, at: i64, n: u64) -> MessageId {
     IDS.with_borrow_mut(|ids| ids.reserve_tagged(clock::to_unix(at), n, partition::tag(partition)))
 }
 
@@ -42,7 +42,7 @@ pub struct Push<'a> {
     /// The interface (SQL or the HTTP API) that determines the default options if this push creates the queue.
     pub interface: Interface,
     /// The message id, or `None` to assign one when the message is stored, so that ids ascend with offsets.
-    pub id: Option<u128>,
+    pub id: Option<MessageId>,
 }
 
 impl<'a> Push<'a> {
@@ -70,7 +70,7 @@ impl<'a> Push<'a> {
     }
 
     /// Returns the message as it is stored. `sealed` is its encrypted payload.
-    pub fn frame<'f>(&'f self, id: u128, sealed: Option<&'f str>) -> NewFrame<'f> {
+    pub fn frame<'f>(&'f self, id: MessageId, sealed: Option<&'f str>) -> NewFrame<'f> {
         NewFrame {
             id,
             transaction_id: self.transaction_id.as_deref().filter(|key| id::parse_canonical(key) != Some(id)),
@@ -118,7 +118,7 @@ pub enum TransactionPhase {
 #[derive(Clone, Copy, Debug)]
 pub struct Pushed {
     /// The id of the stored message or, for a duplicate, of the original message.
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub partition_id: PartitionId,
     pub offset: i64,
     pub duplicate: bool,

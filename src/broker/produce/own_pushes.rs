@@ -15,7 +15,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::JobFilter;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 
 /// For a call that may concern any push or timer. Returns the number of stored messages.
 pub fn store_all() -> Result<i64> {
@@ -23,7 +23,7 @@ pub fn store_all() -> Result<i64> {
 }
 
 /// For a call that settles one message, or deletes its timer. Other groups must still get the message, so it is stored.
-pub fn before_settling(tenant: TenantId, queue: &str, message_id: u128) -> Result<()> {
+pub fn before_settling(tenant: TenantId, queue: &str, message_id: MessageId) -> Result<()> {
     if pending::contains(tenant, queue, message_id) {
         store_all()?;
     }

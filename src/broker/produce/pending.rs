@@ -16,7 +16,7 @@ use crate::tables::flows::flow_wait;
 use crate::tables::flows::watched_job;
 use crate::tables::produce::job_alias::Alias;
 use foldhash::HashMap;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -29,7 +29,7 @@ const MAX_RESERVATIONS: usize = 10_000;
 /// Tenant, queue and partition.
 type Destination = (TenantId, String, String);
 /// The next id of a block, and how many are left.
-type Ids = (u128, u64);
+type Ids = (MessageId, u64);
 
 #[derive(Default)]
 struct Pending {
@@ -50,7 +50,7 @@ struct Pending {
     /// The same for the hashes that have got another position.
     replaced_keys: Vec<ReplacedKey>,
     /// The ids that no caller has got.
-    unreturned: HashMap<u128, KnownTo>,
+    unreturned: HashMap<MessageId, KnownTo>,
     index: PushIndex,
 }
 
@@ -75,7 +75,7 @@ struct Savepoint {
 }
 
 impl Pending {
-    fn next_id(&mut self, push: &Push<'_>) -> u128 {
+    fn next_id(&mut self, push: &Push<'_>) -> MessageId {
         // Pushes in a row mostly go to one partition, and then need neither a key nor a lookup.
         let is_other =
             |(to, _): &mut (Destination, Ids)| to.0 != push.tenant || to.1 != push.queue || to.2 != push.partition;
@@ -93,8 +93,8 @@ impl Pending {
         if *left == 0 {
             (*next, *left) = (new_message_ids_in(&push.partition, clock::now(), RESERVED_IDS), RESERVED_IDS);
         }
-        (*next, *left) = (*next + 1, *left - 1);
-        *next - 1
+        *left -= 1;
+        std::mem::replace(next, next.next())
     }
 
     /// Must be called before each change.
@@ -146,14 +146,14 @@ thread_local! {
 /// The result of [`add`].
 pub enum Added {
     /// With the id of the message.
-    Queued(u128),
+    Queued(MessageId),
     /// The push was not kept, because the transaction has used its deduplication key before.
     Repeats(Earlier),
 }
 
 /// The transaction's latest push with some destination and deduplication key.
 pub struct Earlier {
-    pub message_id: u128,
+    pub message_id: MessageId,
     /// Whether an append has stored or dropped it. Its message may have ended since.
     pub is_appended: bool,
 }
@@ -183,7 +183,7 @@ pub fn add(push: &Push<'_>) -> Added {
 }
 
 /// Keeps a push whose key the transaction has used before, and returns its id.
-pub(super) fn add_again(push: &Push<'_>) -> u128 {
+pub(super) fn add_again(push: &Push<'_>) -> MessageId {
     PENDING.with_borrow_mut(|p| {
         p.note_savepoint();
         let (id, position) = (push.id.unwrap_or_else(|| p.next_id(push)), p.log.end());
@@ -202,19 +202,19 @@ pub(super) fn add_again(push: &Push<'_>) -> u128 {
 }
 
 /// Notes that the caller of a push gets the id of a stored original in place of this one.
-pub(super) fn note_unreturned(id: u128) {
+pub(super) fn note_unreturned(id: MessageId) {
     PENDING.with_borrow_mut(|p| {
         out_of_memory::reserve(|| p.unreturned.try_reserve(1));
         p.unreturned.insert(id, KnownTo::Nobody);
     });
 }
 
-pub(super) fn note_returned(id: u128) {
+pub(super) fn note_returned(id: MessageId) {
     PENDING.with_borrow_mut(|p| p.unreturned.remove(&id));
 }
 
 /// Must be called when a flow begins to wait for a message, whose id may be [unreturned](note_unreturned).
-pub fn note_member(id: u128) {
+pub fn note_member(id: MessageId) {
     PENDING.with_borrow_mut(|p| {
         if let Some(known_to) = p.unreturned.get_mut(&id) {
             *known_to = KnownTo::Flow;
@@ -263,12 +263,12 @@ pub fn is_empty() -> bool {
 }
 
 /// Returns whether this transaction has pushed the message, and has not stored it yet.
-pub fn contains(tenant: TenantId, queue: &str, message_id: u128) -> bool {
+pub fn contains(tenant: TenantId, queue: &str, message_id: MessageId) -> bool {
     content(tenant, queue, message_id).is_some()
 }
 
 /// Returns the payload and the headers of such a message.
-pub fn content(tenant: TenantId, queue: &str, message_id: u128) -> Option<(String, Option<String>)> {
+pub fn content(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<(String, Option<String>)> {
     PENDING.with_borrow_mut(|p| {
         let near = (p.appended < p.log.end()).then(|| p.index.near_id(&mut p.log, message_id))??;
         let (mut position, mut buffer) = (near.start.max(p.appended), Vec::new());
@@ -490,7 +490,7 @@ pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]
 }
 
 #[cold]
-fn lead_to_original(tables: &Tables, push: &Push<'_>, dropped: u128, original: u128) {
+fn lead_to_original(tables: &Tables, push: &Push<'_>, dropped: MessageId, original: MessageId) {
     let is_returned = match PENDING.with_borrow(|p| p.unreturned.get(&dropped).copied()) {
         Some(KnownTo::Nobody) => return,
         Some(KnownTo::Flow) => false,

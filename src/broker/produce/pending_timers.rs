@@ -11,7 +11,7 @@ use crate::pg::process::{interrupts, out_of_memory};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::sorter::Sorter;
 use crate::tables::produce::timer::{self, NewTimer, Timer};
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -125,7 +125,7 @@ pub fn find(tenant: TenantId, queue: &str, key: &str) -> Option<Timer> {
 }
 
 /// Returns the unwritten timer with this message id, or the one that will replace it.
-pub fn find_message(tenant: TenantId, queue: &str, message_id: u128) -> Option<Timer> {
+pub fn find_message(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<Timer> {
     let is_wanted = |timer: &NewTimer<'_>| (timer.tenant, timer.queue, timer.message_id) == (tenant, queue, message_id);
     find(tenant, queue, &newest(hash(message_id), is_wanted)?.key)
 }
@@ -143,7 +143,7 @@ pub fn write_for_key(tenant: TenantId, queue: &str, key: &str) {
 }
 
 /// Must be called before the timer with this message id is changed.
-pub fn write_for_message(tenant: TenantId, queue: &str, message_id: u128) {
+pub fn write_for_message(tenant: TenantId, queue: &str, message_id: MessageId) {
     if !is_empty()
         && (find_message(tenant, queue, message_id).is_some() || timer::has_message(tenant, queue, message_id))
     {

@@ -17,19 +17,19 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::options::Interface;
 use queen_core::request::PushItem;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{MessageId, PartitionId, TenantId};
 use queen_core::{deadline, limits, names};
 use std::collections::HashSet;
 
 pub struct Deferred {
     /// The message id or, for a duplicate, the id of the original message.
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub duplicate: bool,
     /// For a duplicate, the partition and offset of the original message, or `None` if this transaction has not stored
     /// the original message yet.
     pub original: Option<(PartitionId, i64)>,
     /// The id that a duplicate gets if the commit stores it after all.
-    pub own_id: Option<u128>,
+    pub own_id: Option<MessageId>,
 }
 
 /// Keeps a push until the transaction commits. Returns an error if the queue's encryption key
@@ -74,7 +74,7 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
 
 /// Keeps a duplicate for the commit, because it stops being one if a consumer gets the original before then. Returns the id
 /// under which the transaction's message with this key is stored in that case.
-fn keep_duplicate(push: &Push<'_>, original: Original) -> u128 {
+fn keep_duplicate(push: &Push<'_>, original: Original) -> MessageId {
     let id = match pending::add(push) {
         // No other session can get the original.
         Added::Repeats(earlier) if earlier.message_id == original.message_id => return earlier.message_id,

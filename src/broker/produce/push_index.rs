@@ -3,18 +3,18 @@
 use crate::broker::produce::message::Push;
 use crate::broker::produce::push_log::PushLog;
 use crate::pg::process::interrupts;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::ops::Range;
 
 /// The most pushes in a run. A search by id reads them all.
-const MAX_RUN: u128 = 64;
+const MAX_RUN: usize = 64;
 
 /// Pushes in a row for one partition, with consecutive ids.
 struct Run {
     positions: Range<u64>,
-    ids: Range<u128>,
+    ids: Range<MessageId>,
     destination: u64,
     queue: u64,
 }
@@ -23,7 +23,7 @@ struct Run {
 pub struct PushIndex {
     runs: Vec<Run>,
     /// The runs that are not taken, each as its key and its place in `runs`.
-    by_id: BTreeSet<(u128, usize)>,
+    by_id: BTreeSet<(MessageId, usize)>,
     by_destination: BTreeSet<(u64, usize)>,
     /// The runs that were appended ahead of the others, in that order.
     taken: Vec<usize>,
@@ -47,12 +47,15 @@ impl PushIndex {
             let (push, next) = log.outline(position, &mut buffer);
             let (id, destination) = (push.id.unwrap_or_default(), destination_of(&push));
             match self.runs[known..].last_mut() {
-                Some(run) if (run.ids.end, run.destination) == (id, destination) && id - run.ids.start < MAX_RUN => {
-                    (run.positions.end, run.ids.end) = (next, id + 1);
+                Some(run)
+                    if (run.ids.end, run.destination) == (id, destination)
+                        && id.steps_from(run.ids.start) < Some(MAX_RUN) =>
+                {
+                    (run.positions.end, run.ids.end) = (next, id.next());
                 }
                 _ => {
                     let queue = hash_of_queue(push.tenant, &push.queue);
-                    self.runs.push(Run { positions: position..next, ids: id..id + 1, destination, queue });
+                    self.runs.push(Run { positions: position..next, ids: id..id.next(), destination, queue });
                     self.list(self.runs.len() - 1);
                 }
             }
@@ -71,9 +74,9 @@ impl PushIndex {
     }
 
     /// Returns the positions of a few pushes, among which is the last one with this id that is not taken.
-    pub fn near_id(&mut self, log: &mut PushLog, id: u128) -> Option<Range<u64>> {
+    pub fn near_id(&mut self, log: &mut PushLog, id: MessageId) -> Option<Range<u64>> {
         self.catch_up(log);
-        let near = self.by_id.range((id.saturating_sub(MAX_RUN), 0)..=(id, usize::MAX)).map(|&(_, n)| n);
+        let near = self.by_id.range((id.minus(MAX_RUN), 0)..=(id, usize::MAX)).map(|&(_, n)| n);
         near.filter(|&n| self.runs[n].ids.contains(&id)).max().map(|n| self.runs[n].positions.clone())
     }
 

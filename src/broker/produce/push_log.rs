@@ -8,7 +8,7 @@ use crate::pg::process::temp_file::TempFile;
 use crate::settings;
 use queen_core::options::Interface;
 use queen_core::secrets::file_cipher::FileCipher;
-use queen_core::types::{TenantId, TraceId};
+use queen_core::types::{MessageId, TenantId, TraceId};
 use std::borrow::Cow;
 use std::ops::Range;
 use std::rc::Rc;
@@ -47,7 +47,7 @@ impl PushLog {
     }
 
     /// Adds a push, which gets the message id `id`. An error leaves the log as it was.
-    pub fn add(&mut self, push: &Push<'_>, id: u128) {
+    pub fn add(&mut self, push: &Push<'_>, id: MessageId) {
         let texts = texts_of(push);
         let mut parts: [&[u8]; 1 + TEXTS] = [&[]; _];
         let header = header_of(push, id, &texts);
@@ -151,7 +151,7 @@ fn texts_of<'a>(push: &'a Push<'_>) -> [Option<&'a str>; TEXTS] {
     [Some(queue), Some(partition), transaction_id.as_deref(), headers.as_deref(), producer.as_deref(), Some(payload)]
 }
 
-fn header_of(push: &Push<'_>, id: u128, texts: &[Option<&str>; TEXTS]) -> [u8; HEADER_BYTES] {
+fn header_of(push: &Push<'_>, id: MessageId, texts: &[Option<&str>; TEXTS]) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     let ids = [push.tenant.to_le_bytes(), id.to_le_bytes(), push.trace_id.unwrap_or_default().to_le_bytes()];
     for (place, id) in header.as_chunks_mut().0.iter_mut().zip(ids) {
@@ -202,7 +202,7 @@ fn decode(record: &[u8], count: usize) -> (Push<'_>, &[u8]) {
         producer,
         by_broker: has(BY_BROKER),
         interface: if has(FROM_HTTP) { Interface::QueenMq } else { Interface::Sql },
-        id: Some(u128::from_le_bytes(id_bytes(1))),
+        id: Some(MessageId::from_le_bytes(id_bytes(1))),
     };
     (push, rest)
 }

@@ -33,7 +33,7 @@ use queen_core::defaults::Rule;
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::request::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use queen_core::{id, names};
 use std::cell::Cell;
 use std::time::Duration;
@@ -66,7 +66,7 @@ thread_local! {
 
 /// A scheduled message.
 pub struct Scheduled {
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub deliver_at: i64,
     /// Whether the message has replaced another scheduled message with the same key.
     pub replaced: bool,
@@ -169,7 +169,7 @@ fn check_horizon(delay: i64, interface: Interface) -> Result<()> {
 struct Checked {
     deliver_at: i64,
     now: i64,
-    message_id: u128,
+    message_id: MessageId,
     sealed: Option<String>,
 }
 
@@ -220,7 +220,7 @@ pub struct Unkeyed<'a> {
 impl<'a> Unkeyed<'a> {
     /// Returns the id of the message, which is scheduled after [`Self::write`] at the latest. Has the errors of
     /// [`schedule`].
-    pub fn add(&mut self, tables: &Tables, push: Push<'a>, deliver_at: i64) -> Result<u128> {
+    pub fn add(&mut self, tables: &Tables, push: Push<'a>, deliver_at: i64) -> Result<MessageId> {
         let checked = Checked::new(queue::find(tables, push.tenant, &push.queue)?.as_ref(), &push, deliver_at)?;
         if self.timers.len() == MAX_BATCH || self.bytes + push.payload.len() as i64 > MAX_BATCH_BYTES {
             self.write();
@@ -456,7 +456,7 @@ pub fn plain_payload(tables: &Tables, tenant: TenantId, queue: &str, key: &str) 
 }
 
 /// Appends the message with this id now, if a prepared transaction has put it off.
-pub fn store_if_put_off(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Result<()> {
+pub fn store_if_put_off(tables: &Tables, tenant: TenantId, queue: &str, message_id: MessageId) -> Result<()> {
     let Some(timer) = timer::take_put_off(tenant, queue, message_id) else { return Ok(()) };
     let pushes = [as_push(&timer, &Opener::new())?];
     count_duplicates(tables, &pushes, &append(tables, &pushes, TransactionPhase::Running)?)

@@ -23,7 +23,7 @@ use crate::tables::storage::{stored_time, transaction_id};
 use foldhash::{HashMap, HashSet};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{NewFrame, encode, transaction_hash};
-use queen_core::types::PartitionNo;
+use queen_core::types::{MessageId, PartitionNo};
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
 
@@ -145,15 +145,15 @@ impl Writer<'_> {
             return Vec::new();
         }
         let key_of = |frame: &NewFrame<'_>| {
-            frame
-                .transaction_id
-                .map_or(frame.id, |key| id::parse_canonical(key).unwrap_or_else(|| transaction_hash(key).into()))
+            frame.transaction_id.map_or(frame.id, |key| {
+                id::parse_canonical(key).unwrap_or_else(|| MessageId::new(transaction_hash(key).into()))
+            })
         };
         let is_unused = |key: &str| {
             before.open_from.is_none_or(|from| self.open_original(key, from).is_none())
                 && find_message::find(tables, partition.pid, key).is_ok_and(|found| found.is_empty())
         };
-        let mut keys: HashSet<u128> = own.iter().map(key_of).collect();
+        let mut keys: HashSet<MessageId> = own.iter().map(key_of).collect();
         let taken = append_offers::take(partition.pid, |messages| {
             let allows_repeats = queue.options.dedup_window_seconds == 0 && !messages.has_unique;
             messages.are_encrypted == sealer.is_some()
@@ -236,8 +236,11 @@ impl Writer<'_> {
     ) -> Result<i64> {
         let Writer { tables, pushes, partition, sealer, .. } = *self;
         let without_id = fresh.iter().filter(|&&i| pushes[i].id.is_none()).count();
-        let mut next_id =
-            if without_id > 0 { new_message_ids_in(&partition.name, created_at, without_id as u64) } else { 0 };
+        let mut next_id = if without_id > 0 {
+            new_message_ids_in(&partition.name, created_at, without_id as u64)
+        } else {
+            MessageId::NIL
+        };
         let mut sealed = Vec::new();
         if let Some(ring) = sealer {
             for &i in fresh {
@@ -248,8 +251,9 @@ impl Writer<'_> {
         for (n, &i) in fresh.iter().enumerate() {
             let push = &pushes[i];
             let message_id = push.id.unwrap_or_else(|| {
-                next_id += 1;
-                next_id - 1
+                let id = next_id;
+                next_id = id.next();
+                id
             });
             frames.push(push.frame(message_id, sealed.get(n).map(String::as_str)));
         }

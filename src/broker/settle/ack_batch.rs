@@ -12,7 +12,7 @@ use crate::tables::storage::partition;
 use queen_core::delivery::ack::{AckResult, Elsewhere, INVALID_LEASE};
 use queen_core::names;
 use queen_core::request::{AckItem, AckRequest};
-use queen_core::types::{LeaseId, PartitionId, PartitionNo, TenantId, UuidBits};
+use queen_core::types::{Id, LeaseId, PartitionId, PartitionNo, TenantId};
 use std::collections::BTreeMap;
 
 pub struct Acknowledged {
@@ -159,8 +159,8 @@ fn cursor_of(
     Ok((partition.pid, partition_id, lease))
 }
 
-fn parse_uuid<T: UuidBits>(text: &str) -> Option<T> {
-    queen_core::input::id::read(text).ok().map(|id| T::from_bits(id.as_u128()))
+fn parse_uuid<Of>(text: &str) -> Option<Id<Of>> {
+    queen_core::input::id::read(text).ok().map(Id::from)
 }
 
 /// Applies acknowledgments for one consumer group.

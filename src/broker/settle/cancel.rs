@@ -24,7 +24,7 @@ use crate::tables::produce::{job_alias, timer};
 use crate::tables::queues::queue;
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use serde_json::json;
 
 /// The outcome of [`cancel`].
@@ -97,7 +97,7 @@ fn cancel_message(
     tables: &Tables,
     tenant: TenantId,
     queue: &str,
-    message_id: u128,
+    message_id: MessageId,
     group: &str,
 ) -> Result<CancelResult> {
     rights::require_by_id("message", &[Right::Push], queue, None)?;

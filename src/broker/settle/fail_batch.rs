@@ -15,7 +15,7 @@ use crate::tables::dead_letters::substitute::Substitute;
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::Status;
 use queen_core::request::AckItem;
-use queen_core::types::{LeaseId, TenantId};
+use queen_core::types::{LeaseId, MessageId, TenantId};
 use std::collections::HashSet;
 
 /// The lease must not end between the first dead letter and its completion.
@@ -26,11 +26,11 @@ pub fn file_all(
     tables: &Tables,
     tenant: TenantId,
     lease: LeaseId,
-    original_ids: &[u128],
+    original_ids: &[MessageId],
     report: &AckItem,
 ) -> Result<i64> {
     let ack = Ack { status: Status::DeadLetter, ..ack_batch::ack_of(report) };
-    let mut unfiled: HashSet<u128> = original_ids.iter().copied().collect();
+    let mut unfiled: HashSet<MessageId> = original_ids.iter().copied().collect();
     let wanted = unfiled.len();
     // The renewal also locks all messages of the lease, in the usual order.
     for range in lease::renew(tables, tenant, &[lease], EXTENSION_SECONDS)?.into_iter().flatten() {
@@ -47,7 +47,7 @@ fn file_range(
     consumer: &Consumer<'_>,
     lease: LeaseId,
     range: &lease::Renewed,
-    unfiled: &mut HashSet<u128>,
+    unfiled: &mut HashSet<MessageId>,
     ack: &Ack<'_>,
 ) -> Result<()> {
     let stored = span_segments(consumer.tables, range.pid, range.first - 1, range.last)?;

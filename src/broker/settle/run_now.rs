@@ -23,7 +23,7 @@ use crate::tables::storage::partition;
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::options::QueueOptions;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use serde_json::json;
 
 /// The outcome of [`run_now`]. Of several groups, the greatest counts.
@@ -54,7 +54,7 @@ pub fn run_now(
     tables: &Tables,
     tenant: TenantId,
     queue: &str,
-    message_id: u128,
+    message_id: MessageId,
     group: Option<&str>,
 ) -> Result<Outcome> {
     let visit = |job: &Job| run_message_now(tables, tenant, &job.queue, job.message_id, job.group.as_deref());
@@ -67,7 +67,7 @@ fn run_message_now(
     tables: &Tables,
     tenant: TenantId,
     queue: &str,
-    message_id: u128,
+    message_id: MessageId,
     group: Option<&str>,
 ) -> Result<Outcome> {
     let audit = |group: Option<&str>, was: &str| {
@@ -117,7 +117,12 @@ fn run_message_now(
 }
 
 /// Returns whether a scheduled message that is stored now would be dropped as a duplicate, or make another one so.
-pub(super) fn would_be_duplicate(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Result<bool> {
+pub(super) fn would_be_duplicate(
+    tables: &Tables,
+    tenant: TenantId,
+    queue: &str,
+    message_id: MessageId,
+) -> Result<bool> {
     let found = queue::find(tables, tenant, queue)?;
     let seconds =
         found.as_ref().map_or(QueueOptions::default().dedup_window_seconds, |q| q.options.dedup_window_seconds);

@@ -8,7 +8,7 @@ use crate::tables::storage::{overlap, segment};
 use queen_core::delivery::lease_keys::Key;
 use queen_core::id;
 use queen_core::segment::{OwnedFrame, transaction_hash};
-use queen_core::types::PartitionNo;
+use queen_core::types::{MessageId, PartitionNo};
 use std::cell::OnceCell;
 
 /// The stored messages of a lease. They are decompressed only for a chosen key or a dead letter, and then stay in the cache,
@@ -16,7 +16,7 @@ use std::cell::OnceCell;
 pub struct Span<'s> {
     segments: Vec<(&'s ClaimedSegment, OnceCell<Frames>)>,
     /// The offsets of the messages without a chosen key, sorted by id.
-    by_id: Vec<(u128, i64)>,
+    by_id: Vec<(MessageId, i64)>,
     /// Those of the others, sorted by the hash of the key.
     by_hash: Vec<(u64, i64)>,
 }

@@ -9,13 +9,13 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{segment, stored_time, transaction_id};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{MessageId, PartitionNo, QueueNo};
 
 /// The offset, the id and the storage time of a message that was found by its transaction id.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
     pub offset: i64,
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub created_at: i64,
 }
 
@@ -26,7 +26,7 @@ pub fn find(tables: &Tables, pid: PartitionNo, wanted: &str) -> Result<Vec<Found
 
 /// Returns the partition and offset of the queue's message with this id. Only for an id without a tag, as releases up
 /// to 0.1.0 have stored them, does it try every partition.
-pub fn in_queue(tables: &Tables, qid: QueueNo, message_id: u128) -> Result<Option<(Partition, i64)>> {
+pub fn in_queue(tables: &Tables, qid: QueueNo, message_id: MessageId) -> Result<Option<(Partition, i64)>> {
     let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return Ok(None) };
     let partitions: Box<dyn Iterator<Item = Partition>> = match PartitionTag::of(message_id) {
         Some(tag) => {

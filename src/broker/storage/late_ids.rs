@@ -11,7 +11,7 @@ use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::transaction_id;
 use queen_core::id;
 use queen_core::segment::{Segment, transaction_hash};
-use queen_core::types::PartitionNo;
+use queen_core::types::{MessageId, PartitionNo};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
 
 /// Returns whether a message was stored so soon after the timestamp in its id that a search by this timestamp finds it.
-fn is_found_by_time(message_id: u128, created_at: i64) -> bool {
+fn is_found_by_time(message_id: MessageId, created_at: i64) -> bool {
     id::unix_micros(message_id)
         .is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - clock::from_unix(t))))
 }
@@ -28,25 +28,25 @@ fn is_found_by_time(message_id: u128, created_at: i64) -> bool {
 /// The ids of a block differ only in this many low bits. Stored rows depend on it.
 const BLOCK_BITS: u32 = 10;
 
-fn block_hash(message_id: u128) -> u64 {
-    xxh3_64(&(message_id >> BLOCK_BITS).to_le_bytes())
+fn block_hash(message_id: MessageId) -> u64 {
+    xxh3_64(&message_id.block(BLOCK_BITS).to_le_bytes())
 }
 
-fn own_hash(message_id: u128) -> u64 {
+fn own_hash(message_id: MessageId) -> u64 {
     transaction_hash(&id::format(message_id))
 }
 
 /// Returns offset and id of the late messages among those of a segment.
-fn late(base: i64, ids: impl Iterator<Item = u128>, created_at: i64) -> Vec<(i64, u128)> {
+fn late(base: i64, ids: impl Iterator<Item = MessageId>, created_at: i64) -> Vec<(i64, MessageId)> {
     (base..).zip(ids).filter(|&(_, id)| !is_found_by_time(id, created_at)).collect()
 }
 
-fn blocks(messages: &[(i64, u128)]) -> impl Iterator<Item = &[(i64, u128)]> {
-    messages.chunk_by(|(_, a), (_, b)| a >> BLOCK_BITS == b >> BLOCK_BITS)
+fn blocks(messages: &[(i64, MessageId)]) -> impl Iterator<Item = &[(i64, MessageId)]> {
+    messages.chunk_by(|(_, a), (_, b)| a.block(BLOCK_BITS) == b.block(BLOCK_BITS))
 }
 
 /// Inserts the rows for a new segment, whose messages have these `ids`.
-pub fn insert(tables: &Tables, pid: PartitionNo, base: i64, ids: impl Iterator<Item = u128>, created_at: i64) {
+pub fn insert(tables: &Tables, pid: PartitionNo, base: i64, ids: impl Iterator<Item = MessageId>, created_at: i64) {
     for block in blocks(&late(base, ids, created_at)) {
         match *block {
             [(offset, id)] => transaction_id::insert(tables, pid, own_hash(id), offset),
@@ -69,7 +69,7 @@ pub fn delete(tables: &Tables, stored: &Stored, parsed: &Segment<'_>) {
 }
 
 /// Returns the offset of a message that shares its row. A row of its own is found like that of a transaction id.
-pub fn find_in_block(tables: &Tables, pid: PartitionNo, message_id: u128) -> Result<Option<i64>> {
+pub fn find_in_block(tables: &Tables, pid: PartitionNo, message_id: MessageId) -> Result<Option<i64>> {
     for offset in transaction_id::candidates(tables, pid, block_hash(message_id)) {
         let Some(stored) = segment::holding(tables, pid, offset) else { continue };
         let parsed = stored.parse()?;

@@ -12,11 +12,11 @@ use queen_core::headers::Headers;
 use queen_core::input;
 use queen_core::replay::replay_headers::{CAUSATION_ID, ORIGINAL_TRANSACTION_ID, has_replay_prefix};
 use queen_core::segment::Frame;
-use queen_core::types::{PartitionId, TenantId};
+use queen_core::types::{MessageId, PartitionId, TenantId};
 
 /// The ids that a message keeps through replays and repairs.
 pub struct Original {
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub transaction_id: String,
 }
 
@@ -36,7 +36,7 @@ pub fn of(tenant: TenantId, frame: &Frame<'_>, stored_at: i64) -> Original {
     let headers = headers.and_then(|raw| Headers::parse(str::from_utf8(raw).ok()?)).unwrap_or_default();
     let named_id = headers.get(CAUSATION_ID).and_then(|text| input::id::read(&text).ok());
     Original {
-        message_id: named_id.map_or(frame.id, |id| id.as_u128()),
+        message_id: named_id.map_or(frame.id, MessageId::from),
         transaction_id: headers
             .get(ORIGINAL_TRANSACTION_ID)
             .unwrap_or_else(|| frame.transaction_id_text().into_owned()),

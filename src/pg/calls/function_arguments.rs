@@ -6,10 +6,10 @@
 #![allow(unsafe_code)]
 
 use crate::error::{Error, ErrorKind, Result, error};
-use crate::pg::values::datum::{Bigint, Value, bytes_of, uuid_of};
+use crate::pg::values::datum::{Bigint, Value, bytes_of, id_of, uuid_of};
 use crate::pg::values::jsonb;
 use pgrx::pg_sys::{self, Datum, NullableDatum, Oid};
-use queen_core::types::{Id, UuidBits};
+use queen_core::types::Id;
 
 /// Declares a struct with the arguments of a SQL function, in the order of the SQL declaration.
 ///
@@ -169,14 +169,6 @@ impl<T: Bigint> ArgumentType<'_> for T {
     }
 }
 
-impl ArgumentType<'_> for u128 {
-    const SQL_NAME: &'static str = "uuid";
-    unsafe fn from_datum(datum: Datum) -> Result<Self> {
-        // SAFETY: the caller guarantees that `datum` is a uuid.
-        Ok(unsafe { uuid_of(datum) })
-    }
-}
-
 impl<Of> ArgumentType<'_> for Id<Of> {
     const SQL_NAME: &'static str = "uuid";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
@@ -274,47 +266,22 @@ impl ArgumentType<'_> for Interval {
     }
 }
 
-/// The elements of a `uuid[]`, which may be NULL.
-///
-/// # Safety
-/// `datum` must be an array of uuid.
-unsafe fn uuids<T: UuidBits>(datum: Datum) -> impl Iterator<Item = Option<T>> {
-    // SAFETY: the caller guarantees the type.
-    let ids = unsafe { <Vec<Option<pgrx::Uuid>> as pgrx::FromDatum>::from_datum(datum, false) };
-    ids.into_iter().flatten().map(|id| id.map(|id| T::from_bits(u128::from_be_bytes(*id.as_bytes()))))
-}
-
-/// Skips the NULL elements.
-impl ArgumentType<'_> for Vec<u128> {
+/// Reads a `uuid[]` argument, skipping its NULL elements.
+impl<Of> ArgumentType<'_> for Vec<Id<Of>> {
     const SQL_NAME: &'static str = "uuid[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of uuid.
-        Ok(unsafe { uuids(datum) }.flatten().collect())
+        let ids = unsafe { <Vec<Option<Id<Of>>> as ArgumentType<'_>>::from_datum(datum) }?;
+        Ok(ids.into_iter().flatten().collect())
     }
 }
 
-/// Skips the NULL elements.
-impl<Of: Copy> ArgumentType<'_> for Vec<Id<Of>> {
+impl<Of> ArgumentType<'_> for Vec<Option<Id<Of>>> {
     const SQL_NAME: &'static str = "uuid[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
         // SAFETY: the caller guarantees that `datum` is an array of uuid.
-        Ok(unsafe { uuids(datum) }.flatten().collect())
-    }
-}
-
-impl ArgumentType<'_> for Vec<Option<u128>> {
-    const SQL_NAME: &'static str = "uuid[]";
-    unsafe fn from_datum(datum: Datum) -> Result<Self> {
-        // SAFETY: the caller guarantees that `datum` is an array of uuid.
-        Ok(unsafe { uuids(datum) }.collect())
-    }
-}
-
-impl<Of: Copy> ArgumentType<'_> for Vec<Option<Id<Of>>> {
-    const SQL_NAME: &'static str = "uuid[]";
-    unsafe fn from_datum(datum: Datum) -> Result<Self> {
-        // SAFETY: the caller guarantees that `datum` is an array of uuid.
-        Ok(unsafe { uuids(datum) }.collect())
+        let ids = unsafe { <Vec<Option<pgrx::Uuid>> as pgrx::FromDatum>::from_datum(datum, false) };
+        Ok(ids.into_iter().flatten().map(|id| id.map(id_of)).collect())
     }
 }
 

@@ -3,11 +3,11 @@
 #![allow(unsafe_code)]
 
 use crate::pg::process::memory_context::TemporaryContext;
-use crate::pg::values::datum::Bigint;
+use crate::pg::values::datum::{Bigint, id_of};
 use pgrx::datum::{DatumWithOid, IntoDatum, TimestampWithTimeZone, Uuid};
 use pgrx::pg_sys::{self, PgOid};
 use pgrx::spi::{OwnedPreparedStatement, SpiClient, SpiHeapTupleData, SpiHeapTupleDataEntry, SpiTupleTable};
-use queen_core::types::UuidBits;
+use queen_core::types::Id;
 use std::cell::OnceCell;
 use std::ffi::{CStr, CString};
 
@@ -74,8 +74,8 @@ pub fn int8s(numbers: &[impl Bigint]) -> DatumWithOid<'static> {
     numbers.iter().map(|number| number.to_bigint()).collect::<Vec<_>>().into()
 }
 
-pub fn uuid(id: impl UuidBits) -> Uuid {
-    Uuid::from_bytes(id.bits().to_be_bytes())
+pub fn uuid<Of>(id: Id<Of>) -> Uuid {
+    Uuid::from_bytes(id.to_be_bytes())
 }
 
 /// Converts microseconds since 2000-01-01 UTC to a `timestamptz` argument of a statement. `i64::MIN` and `i64::MAX`
@@ -233,8 +233,8 @@ pub fn read_int8<T: Bigint>(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<
 }
 
 /// Reads a `uuid` from a result column, or returns `None` if the column is NULL.
-pub fn read_id<T: UuidBits>(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<T>> {
-    Ok(value.value::<Uuid>()?.map(|id| T::from_bits(u128::from_be_bytes(*id.as_bytes()))))
+pub fn read_id<Of>(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<Id<Of>>> {
+    Ok(value.value::<Uuid>()?.map(id_of))
 }
 
 /// Reads a `timestamptz` from a result column, in microseconds since 2000-01-01 UTC.

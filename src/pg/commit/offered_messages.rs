@@ -1,7 +1,7 @@
 //! The messages of a push, in a form that fits into shared memory.
 
 use queen_core::segment::NewFrame;
-use queen_core::types::TraceId;
+use queen_core::types::{MessageId, TraceId};
 
 pub const MAX_MESSAGES: usize = 16;
 /// The limit for payloads, headers, keys and producers together.
@@ -9,7 +9,7 @@ pub const MAX_BYTES: usize = 4048;
 
 #[derive(Clone, Copy, Default)]
 struct Head {
-    id: u128,
+    id: MessageId,
     trace_id: Option<TraceId>,
     /// The lengths of payload, headers, key and producer.
     lengths: [Option<u16>; 4],

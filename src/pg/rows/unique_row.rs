@@ -10,7 +10,7 @@ use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Origin, Row, Tid, block_of};
 use foldhash::HashMap;
 use pgrx::pg_sys::{self, Datum};
-use queen_core::types::UuidBits;
+use queen_core::types::Id;
 use std::cell::RefCell;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -26,7 +26,7 @@ thread_local! {
 #[derive(Clone, Copy)]
 pub enum KeyColumn<'a> {
     Int8(Column<i64>, i64),
-    Uuid(Column<u128>, u128),
+    Uuid(Column<Id<()>>, u128),
     Text(Column<&'static str>, &'a str),
 }
 
@@ -35,8 +35,8 @@ impl<'a> KeyColumn<'a> {
         Self::Int8(Column::at(column.position()), number.to_bigint())
     }
 
-    pub fn uuid<T: UuidBits>(column: Column<T>, id: T) -> Self {
-        Self::Uuid(Column::at(column.position()), id.bits())
+    pub fn uuid<Of>(column: Column<Id<Of>>, id: Id<Of>) -> Self {
+        Self::Uuid(Column::at(column.position()), id.raw())
     }
 
     fn value(self) -> Value<'a> {
@@ -58,7 +58,7 @@ impl<'a> KeyColumn<'a> {
     fn matches(self, row: &Row<'_>) -> bool {
         match self {
             KeyColumn::Int8(column, number) => row.get(column) == number,
-            KeyColumn::Uuid(column, id) => row.get(column) == id,
+            KeyColumn::Uuid(column, id) => row.get(column).raw() == id,
             KeyColumn::Text(column, text) => row.get(column) == text,
         }
     }

@@ -75,15 +75,6 @@ impl<T: Bigint> FromColumn for T {
     }
 }
 
-impl FromColumn for u128 {
-    type Value<'row> = Self;
-    #[inline]
-    unsafe fn read<'row>(datum: Datum, _: bool) -> Self::Value<'row> {
-        // SAFETY: the caller guarantees a uuid.
-        unsafe { uuid_of(datum) }
-    }
-}
-
 impl<Of> FromColumn for Id<Of> {
     type Value<'row> = Self;
     unsafe fn read<'row>(datum: Datum, _: bool) -> Self::Value<'row> {

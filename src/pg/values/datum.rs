@@ -4,7 +4,7 @@
 use crate::pg::values::jsonb;
 use crate::pg::values::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
-use queen_core::types::{Id, Number, UuidBits};
+use queen_core::types::{Id, Number};
 
 /// A value of a table column, of an index condition, or of a SQL function's result.
 #[derive(Clone, Copy, Debug)]
@@ -63,14 +63,10 @@ impl Value<'_> {
         items.iter().map(|item| item.to_bigint()).collect::<Vec<_>>().into_datum().map_or(Value::Null, Value::Raw)
     }
 
-    pub fn uuids(items: &[impl UuidBits]) -> Value<'static> {
+    pub fn uuids<Of: Copy>(items: &[Id<Of>]) -> Value<'static> {
         use pgrx::IntoDatum;
-        let items: Vec<pgrx::Uuid> = items.iter().map(|id| pgrx::Uuid::from_bytes(id.bits().to_be_bytes())).collect();
+        let items: Vec<pgrx::Uuid> = items.iter().map(|id| pgrx::Uuid::from_bytes(id.raw().to_be_bytes())).collect();
         items.into_datum().map_or(Value::Null, Value::Raw)
-    }
-
-    pub fn opt_uuid(id: Option<u128>) -> Value<'static> {
-        id.map_or(Value::Null, Value::Uuid)
     }
 
     pub fn opt_int8(n: Option<i64>) -> Value<'static> {
@@ -105,12 +101,6 @@ impl<Of: Copy> Bigint for Number<Of> {
     }
     fn to_bigint(self) -> i64 {
         self.raw()
-    }
-}
-
-impl From<u128> for Value<'_> {
-    fn from(id: u128) -> Self {
-        Value::Uuid(id)
     }
 }
 
@@ -250,6 +240,10 @@ pub unsafe fn copy_of(datum: Datum) -> Vec<u8> {
         }
         copy
     }
+}
+
+pub fn id_of<Of>(uuid: pgrx::Uuid) -> Id<Of> {
+    Id::new(u128::from_be_bytes(*uuid.as_bytes()))
 }
 
 /// Reads a uuid.

@@ -44,7 +44,6 @@ column_types! {
     for i32: INT4OID, |entry| Ok(entry.value()?.unwrap_or_default()), |number| Value::Int4(*number);
     [T: Bigint + Default] for T: INT8OID, |entry| Ok(read_int8(entry)?.unwrap_or_default()), |number| (*number).into();
     for Time as i64: TIMESTAMPTZOID, |entry| Ok(read_time(entry)?.unwrap_or_default()), |time| Value::Time(*time);
-    for u128: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| Value::Uuid(*id);
     [Of: Copy] for Option<Id<Of>>: UUIDOID, |entry| read_id(entry), |id| (*id).into();
     [Of: Copy + Default] for Id<Of>: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| (*id).into();
     for String: TEXTOID, |entry| Ok(entry.value()?.unwrap_or_default()), |text| Value::Text(text);

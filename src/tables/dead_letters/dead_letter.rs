@@ -16,7 +16,7 @@ use crate::tables::groups::subscription;
 use pgrx::datum::Uuid;
 use queen_core::failure::classify::Class;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, PartitionId, TenantId};
+use queen_core::types::{DeadLetterId, KindHash, PartitionId, TenantId};
 use std::collections::HashMap;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
@@ -104,8 +104,8 @@ pub struct Cause {
     /// The hashes, in the indexed column [`kind`], by which to find dead letters with the same error as this one,
     /// whichever failure class (such as transient) they have. All failure classes are searched, because one error may
     /// be classified differently over time.
-    kinds: [u128; Class::ALL.len()],
-    own_kind: u128,
+    kinds: [KindHash; Class::ALL.len()],
+    own_kind: KindHash,
     pub fingerprint: String,
     pub failed_at: i64,
 }
@@ -125,12 +125,10 @@ impl Cause {
 pub fn may_have(tables: &Tables, cause: &Cause, since: i64, mut enough: i32) -> bool {
     let table = tables.dead_letter_record().borrow();
     // An error rarely has another class, so one scan for all statuses mostly rules that class out.
-    let exists =
-        |kind| table.scan(3, &[eq(1, Value::Uuid(kind))], Visibility::IncludingUncommitted).forward().is_some();
+    let exists = |kind| table.scan(3, &[eq(1, kind)], Visibility::IncludingUncommitted).forward().is_some();
     let kinds = cause.kinds.into_iter().filter(|&kind| kind == cause.own_kind || exists(kind));
     for (kind, status) in kinds.flat_map(|kind| STATUSES.map(|status| (kind, status))) {
-        let keys =
-            [eq(1, Value::Uuid(kind)), eq(2, Value::Text(status)), cmp(3, Compare::GreaterOrEqual, Value::Time(since))];
+        let keys = [eq(1, kind), eq(2, Value::Text(status)), cmp(3, Compare::GreaterOrEqual, Value::Time(since))];
         let mut scan = table.scan(3, &keys, Visibility::IncludingUncommitted);
         while enough > 0 && scan.forward().is_some() {
             enough -= 1;
@@ -179,7 +177,7 @@ impl Listed {
             "SELECT r.id, octet_length(r.payload)::bigint + coalesce(octet_length(r.traceback), 0) FROM {rest}"
         );
         let records = spi::select("listing dead letters", &statement, args, |row| {
-            Ok((row[1].value()?.unwrap_or(uuid(0)), row[2].value()?.unwrap_or_default()))
+            Ok((row[1].value()?.unwrap_or(uuid(DeadLetterId::NIL)), row[2].value()?.unwrap_or_default()))
         });
         Listed { records }
     }
@@ -506,7 +504,7 @@ pub fn partition_ids(tables: &Tables) -> impl Iterator<Item = PartitionId> {
         let keys = [cmp(1, Compare::GreaterOrEqual, id)];
         table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(PARTITION_ID))
     };
-    std::iter::successors(first_from(PartitionId::NIL), move |id| first_from(id.next()?))
+    std::iter::successors(first_from(PartitionId::NIL), move |id| first_from(id.plus(1)?))
 }
 
 /// Returns whether at least one consumer group has a dead letter for this message.

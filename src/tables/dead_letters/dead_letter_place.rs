@@ -10,14 +10,14 @@ use pgrx::datum::Uuid;
 use queen_core::id;
 use queen_core::replay::replay_headers::has_replay_prefix;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, PartitionId, TenantId};
+use queen_core::types::{DeadLetterId, MessageId, PartitionId, TenantId};
 
 pub struct Place {
     pub dlq_id: DeadLetterId,
     pub partition_id: PartitionId,
     pub group: String,
     pub offset: i64,
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub may_be_replay: bool,
 }
 
@@ -67,7 +67,7 @@ pub fn lock_in_order(tenant: TenantId, filter: &str) -> Vec<(DeadLetterId, usize
 }
 
 /// Asks `queen.first_place`, also about the replays of the running statement.
-pub fn first_offset(partition_id: PartitionId, group: &str, message_id: u128, offset: i64) -> Option<i64> {
+pub fn first_offset(partition_id: PartitionId, group: &str, message_id: MessageId, offset: i64) -> Option<i64> {
     let statement = "SELECT first_offset::text FROM queen.first_place($1::uuid, $2, $3::uuid, $4::bigint)";
     let args: [&str; 4] = [&id::format(partition_id), group, &id::format(message_id), &offset.to_string()];
     let [first] = spi::first_row_now("reading the audit log", statement, &args)?;

@@ -9,7 +9,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId, TraceId};
+use queen_core::types::{DeadLetterId, KindHash, MessageId, PartitionId, QueueNo, TenantId, TraceId};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(in crate::tables) const ID: Column<DeadLetterId> = Column::at(0);
@@ -36,7 +36,7 @@ stored_record! {
     partition_id: PartitionId = "partition_id",
     group: String = "consumer_group",
     offset: i64 = "at_offset",
-    message_id: u128 = "message_id",
+    message_id: MessageId = "message_id",
     transaction_id: String = "transaction_id",
     payload: Vec<u8> = "payload",
     headers: Option<Vec<u8>> = "headers",
@@ -82,7 +82,7 @@ pub(in crate::tables) const COLUMNS: &str = Record::SELECT_LIST;
 
 /// Returns the kind of a dead letter: a hash of its tenant, queue, group, failure class, error code and the fingerprint
 /// of its error text. The statistics table `dlq_tally` counts dead letters by their column `kind`.
-pub(in crate::tables) fn kind(r: &Record) -> u128 {
+pub(in crate::tables) fn kind(r: &Record) -> KindHash {
     let parts = [&r.queue, &r.group, &r.class, &r.code, &r.fingerprint];
     let mut named = Vec::with_capacity(16 + parts.iter().map(|part| part.len() + 1).sum::<usize>());
     named.extend_from_slice(&r.tenant.to_be_bytes());
@@ -90,13 +90,13 @@ pub(in crate::tables) fn kind(r: &Record) -> u128 {
         named.extend_from_slice(part.as_bytes());
         named.push(0);
     }
-    xxh3_128(&named)
+    KindHash::new(xxh3_128(&named))
 }
 
 /// Inserts a dead letter of the given [`kind`].
-pub(in crate::tables) fn insert(table: &Table, r: &Record, kind: u128) {
+pub(in crate::tables) fn insert(table: &Table, r: &Record, kind: KindHash) {
     let columns = r.columns();
-    let computed = [Value::Int8(transaction_hash(&r.transaction_id) as i64), Value::Uuid(kind)];
+    let computed = [Value::Int8(transaction_hash(&r.transaction_id) as i64), kind.into()];
     let (first, appended) = columns.split_at(table.columns_by_position() - computed.len());
     let mut row: Vec<Value<'_>> = first.iter().map(|column| column.value).chain(computed).collect();
     row.resize(row.len() + appended.len(), Value::Null);
@@ -142,7 +142,7 @@ impl Record {
             self.partition_id.into(),
             Value::Text(&self.group),
             Value::Int8(self.offset),
-            Value::Uuid(self.message_id),
+            self.message_id.into(),
             Value::Text(&self.transaction_id),
             payload,
             payload_text,

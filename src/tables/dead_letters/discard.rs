@@ -2,6 +2,7 @@
 
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::spi::{self, read_id, uuid};
+use crate::pg::values::datum::id_of;
 use pgrx::datum::Uuid;
 use queen_core::types::{DeadLetterId, TenantId};
 
@@ -24,8 +25,7 @@ impl Discard<'_> {
         let mut answers = spi::select("discarding dead letters", statement, &args, |row| {
             let Some(state) = row[2].value::<String>()? else {
                 let warn_of = row[5].value::<Vec<Uuid>>()?.unwrap_or_default();
-                let warn_of: Vec<DeadLetterId> =
-                    warn_of.iter().map(|id| DeadLetterId::new(u128::from_be_bytes(*id.as_bytes()))).collect();
+                let warn_of = warn_of.into_iter().map(id_of).collect();
                 return Ok(Ok((row[1].value::<i64>()?.unwrap_or(0), warn_of)));
             };
             let kind = ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state);

@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use queen_core::id;
-use queen_core::types::{DeadLetterId, TenantId};
+use queen_core::types::{DeadLetterId, MessageId, TenantId};
 use serde_json::Value;
 
 /// Adds an action of the session's user to the audit log. The audit log takes the user's name from the setting
@@ -27,7 +27,7 @@ pub fn note_own(tenant: TenantId, action: &str, queue: &str, detail: &Value) {
 }
 
 /// Returns whether the audit log names a message as the replay of a dead letter.
-pub fn has_replay(tenant: TenantId, message_id: u128) -> bool {
+pub fn has_replay(tenant: TenantId, message_id: MessageId) -> bool {
     // `OFFSET 0` keeps the planner from reading the tenant's whole log through the index of tenants.
     let statement = "SELECT 1 FROM (SELECT tenant, detail FROM queen.dlq_event \
                                      WHERE detail ? 'messageId' AND detail ->> 'messageId' = $2::text OFFSET 0) e \

@@ -14,7 +14,7 @@ use crate::tables::database::hold;
 use crate::tables::dead_letters::dead_letter_filter::Filter;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use queen_core::delivery::retry::EXHAUSTED;
-use queen_core::types::TenantId;
+use queen_core::types::{KindHash, TenantId};
 
 const MINUTE: i64 = 60_000_000;
 /// Approximate number of surplus rows in the table `dlq_tally` at which a query of the dead letter counts compacts it.
@@ -22,7 +22,7 @@ const MAX_UNMERGED_ROWS: i64 = 5_000;
 
 /// The number of dead letters with the same queue, group, error and status.
 pub struct Kind {
-    pub kind: u128,
+    pub kind: KindHash,
     pub status: String,
     pub count: i64,
 }
@@ -33,7 +33,7 @@ pub struct Kinds {
     pub total: i64,
 }
 
-pub fn count_filed(tables: &Tables, r: &Record, kind: u128) {
+pub fn count_filed(tables: &Tables, r: &Record, kind: KindHash) {
     tables.dlq_tally_filed().borrow().insert(&[
         r.tenant.into(),
         Value::Text(&r.queue),
@@ -42,7 +42,7 @@ pub fn count_filed(tables: &Tables, r: &Record, kind: u128) {
         Value::Text(&r.code),
         Value::Text(&r.fingerprint),
         Value::Text(&r.status),
-        Value::Uuid(kind),
+        kind.into(),
         Value::Time(r.failed_at - r.failed_at.rem_euclid(MINUTE)),
         Value::Int8(1),
         Value::Int8(i64::from([&r.reason, &r.code].into_iter().any(|word| word == EXHAUSTED))),

@@ -56,7 +56,7 @@ pub fn fail_canaries_unless(
             AND i.to_partition_id = $1 AND i.at_offset BETWEEN $2 AND $3 AND NOT i.failed_again";
     let items =
         spi::query("reading canaries", statement, &[uuid(partition_id).into(), first.into(), last.into()], |row| {
-            Ok((read_id::<PlanId>(&row[1])?.zip(row[2].value::<i32>()?))
+            Ok((read_id::<queen_core::types::of::Plan>(&row[1])?.zip(row[2].value::<i32>()?))
                 .zip(row[3].value::<String>()?.zip(spi::read_int8(&row[4])?)))
         });
     for ((plan_id, n), _) in items.into_iter().flatten().filter(|(_, (group, offset))| !is_completed(group, *offset)) {

@@ -5,7 +5,7 @@ use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::pg::commit::transaction;
 use crate::tables::flows::flow_wait;
 use queen_core::id;
-use queen_core::types::TenantId;
+use queen_core::types::{FlowId, MessageId, TenantId};
 use std::collections::HashSet;
 
 /// The job that a flow pushes at its end.
@@ -20,11 +20,11 @@ pub struct LastJob {
 #[derive(Clone, Copy)]
 pub struct Settings<'a> {
     pub name: Option<&'a str>,
-    pub parent: Option<u128>,
+    pub parent: Option<FlowId>,
     pub group: Option<&'a str>,
 }
 
-pub fn insert(tenant: TenantId, flow_id: u128, settings: Settings<'_>, job: &LastJob) {
+pub fn insert(tenant: TenantId, flow_id: FlowId, settings: Settings<'_>, job: &LastJob) {
     let statement = "INSERT INTO queen.flow (tenant, flow_id, name, parent_id, consumer_group, queue, partition, payload, \
             is_encrypted, headers) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
     let values = [
@@ -52,7 +52,7 @@ pub struct Kept {
 }
 
 /// Keeps a flow from ending until this transaction ends.
-pub fn keep(tenant: TenantId, flow_id: u128) -> Option<Kept> {
+pub fn keep(tenant: TenantId, flow_id: FlowId) -> Option<Kept> {
     thread_local! {
         static KEEP: Prepared = const { Prepared::new(
             "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members, queue FROM queen.flow \
@@ -76,7 +76,7 @@ pub fn keep(tenant: TenantId, flow_id: u128) -> Option<Kept> {
 /// A flow as it is committed now.
 #[derive(Clone)]
 pub struct Found {
-    pub flow_id: u128,
+    pub flow_id: FlowId,
     pub queue: String,
     pub group: Option<String>,
     pub keeps_members: bool,
@@ -84,7 +84,7 @@ pub struct Found {
     pub counted: usize,
 }
 
-pub fn find(tenant: TenantId, flow_id: u128) -> Option<Found> {
+pub fn find(tenant: TenantId, flow_id: FlowId) -> Option<Found> {
     let statement = "SELECT queue, consumer_group, keeps_members, ended_at IS NULL AND NOT is_closed, \
         completed + dead + cancelled + skipped + expired + settled FROM queen.flow \
         WHERE flow_id = $2::uuid AND tenant = $1::uuid";
@@ -101,7 +101,7 @@ pub fn find(tenant: TenantId, flow_id: u128) -> Option<Found> {
 }
 
 /// Waits for the transactions that add members, and keeps others from doing so.
-fn lock(flow_id: u128) {
+fn lock(flow_id: FlowId) {
     spi::execute("locking a flow", "SELECT FROM queen.flow WHERE flow_id = $1 FOR UPDATE", &[uuid(flow_id).into()]);
 }
 
@@ -112,7 +112,7 @@ pub struct Options {
 }
 
 /// Turns options on. Returns `false` if the flow is sealed, or has counted a member.
-pub fn turn_on(flow_id: u128, options: Options) -> bool {
+pub fn turn_on(flow_id: FlowId, options: Options) -> bool {
     lock(flow_id);
     let statement = "UPDATE queen.flow SET keeps_members = keeps_members OR $2 OR $3, stops_on_failure = stops_on_failure OR $3 \
         WHERE flow_id = $1 AND sealed_at IS NULL AND completed + dead + cancelled + skipped + expired + settled = 0";
@@ -123,7 +123,7 @@ pub fn turn_on(flow_id: u128, options: Options) -> bool {
     ) > 0
 }
 
-pub fn open_children(flow_id: u128) -> Vec<u128> {
+pub fn open_children(flow_id: FlowId) -> Vec<FlowId> {
     let statement = "SELECT flow_id FROM queen.flow WHERE parent_id = $1 AND ended_at IS NULL ORDER BY 1";
     spi::query("looking for flows", statement, &[uuid(flow_id).into()], |row| {
         Ok(spi::read_id(&row[1])?.unwrap_or_default())
@@ -131,7 +131,7 @@ pub fn open_children(flow_id: u128) -> Vec<u128> {
 }
 
 /// Refuses further members.
-pub fn close(flow_id: u128) {
+pub fn close(flow_id: FlowId) {
     lock(flow_id);
     spi::execute(
         "closing a flow",
@@ -141,7 +141,7 @@ pub fn close(flow_id: u128) {
 }
 
 /// Drops the last job of a flow that this transaction counts, because a member has failed for good.
-pub fn give_up(tenant: TenantId, flow_id: u128) {
+pub fn give_up(tenant: TenantId, flow_id: FlowId) {
     let statement = "UPDATE queen.flow SET cancelled_by = 'queen', cancelled_at = clock_timestamp(), payload = NULL, headers = NULL \
         WHERE flow_id = $1 RETURNING queue";
     let queue = spi::query("cancelling a flow", statement, &[uuid(flow_id).into()], |row| row[1].value::<String>());
@@ -153,13 +153,13 @@ const SEAL: &str = "sealed_at = coalesce(sealed_at, clock_timestamp()), check_at
     changed_at = clock_timestamp()";
 
 /// Returns `false` if the flow was sealed before.
-pub fn seal(flow_id: u128) -> bool {
+pub fn seal(flow_id: FlowId) -> bool {
     let statement = format!("UPDATE queen.flow SET {SEAL} WHERE flow_id = $1 AND sealed_at IS NULL");
     spi::execute("sealing a flow", &statement, &[uuid(flow_id).into()]) > 0
 }
 
 /// Drops the last job of one flow, or of all whose last job is for this queue. Returns whether there was one.
-pub fn cancel(tenant: TenantId, queue: &str, flow_id: Option<u128>) -> bool {
+pub fn cancel(tenant: TenantId, queue: &str, flow_id: Option<FlowId>) -> bool {
     let statement = format!(
         "UPDATE queen.flow SET {SEAL}, cancelled_by = queen.actor(), cancelled_at = clock_timestamp(), \
                 payload = NULL, headers = NULL \
@@ -175,7 +175,7 @@ pub fn cancel(tenant: TenantId, queue: &str, flow_id: Option<u128>) -> bool {
 }
 
 /// Returns those of the messages that will be stored later: timers, and the last jobs of flows.
-pub fn not_stored_yet(ids: impl Iterator<Item = u128>) -> HashSet<u128> {
+pub fn not_stored_yet(ids: impl Iterator<Item = MessageId>) -> HashSet<MessageId> {
     let statement = "SELECT string_agg(id::text, ',') FROM unnest(string_to_array($1, ',')::uuid[]) id \
           WHERE (SELECT true FROM queen.timer WHERE message_id = id AND cron IS NULL LIMIT 1) \
              OR (SELECT payload IS NOT NULL FROM queen.flow WHERE flow_id = id)";
@@ -185,13 +185,13 @@ pub fn not_stored_yet(ids: impl Iterator<Item = u128>) -> HashSet<u128> {
 }
 
 /// Keeps others from adding members. Returns `false` if an open transaction has added some.
-pub fn exclude_new_members(flow_id: u128) -> bool {
+pub fn exclude_new_members(flow_id: FlowId) -> bool {
     let statement = "SELECT FROM queen.flow WHERE flow_id = $1 FOR UPDATE SKIP LOCKED";
     spi::execute("locking a flow", statement, &[uuid(flow_id).into()]) > 0
 }
 
 /// Ends a flow after [`exclude_new_members`]. Returns its last job, unless that is cancelled.
-pub fn end(flow_id: u128) -> Option<LastJob> {
+pub fn end(flow_id: FlowId) -> Option<LastJob> {
     let statement = "WITH ended AS (UPDATE queen.flow SET ended_at = clock_timestamp(), payload = NULL, headers = NULL \
                                      WHERE flow_id = $1) \
          SELECT queue, partition, payload, is_encrypted, headers FROM queen.flow WHERE flow_id = $1 AND payload IS NOT NULL";
@@ -204,7 +204,7 @@ pub fn end(flow_id: u128) -> Option<LastJob> {
 }
 
 /// Returns the sealed flows whose last job is for this queue, and does not wait for a replay that nobody has made.
-pub fn awaited_by(tenant: TenantId, queue: &str) -> Vec<u128> {
+pub fn awaited_by(tenant: TenantId, queue: &str) -> Vec<FlowId> {
     let statement = "SELECT flow_id FROM queen.flow f WHERE ended_at IS NULL AND tenant = $1 AND queue = $2 AND sealed_at IS NOT NULL \
         AND payload IS NOT NULL AND (NOT stops_on_failure OR dead + expired = 0 \
             OR EXISTS (SELECT FROM queen.flow_member m WHERE m.flow_id = f.flow_id AND m.kind = 2 OFFSET 0)) ORDER BY changed_at DESC";
@@ -214,7 +214,7 @@ pub fn awaited_by(tenant: TenantId, queue: &str) -> Vec<u128> {
 }
 
 /// Returns up to `limit` sealed flows in which nothing has ended since the time `since`, those first that were stalled at their last count.
-pub fn quiet(tenant: TenantId, since: i64, limit: i64) -> Vec<(u128, Option<String>)> {
+pub fn quiet(tenant: TenantId, since: i64, limit: i64) -> Vec<(FlowId, Option<String>)> {
     let statement = "SELECT flow_id, name FROM queen.flow WHERE ended_at IS NULL AND changed_at < $2 AND tenant = $1 \
         AND sealed_at IS NOT NULL AND cancelled_at IS NULL ORDER BY is_stalled DESC, changed_at LIMIT $3";
     spi::select("looking for flows", statement, &[uuid(tenant).into(), spi::time(since), limit.into()], |row| {

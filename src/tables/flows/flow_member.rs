@@ -7,12 +7,12 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::flows::flow_wait;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::TenantId;
+use queen_core::types::{FlowId, MessageId, TenantId};
 use std::ops::RangeInclusive;
 
-const FLOW_ID: Column<u128> = Column::at(0);
-const MEMBER_ID: Column<u128> = Column::at(1);
-const MESSAGE_ID: Column<u128> = Column::at(2);
+const FLOW_ID: Column<FlowId> = Column::at(0);
+const MEMBER_ID: Column<MessageId> = Column::at(1);
+const MESSAGE_ID: Column<MessageId> = Column::at(2);
 const TENANT: Column<TenantId> = Column::at(3);
 const ADDED_AT: Column<i64> = Column::at(4);
 const KIND: Column<i64> = Column::at(5);
@@ -37,10 +37,10 @@ pub enum Kind {
 
 #[derive(Clone)]
 pub struct Listed {
-    pub flow_id: u128,
+    pub flow_id: FlowId,
     /// This and `added_at` are the same for a member and its replays.
-    pub member_id: u128,
-    pub message_id: u128,
+    pub member_id: MessageId,
+    pub message_id: MessageId,
     pub tenant: TenantId,
     pub added_at: i64,
     pub kind: Kind,
@@ -105,19 +105,15 @@ fn read(tables: &Tables, index: usize, keys: &[Key<'_>], limit: usize) -> Vec<(T
     std::iter::from_fn(|| scan.forward().map(|row| (row.tid, Listed::read(&row)))).take(limit).collect()
 }
 
-pub fn of_flow(tables: &Tables, flow_id: u128, kinds: RangeInclusive<Kind>, limit: usize) -> Vec<(Tid, Listed)> {
+pub fn of_flow(tables: &Tables, flow_id: FlowId, kinds: RangeInclusive<Kind>, limit: usize) -> Vec<(Tid, Listed)> {
     let from = cmp(2, Compare::GreaterOrEqual, Value::Int8(*kinds.start() as i64));
     let upto = cmp(2, Compare::LessOrEqual, Value::Int8(*kinds.end() as i64));
-    read(tables, BY_FLOW, &[eq(1, Value::Uuid(flow_id)), from, upto], limit)
+    read(tables, BY_FLOW, &[eq(1, flow_id), from, upto], limit)
 }
 
 /// Returns the member of a replay, if it is counted as failed.
 pub fn failed_member(tables: &Tables, replay: &Listed) -> Option<(Tid, Listed)> {
-    let keys = [
-        eq(1, Value::Uuid(replay.flow_id)),
-        eq(2, Value::Int8(Kind::Failed as i64)),
-        eq(3, Value::Time(replay.added_at)),
-    ];
+    let keys = [eq(1, replay.flow_id), eq(2, Value::Int8(Kind::Failed as i64)), eq(3, Value::Time(replay.added_at))];
     read(tables, BY_FLOW, &keys, usize::MAX).into_iter().find(|(_, member)| member.member_id == replay.member_id)
 }
 
@@ -125,24 +121,24 @@ pub fn of_queue(
     tables: &Tables,
     tenant: TenantId,
     queue: &str,
-    ids: RangeInclusive<u128>,
+    ids: RangeInclusive<MessageId>,
     limit: usize,
 ) -> Vec<(Tid, Listed)> {
-    let from = cmp(3, Compare::GreaterOrEqual, Value::Uuid(*ids.start()));
-    let upto = cmp(3, Compare::LessOrEqual, Value::Uuid(*ids.end()));
+    let from = cmp(3, Compare::GreaterOrEqual, *ids.start());
+    let upto = cmp(3, Compare::LessOrEqual, *ids.end());
     read(tables, BY_QUEUE, &[eq(1, tenant), eq(2, Value::Text(queue)), from, upto], limit)
 }
 
 pub fn any_in(tables: &Tables, tenant: TenantId, queue: &str) -> bool {
-    !of_queue(tables, tenant, queue, 0..=u128::MAX, 1).is_empty()
+    !of_queue(tables, tenant, queue, MessageId::NIL..=MessageId::MAX, 1).is_empty()
 }
 
-pub fn of_message(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Vec<(Tid, Listed)> {
+pub fn of_message(tables: &Tables, tenant: TenantId, queue: &str, message_id: MessageId) -> Vec<(Tid, Listed)> {
     of_queue(tables, tenant, queue, message_id..=message_id, usize::MAX)
 }
 
 /// Tells a flow of the replay of a message that it lists.
-pub fn add_replay(tables: &Tables, dead: &Listed, queue: &str, message_id: u128) {
+pub fn add_replay(tables: &Tables, dead: &Listed, queue: &str, message_id: MessageId) {
     insert(tables, &Listed { message_id, kind: Kind::NewReplay, queue: queue.to_owned(), outcome: None, ..*dead });
     flow_wait::wake(tables, dead.flow_id);
 }

@@ -1,11 +1,12 @@
 //! Reads one row of the view `flows`.
 
 use crate::pg::calls::spi::{self, read_id, read_time, uuid};
+use queen_core::types::FlowId;
 
 pub struct FlowState {
     pub name: Option<String>,
     pub queue: String,
-    pub parent_id: Option<u128>,
+    pub parent_id: Option<FlowId>,
     pub state: Option<String>,
     /// The columns from `total` to `settled`.
     pub counts: Vec<Option<i64>>,
@@ -14,7 +15,7 @@ pub struct FlowState {
 }
 
 /// Finds a flow of the session's tenant.
-pub fn find(flow_id: u128) -> Option<FlowState> {
+pub fn find(flow_id: FlowId) -> Option<FlowState> {
     spi::select("reading a flow", "SELECT * FROM queen.flow_row($1)", &[uuid(flow_id).into()], |row| {
         Ok(FlowState {
             name: row[2].value()?,

@@ -4,7 +4,7 @@ use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::tables::flows::flow::Options;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::flow::Counts;
-use queen_core::types::TenantId;
+use queen_core::types::{FlowId, MessageId, TenantId};
 
 /// Returns when the next flow must be counted.
 pub fn next_check(tenant: Option<TenantId>) -> Option<i64> {
@@ -27,11 +27,11 @@ pub fn count_open(limit: i64) -> i64 {
 
 /// A flow that this transaction counts.
 pub struct Counting {
-    pub flow_id: u128,
+    pub flow_id: FlowId,
     pub tenant: TenantId,
     pub is_sealed: bool,
     /// The message id at which the current round through its members goes on.
-    pub next_member: u128,
+    pub next_member: MessageId,
     pub changed_at: i64,
     pub counts: Counts,
     pub group: Option<String>,
@@ -104,7 +104,7 @@ pub fn write_counts(flow: &Counting, check_at: i64) {
 }
 
 /// Makes a flow due, before those that have been quiet. Returns `false` if another transaction has locked it.
-pub fn wake(flow_id: u128, now: i64) -> bool {
+pub fn wake(flow_id: FlowId, now: i64) -> bool {
     thread_local! {
         static WAKE: Prepared = const { Prepared::new(
             "WITH woken AS (UPDATE queen.flow SET check_at = least(check_at, $2), changed_at = $2 WHERE flow_id = ( \

@@ -9,16 +9,16 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::flows::watched_job::{self, SCHEDULES};
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{FlowId, MessageId, PartitionNo, TenantId};
 use std::collections::BTreeSet;
 
 const PID: Column<PartitionNo> = Column::at(0);
 const AT_OFFSET: Column<i64> = Column::at(1);
-const FLOW_ID: Column<u128> = Column::at(2);
+const FLOW_ID: Column<FlowId> = Column::at(2);
 const CONSUMER_GROUP: Column<&str> = Column::at(3);
 
 /// Stands in place of a flow's id.
-pub const ALL_FLOWS: u128 = u128::MAX;
+pub const ALL_FLOWS: FlowId = FlowId::MAX;
 
 /// A partition and a group, which is empty for all. The default has the flows that are woken.
 #[derive(Clone, Default)]
@@ -32,12 +32,12 @@ impl Line {
         [eq(1, self.pid), eq(2, Value::Text(&self.group))]
     }
 
-    fn insert(&self, tables: &Tables, offset: i64, flow_id: u128) {
-        let row = [self.pid.into(), Value::Int8(offset), Value::Uuid(flow_id), Value::Text(&self.group)];
+    fn insert(&self, tables: &Tables, offset: i64, flow_id: FlowId) {
+        let row = [self.pid.into(), Value::Int8(offset), flow_id.into(), Value::Text(&self.group)];
         tables.flow_wait().borrow().insert(&row);
     }
 
-    pub fn join(&self, tables: &Tables, offset: i64, flow_id: u128) {
+    pub fn join(&self, tables: &Tables, offset: i64, flow_id: FlowId) {
         let (table, [pid, group]) = (tables.flow_wait().borrow(), self.keys());
         let mut scan = table.scan(0, &[pid, group, eq(3, Value::Int8(offset))], Visibility::CommittedNow);
         if !std::iter::from_fn(|| scan.forward().map(|row| row.get(FLOW_ID))).any(|other| other == flow_id) {
@@ -46,7 +46,7 @@ impl Line {
     }
 
     /// Returns the first rows with their flows, as long as their offsets are reached.
-    pub fn reached(&self, tables: &Tables, limit: usize, is_reached: impl Fn(i64) -> bool) -> Vec<(Tid, u128)> {
+    pub fn reached(&self, tables: &Tables, limit: usize, is_reached: impl Fn(i64) -> bool) -> Vec<(Tid, FlowId)> {
         let table = tables.flow_wait().borrow();
         let mut scan = table.scan(0, &self.keys(), Visibility::CommittedNow);
         let next =
@@ -67,12 +67,12 @@ impl Line {
     }
 }
 
-pub fn delete(tables: &Tables, tid: Tid, flow_id: u128) {
+pub fn delete(tables: &Tables, tid: Tid, flow_id: FlowId) {
     tables.flow_wait().borrow().delete_if(tid, |row| row.get(FLOW_ID) == flow_id);
 }
 
 /// Lets a flow be counted after this transaction's commit.
-pub fn wake(tables: &Tables, flow_id: u128) {
+pub fn wake(tables: &Tables, flow_id: FlowId) {
     Line::default().insert(tables, 0, flow_id);
     transaction::wake_worker_at(clock::now());
 }
@@ -83,13 +83,13 @@ pub fn wake_restored() {
 }
 
 /// Wakes those watchers that are flows.
-pub fn wake_each(tables: &Tables, watchers: impl IntoIterator<Item = u128>) {
-    let flows: BTreeSet<u128> = watchers.into_iter().filter(|&watcher| watcher != SCHEDULES).collect();
+pub fn wake_each(tables: &Tables, watchers: impl IntoIterator<Item = FlowId>) {
+    let flows: BTreeSet<FlowId> = watchers.into_iter().filter(|&watcher| watcher != SCHEDULES).collect();
     flows.into_iter().for_each(|flow_id| wake(tables, flow_id));
 }
 
 /// Wakes the flows that wait for these messages.
-pub fn wake_for(tenant: TenantId, queue: &str, ids: impl IntoIterator<Item = u128>) {
+pub fn wake_for(tenant: TenantId, queue: &str, ids: impl IntoIterator<Item = MessageId>) {
     let tables = Tables::default();
     if watched_job::any_in(&tables, tenant, queue) {
         let jobs = ids.into_iter().flat_map(|id| watched_job::of_queue(&tables, tenant, queue, id..=id, 1));

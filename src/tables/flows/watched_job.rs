@@ -6,11 +6,11 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Strength, Tid};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::TenantId;
+use queen_core::types::{FlowId, MessageId, TenantId};
 use std::ops::RangeInclusive;
 
-const WATCHER: Column<u128> = Column::at(0);
-const MESSAGE_ID: Column<u128> = Column::at(1);
+const WATCHER: Column<FlowId> = Column::at(0);
+const MESSAGE_ID: Column<MessageId> = Column::at(1);
 const TENANT: Column<TenantId> = Column::at(2);
 const IS_DUPLICATE: Column<bool> = Column::at(3);
 const QUEUE: Column<&str> = Column::at(4);
@@ -20,13 +20,13 @@ const OUTCOME: Column<Option<&str>> = Column::at(6);
 const BY_WATCHER: usize = 0;
 const BY_QUEUE: usize = 1;
 /// The watcher of all runs of schedules.
-pub const SCHEDULES: u128 = 0;
+pub const SCHEDULES: FlowId = MessageId::NIL;
 
 #[derive(Clone)]
 pub struct Watched {
     /// The id of a flow, or [`SCHEDULES`].
-    pub watcher: u128,
-    pub message_id: u128,
+    pub watcher: FlowId,
+    pub message_id: MessageId,
     pub tenant: TenantId,
     /// Whether another push has stored the message, so that it may have gone before this row was committed.
     pub is_duplicate: bool,
@@ -40,8 +40,8 @@ pub struct Watched {
 impl Watched {
     fn values(&self) -> [Value<'_>; 7] {
         [
-            Value::Uuid(self.watcher),
-            Value::Uuid(self.message_id),
+            self.watcher.into(),
+            self.message_id.into(),
             self.tenant.into(),
             Value::Bool(self.is_duplicate),
             Value::Text(&self.queue),
@@ -78,12 +78,12 @@ fn read(
     tables: &Tables,
     index: usize,
     mut keys: Vec<Key<'_>>,
-    ids: RangeInclusive<u128>,
+    ids: RangeInclusive<MessageId>,
     limit: usize,
 ) -> Vec<(Tid, Watched)> {
     let column = keys.len() as i16 + 1;
-    keys.push(cmp(column, Compare::GreaterOrEqual, Value::Uuid(*ids.start())));
-    keys.push(cmp(column, Compare::LessOrEqual, Value::Uuid(*ids.end())));
+    keys.push(cmp(column, Compare::GreaterOrEqual, *ids.start()));
+    keys.push(cmp(column, Compare::LessOrEqual, *ids.end()));
     let table = tables.watched_job().borrow();
     let (mut scan, mut found) = (table.scan(index, &keys, Visibility::LatestSnapshot), Vec::<(Tid, Watched)>::new());
     while let Some(row) = scan.forward()
@@ -103,26 +103,31 @@ fn read(
     found
 }
 
-pub fn of_watcher(tables: &Tables, watcher: u128, ids: RangeInclusive<u128>, limit: usize) -> Vec<(Tid, Watched)> {
-    read(tables, BY_WATCHER, vec![eq(1, Value::Uuid(watcher))], ids, limit)
+pub fn of_watcher(
+    tables: &Tables,
+    watcher: FlowId,
+    ids: RangeInclusive<MessageId>,
+    limit: usize,
+) -> Vec<(Tid, Watched)> {
+    read(tables, BY_WATCHER, vec![eq(1, watcher)], ids, limit)
 }
 
 pub fn of_queue(
     tables: &Tables,
     tenant: TenantId,
     queue: &str,
-    ids: RangeInclusive<u128>,
+    ids: RangeInclusive<MessageId>,
     limit: usize,
 ) -> Vec<(Tid, Watched)> {
     read(tables, BY_QUEUE, vec![eq(1, tenant), eq(2, Value::Text(queue))], ids, limit)
 }
 
 pub fn any_in(tables: &Tables, tenant: TenantId, queue: &str) -> bool {
-    !of_queue(tables, tenant, queue, 0..=u128::MAX, 1).is_empty()
+    !of_queue(tables, tenant, queue, MessageId::NIL..=MessageId::MAX, 1).is_empty()
 }
 
 /// Lets those who watch a message that is dropped as a duplicate watch its original.
-pub fn follow_original(tables: &Tables, tenant: TenantId, queue: &str, dropped: u128, original: u128) {
+pub fn follow_original(tables: &Tables, tenant: TenantId, queue: &str, dropped: MessageId, original: MessageId) {
     for (tid, job) in of_queue(tables, tenant, queue, dropped..=dropped, 1) {
         update(tables, tid, &Watched { message_id: original, is_duplicate: true, ..job });
     }

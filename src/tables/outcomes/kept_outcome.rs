@@ -10,7 +10,7 @@ use crate::tables::outcomes::job_value::JobValue;
 use crate::tables::queues::queue::Queue;
 use queen_core::jobs::lifecycle::{Ending, Kept};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use std::collections::BTreeMap;
 
 const AT: Column<Option<i64>> = Column::at(2);
@@ -24,12 +24,12 @@ const PROBLEM: Column<Option<&str>> = Column::at(11);
 
 pub type KeptOutcome = Kept<JobValue>;
 
-fn keys(tenant: TenantId, queue: &str, message_id: u128) -> [Key<'_>; 3] {
-    [eq(1, tenant), eq(2, Value::Text(queue)), eq(3, Value::Uuid(message_id))]
+fn keys(tenant: TenantId, queue: &str, message_id: MessageId) -> [Key<'_>; 3] {
+    [eq(1, tenant), eq(2, Value::Text(queue)), eq(3, message_id)]
 }
 
 /// Replaces the record of a group, without waiting.
-pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, group: &str, kept: KeptOutcome) {
+pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: MessageId, group: &str, kept: KeptOutcome) {
     for (tid, ..) in read(tables, queue.tenant, &queue.name, message_id).iter().filter(|(_, name, _)| name == group) {
         tables.kept_outcome().borrow().delete_unless_locked(*tid);
     }
@@ -38,7 +38,7 @@ pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, gr
     let result = kept.result.unwrap_or_default();
     tables.kept_outcome().borrow().insert(&[
         queue.tenant.into(),
-        Value::Uuid(message_id),
+        message_id.into(),
         Value::opt_time(kept.ending.at),
         Value::Bool(result.is_encrypted),
         Value::Bool(kept.is_former),
@@ -53,7 +53,7 @@ pub fn put(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, gr
 }
 
 /// Returns the record of each group. That has several rows if 0.4.0 wrote them, or a seek beside retention.
-pub fn find(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> BTreeMap<String, KeptOutcome> {
+pub fn find(tables: &Tables, tenant: TenantId, queue: &str, message_id: MessageId) -> BTreeMap<String, KeptOutcome> {
     let mut rows = read(tables, tenant, queue, message_id);
     rows.sort_by_key(|(.., kept)| (!kept.is_former, kept.ending.at));
     let mut records = BTreeMap::<String, KeptOutcome>::new();
@@ -66,7 +66,7 @@ pub fn find(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) ->
     records
 }
 
-fn read(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Vec<(Tid, String, KeptOutcome)> {
+fn read(tables: &Tables, tenant: TenantId, queue: &str, message_id: MessageId) -> Vec<(Tid, String, KeptOutcome)> {
     let table = tables.kept_outcome().borrow();
     let mut scan = table.scan(0, &keys(tenant, queue, message_id), Visibility::LatestSnapshot);
     let next = || {
@@ -84,7 +84,7 @@ fn read(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) -> Vec
     std::iter::from_fn(next).collect()
 }
 
-pub fn delete(tables: &Tables, tenant: TenantId, queue: &str, message_id: u128) {
+pub fn delete(tables: &Tables, tenant: TenantId, queue: &str, message_id: MessageId) {
     super::group_offsets::delete_matching(&tables.kept_outcome().borrow(), &keys(tenant, queue, message_id));
 }
 

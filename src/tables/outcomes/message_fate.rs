@@ -9,7 +9,7 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{GroupNo, PartitionId, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, MessageId, PartitionId, PartitionNo, TenantId};
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
 pub fn is_dead_letter(
@@ -37,12 +37,12 @@ fn number<T: std::str::FromStr>(text: Option<String>) -> Option<T> {
 
 pub enum Event {
     Cancelled(Ending),
-    Replayed { to_queue: String, as_message: u128 },
+    Replayed { to_queue: String, as_message: MessageId },
 }
 
 /// Returns the last cancellation or replay of a message for a group, or for any, from the audit log. A message that was
 /// cancelled before it was stored is cancelled for all groups.
-pub fn last_event(tenant: TenantId, queue: &str, group: Option<&str>, message_id: u128) -> Option<Event> {
+pub fn last_event(tenant: TenantId, queue: &str, group: Option<&str>, message_id: MessageId) -> Option<Event> {
     // `OFFSET 0` keeps the planner from reading the queue's whole log through another index.
     let statement = format!(
         "SELECT detail ->> 'toQueue', (detail ->> 'messageId')::uuid, actor, {} \
@@ -74,7 +74,7 @@ pub struct Scheduled {
     pub pushed_at: Option<i64>,
 }
 
-pub fn scheduled(tenant: TenantId, queue: &str, message_id: u128) -> Option<Scheduled> {
+pub fn scheduled(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<Scheduled> {
     let statement = format!(
         "SELECT payload, is_encrypted, headers, {} FROM queen.timer WHERE message_id = $3::uuid AND {IS_OF_QUEUE} AND cron IS NULL \
          UNION ALL \
@@ -88,7 +88,7 @@ pub fn scheduled(tenant: TenantId, queue: &str, message_id: u128) -> Option<Sche
 }
 
 /// Returns who has cancelled a job, by its key or together with others, before it was stored.
-pub fn cancelled_early(tenant: TenantId, queue: &str, message_id: u128) -> Option<Ending> {
+pub fn cancelled_early(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<Ending> {
     let statement = format!(
         "SELECT actor, {} FROM queen.cancelled_timer WHERE message_id = $3::uuid AND {IS_OF_QUEUE} UNION ALL \
          SELECT cancelled_by, {} FROM queen.flow WHERE flow_id = $3::uuid AND {IS_OF_QUEUE} AND cancelled_by IS NOT NULL",
@@ -109,7 +109,12 @@ pub struct LastFailure {
 }
 
 /// Reads the dead letter of a message, which outlives it, for one group or any.
-pub fn death(tenant: TenantId, queue: &str, message_id: u128, group: Option<&str>) -> Option<(Ending, LastFailure)> {
+pub fn death(
+    tenant: TenantId,
+    queue: &str,
+    message_id: MessageId,
+    group: Option<&str>,
+) -> Option<(Ending, LastFailure)> {
     let statement = format!(
         "SELECT error, traceback, attempts, reason, {}, status IN ('pending', 'approved') \
          FROM (SELECT * FROM queen.dead_letter_record WHERE message_id = $3::uuid OFFSET 0) r \
@@ -125,7 +130,7 @@ pub fn death(tenant: TenantId, queue: &str, message_id: u128, group: Option<&str
 }
 
 /// Returns the queues and the ids of the replays of a message for any group, and of their replays.
-pub fn all_replays(tenant: TenantId, message_id: u128) -> Vec<(String, u128)> {
+pub fn all_replays(tenant: TenantId, message_id: MessageId) -> Vec<(String, MessageId)> {
     let statement = "WITH RECURSIVE replay(queue, id) AS (SELECT NULL::text, $2::text UNION \
             SELECT e.detail ->> 'toQueue', e.detail ->> 'messageId' FROM replay r, LATERAL (SELECT * FROM queen.dlq_event \
                 WHERE detail ? 'messageId' AND detail ->> 'originalMessageId' = r.id \
@@ -139,7 +144,7 @@ pub fn all_replays(tenant: TenantId, message_id: u128) -> Vec<(String, u128)> {
 }
 
 /// Counts the dead letters of these messages that can still be replayed.
-pub fn open_dead_letters(ids: impl Iterator<Item = u128>) -> usize {
+pub fn open_dead_letters(ids: impl Iterator<Item = MessageId>) -> usize {
     let statement = "SELECT count(*) FROM unnest(string_to_array($1, ',')::uuid[]) m(id), \
         LATERAL (SELECT status FROM queen.dead_letter_record WHERE message_id = m.id OFFSET 0) r WHERE r.status IN ('pending', 'approved')";
     let ids = ids.map(id::format).collect::<Vec<_>>().join(",");
@@ -147,7 +152,7 @@ pub fn open_dead_letters(ids: impl Iterator<Item = u128>) -> usize {
 }
 
 /// Returns the message of which this one is a replay.
-pub fn replayed_from(tenant: TenantId, message_id: u128) -> Option<u128> {
+pub fn replayed_from(tenant: TenantId, message_id: MessageId) -> Option<MessageId> {
     let statement = "SELECT detail ->> 'originalMessageId' \
         FROM (SELECT * FROM queen.dlq_event WHERE detail ? 'messageId' AND detail ->> 'messageId' = $2::text OFFSET 0) e \
         WHERE tenant = $1::uuid AND action IN ('moved', 'replay_moved', 'repaired')";

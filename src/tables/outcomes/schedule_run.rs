@@ -2,12 +2,12 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use crate::tables::produce::cron::Key;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 
 const IS_KEY: &str = "tenant = $1 AND queue = $2 AND name = $3";
 
 /// Returns `false` if the schedule has a run with this message.
-pub fn insert(key: Key<'_>, message_id: u128) -> bool {
+pub fn insert(key: Key<'_>, message_id: MessageId) -> bool {
     let statement = "INSERT INTO queen.schedule_run (tenant, queue, name, message_id) VALUES ($1, $2, $3, $4) \
          ON CONFLICT DO NOTHING";
     let mut values = key.values();
@@ -16,14 +16,14 @@ pub fn insert(key: Key<'_>, message_id: u128) -> bool {
 }
 
 /// Returns the message ids, newest first.
-pub fn of_schedule(key: Key<'_>) -> Vec<u128> {
+pub fn of_schedule(key: Key<'_>) -> Vec<MessageId> {
     let statement = format!("SELECT message_id FROM queen.schedule_run WHERE {IS_KEY} ORDER BY run_at DESC");
     let ids = spi::query("reading the runs of a schedule", &statement, &key.values(), |row| spi::read_id(&row[1]));
     ids.into_iter().flatten().collect()
 }
 
 /// Returns name and message id of the newest run of each schedule that has skipped a time since, if it is older than `before`.
-pub fn blocking(tenant: TenantId, before: i64) -> Vec<(String, u128)> {
+pub fn blocking(tenant: TenantId, before: i64) -> Vec<(String, MessageId)> {
     // As in the view `schedules`, the range keeps the planner from reading all timers.
     let statement = "SELECT r.name, r.message_id \
         FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL AND next_run_at BETWEEN '-infinity' AND 'infinity' OFFSET 0) t, \
@@ -36,7 +36,7 @@ pub fn blocking(tenant: TenantId, before: i64) -> Vec<(String, u128)> {
     })
 }
 
-pub fn delete(key: Key<'_>, message_id: u128) {
+pub fn delete(key: Key<'_>, message_id: MessageId) {
     let mut values = key.values();
     values.push(uuid(message_id).into());
     spi::execute("deleting the run of a schedule", &deleting(&format!("{IS_KEY} AND message_id = $4")), &values);

@@ -9,7 +9,7 @@ use crate::settings;
 use crate::tables::produce::timer::Timer;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 
 #[derive(Clone, Copy)]
 pub struct Key<'a> {
@@ -41,7 +41,7 @@ pub struct Schedule {
     pub runs_left: Option<i32>,
     /// All times up to this one have had their run.
     pub last_run_at: Option<i64>,
-    pub last_message_id: Option<u128>,
+    pub last_message_id: Option<MessageId>,
     pub created_at: i64,
     pub updated_at: i64,
     /// The `queen.actor` of the declaration that has created or changed it.
@@ -119,7 +119,7 @@ pub fn key_of(timer: &Timer) -> Option<Key<'_>> {
 /// What the row of a schedule does next.
 pub struct NextRun {
     pub due_at: i64,
-    pub message_id: u128,
+    pub message_id: MessageId,
 }
 
 #[derive(Clone, Copy)]

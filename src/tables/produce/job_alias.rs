@@ -6,10 +6,10 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 
-const MESSAGE_ID: Column<u128> = Column::at(0);
-const LEADS_TO: Column<u128> = Column::at(1);
+const MESSAGE_ID: Column<MessageId> = Column::at(0);
+const LEADS_TO: Column<MessageId> = Column::at(1);
 const TENANT: Column<TenantId> = Column::at(2);
 const CHECK_AT: Column<i64> = Column::at(3);
 const SERIES: Column<i64> = Column::at(4);
@@ -27,8 +27,8 @@ pub const CHECK_INTERVAL: i64 = 3_600_000_000;
 const REPLACED_KEPT_FOR: i64 = 7 * 86_400_000_000;
 
 pub struct Alias {
-    pub message_id: u128,
-    pub leads_to: u128,
+    pub message_id: MessageId,
+    pub leads_to: MessageId,
     pub tenant: TenantId,
     pub check_at: i64,
     series: i64,
@@ -38,7 +38,7 @@ pub struct Alias {
 
 impl Alias {
     /// Returns the alias of a duplicate.
-    pub fn new(tenant: TenantId, queue: &str, message_id: u128, leads_to: u128) -> Self {
+    pub fn new(tenant: TenantId, queue: &str, message_id: MessageId, leads_to: MessageId) -> Self {
         let check_at = clock::now() + CHECK_INTERVAL;
         Self { message_id, leads_to, tenant, check_at, series: 0, replacement: 0, queue: queue.to_owned() }
     }
@@ -84,12 +84,10 @@ fn newest(tables: &Tables, series: i64) -> Option<Alias> {
 }
 
 /// For a replaced timer, this returns the last replacement, however many lie between.
-pub fn find(tables: &Tables, tenant: TenantId, message_id: u128) -> Option<Alias> {
+pub fn find(tables: &Tables, tenant: TenantId, message_id: MessageId) -> Option<Alias> {
     let table = tables.job_alias().borrow();
-    let found = table
-        .scan(BY_ID, &[eq(1, Value::Uuid(message_id))], Visibility::LatestSnapshot)
-        .forward()
-        .map(|row| Alias::read(&row))?;
+    let found =
+        table.scan(BY_ID, &[eq(1, message_id)], Visibility::LatestSnapshot).forward().map(|row| Alias::read(&row))?;
     if found.is_replaced() { newest(tables, found.series) } else { Some(found) }.filter(|alias| alias.tenant == tenant)
 }
 

@@ -15,7 +15,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
 use queen_core::options::Interface;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{TenantId, TraceId};
+use queen_core::types::{MessageId, TenantId, TraceId};
 
 const PAYLOAD: Column<&str> = Column::at(8);
 const IS_ENCRYPTED: Column<bool> = Column::at(9);
@@ -27,7 +27,7 @@ pub struct Timer {
     pub key: String,
     pub partition: String,
     pub deliver_at: i64,
-    pub message_id: u128,
+    pub message_id: MessageId,
     /// The id that the producer has chosen so that duplicates are detected, or `None` to use the message id.
     pub transaction_id: Option<String>,
     pub payload: String,
@@ -92,7 +92,7 @@ pub struct NewTimer<'a> {
     pub key: Option<&'a str>,
     pub partition: &'a str,
     pub deliver_at: i64,
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub transaction_id: Option<&'a str>,
     pub payload: &'a str,
     pub is_encrypted: bool,
@@ -191,7 +191,7 @@ pub fn put(timer: &NewTimer<'_>) -> Option<i64> {
 }
 
 /// Lets the id `replaced` lead to a timer that [`put`] has written.
-pub fn note_replacement(replaced: u128, timer: &NewTimer<'_>, series: i64) {
+pub fn note_replacement(replaced: MessageId, timer: &NewTimer<'_>, series: i64) {
     let NewTimer { tenant, queue, .. } = *timer;
     Alias::new(tenant, queue, replaced, timer.message_id).insert_into_series(
         &Tables::default(),
@@ -235,7 +235,7 @@ pub fn insert_all(timers: &[NewTimer<'_>]) {
 
 /// Returns the id of the earliest timer without a key that has the destination and the transaction id of `like`,
 /// and is stored less than `window` microseconds before it.
-pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<u128> {
+pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<MessageId> {
     thread_local! {
         static FIND: Prepared = const { Prepared::new(STATEMENT) };
     }
@@ -283,7 +283,7 @@ pub fn delete(tenant: TenantId, queue: &str, key: &str, only: Option<&str>) -> O
 const IS_MESSAGE: &str = "message_id = $3 AND (tenant, queue) IS NOT DISTINCT FROM ($1, $2) AND cron IS NULL";
 
 /// Returns whether the message with this id is scheduled, or waits for the members of its flow.
-pub fn has_message(tenant: TenantId, queue: &str, message_id: u128) -> bool {
+pub fn has_message(tenant: TenantId, queue: &str, message_id: MessageId) -> bool {
     let statement = "SELECT FROM queen.timer \
           WHERE message_id = $3::uuid AND (tenant, queue) IS NOT DISTINCT FROM ($1::uuid, $2) AND cron IS NULL \
          UNION ALL SELECT FROM queen.flow \
@@ -302,18 +302,18 @@ pub fn has_due(tenant: TenantId, queue: &str, now: i64) -> bool {
 
 /// Deletes the scheduled message with this id, and returns whether there was one. If a running transaction has changed
 /// or deleted it, waits until that transaction ends.
-pub fn delete_message(tenant: TenantId, queue: &str, message_id: u128) -> bool {
+pub fn delete_message(tenant: TenantId, queue: &str, message_id: MessageId) -> bool {
     let statement = format!("DELETE FROM queen.timer WHERE {IS_MESSAGE}");
     spi::execute("deleting a timer", &statement, &[uuid(tenant).into(), queue.into(), uuid(message_id).into()]) > 0
 }
 
 /// Returns the key of a timer that no client has asked for, but that stands in for an ordinary push.
-pub fn key_of_put_off(message_id: u128) -> String {
+pub fn key_of_put_off(message_id: MessageId) -> String {
     format!("prepared:{}", id::format(message_id))
 }
 
 /// Deletes and returns the timer with [that key](key_of_put_off). Waits for a transaction that has locked it.
-pub fn take_put_off(tenant: TenantId, queue: &str, message_id: u128) -> Option<Timer> {
+pub fn take_put_off(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<Timer> {
     let statement = format!(
         "WITH t AS (DELETE FROM queen.timer WHERE (tenant, queue, timer_key) = ($1, $2, $3) AND message_id = $4 \
          RETURNING ctid AS tid, *) SELECT {COLUMNS} FROM t"
@@ -331,7 +331,7 @@ pub fn delete_of_queue(tenant: TenantId, queue: &str) -> bool {
 
 /// Makes the scheduled message with this id due at `now`. Returns whether it was due later, or `None` if there is none.
 /// If a running transaction has changed or deleted it, waits until that transaction ends.
-pub fn make_due(tenant: TenantId, queue: &str, message_id: u128, now: i64) -> Option<bool> {
+pub fn make_due(tenant: TenantId, queue: &str, message_id: MessageId, now: i64) -> Option<bool> {
     let statement = format!(
         "WITH found AS (SELECT timer_key, due_at > $4 AS is_later FROM queen.timer WHERE {IS_MESSAGE} FOR UPDATE), \
          changed AS (UPDATE queen.timer SET deliver_at = least(deliver_at, $4), due_at = $4 \
@@ -352,7 +352,7 @@ pub struct DedupKey {
 
 /// Returns the deduplication key of the scheduled message with this id, if its producer has chosen one, and the
 /// queue's window applies to it.
-pub fn dedup_key(tenant: TenantId, queue: &str, message_id: u128, before: i64) -> Option<DedupKey> {
+pub fn dedup_key(tenant: TenantId, queue: &str, message_id: MessageId, before: i64) -> Option<DedupKey> {
     let statement = format!(
         "SELECT t.partition, t.transaction_id, EXISTS ( \
                 SELECT FROM queen.timer o \

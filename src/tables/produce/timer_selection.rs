@@ -4,6 +4,7 @@ use crate::pg::calls::spi::{self, uuid};
 use crate::pg::process::clock;
 use pgrx::datum::Uuid;
 use queen_core::id;
+use queen_core::types::MessageId;
 
 pub struct ListedTimer {
     pub queue: String,
@@ -11,7 +12,7 @@ pub struct ListedTimer {
     pub partition: String,
     pub due_at: i64,
     pub pushed_at: i64,
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub transaction_id: Option<String>,
     /// `None` if it is long, so that a page needs little memory.
     pub payload: Option<String>,
@@ -21,7 +22,7 @@ pub struct ListedTimer {
 }
 
 /// Returns about `limit` timers of the session's tenant that follow `after`: a due time, a time of the push, and an id.
-pub fn page(queue: Option<&str>, after: Option<(i64, i64, u128)>, limit: i32) -> Vec<ListedTimer> {
+pub fn page(queue: Option<&str>, after: Option<(i64, i64, MessageId)>, limit: i32) -> Vec<ListedTimer> {
     let statement = "SELECT t.* FROM queen.next_timers($1, $2, $3) n CROSS JOIN LATERAL ( \
             SELECT queue, timer_key, partition, due_at, updated_at, message_id, transaction_id, \
                    CASE WHEN octet_length(payload) < 16384 THEN payload END, is_encrypted, headers, last_error \
@@ -52,7 +53,7 @@ const IS_FREE: &str = "ctid = ANY (ARRAY(SELECT t.ctid FROM unnest($2) m (id) CR
        AND (tenant, queue) IS NOT DISTINCT FROM (queen.current_tenant(), $1) FOR UPDATE SKIP LOCKED) t))";
 
 /// Deletes the timers with these ids that no other transaction has locked. Returns their number.
-pub fn cancel(queue: &str, ids: &[u128]) -> usize {
+pub fn cancel(queue: &str, ids: &[MessageId]) -> usize {
     let statement = format!(
         "WITH gone AS (DELETE FROM queen.timer WHERE {IS_FREE} RETURNING message_id, tenant, queue) \
          INSERT INTO queen.cancelled_timer (message_id, tenant, queue, actor) SELECT *, queen.actor() FROM gone"
@@ -61,7 +62,7 @@ pub fn cancel(queue: &str, ids: &[u128]) -> usize {
 }
 
 /// Like [`cancel`], but makes them due. They are stored in the order of `ids`.
-pub fn make_due(queue: &str, ids: &[u128]) -> usize {
+pub fn make_due(queue: &str, ids: &[MessageId]) -> usize {
     let statement = format!(
         "UPDATE queen.timer SET (deliver_at, due_at) = (SELECT least(deliver_at, at), at FROM ( \
                 SELECT (SELECT clock_timestamp()) + (array_position($2, message_id) - 1) * interval '1 us') n (at)) \
@@ -70,8 +71,8 @@ pub fn make_due(queue: &str, ids: &[u128]) -> usize {
     change("making timers due", &statement, queue, ids)
 }
 
-fn change(task: &str, statement: &str, queue: &str, ids: &[u128]) -> usize {
-    let change = |ids: &[u128]| {
+fn change(task: &str, statement: &str, queue: &str, ids: &[MessageId]) -> usize {
+    let change = |ids: &[MessageId]| {
         let ids: Vec<Uuid> = ids.iter().copied().map(uuid).collect();
         spi::execute(task, statement, &[queue.into(), ids.into()]) as usize
     };

@@ -8,16 +8,16 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row};
 use pgrx::pg_sys::TEXTARRAYOID;
-use queen_core::types::TenantId;
+use queen_core::types::{MessageId, TenantId};
 use std::cell::Ref;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 const TENANT: Column<TenantId> = Column::at(0);
 const CONSUMER: Column<&str> = Column::at(1);
-const MESSAGE_ID: Column<u128> = Column::at(2);
+const MESSAGE_ID: Column<MessageId> = Column::at(2);
 const AT: Column<i64> = Column::at(3);
-const IN_GROUP_MESSAGE_ID: Column<u128> = Column::at(1);
+const IN_GROUP_MESSAGE_ID: Column<MessageId> = Column::at(1);
 const IN_GROUP_AT: Column<i64> = Column::at(2);
 const IN_GROUP_CONSUMER: Column<&str> = Column::at(3);
 const IN_GROUP_CONSUMER_GROUP: Column<&str> = Column::at(4);
@@ -27,7 +27,7 @@ const IN_GROUP_CONSUMER_GROUP: Column<&str> = Column::at(4);
 pub struct Mark<'a> {
     pub tenant: TenantId,
     pub consumer: &'a str,
-    pub message_id: u128,
+    pub message_id: MessageId,
     /// `None` stands for all groups.
     pub group: Option<&'a str>,
 }
@@ -40,7 +40,7 @@ pub struct Rival {
 
 /// Also returns uncommitted marks, and those that housekeeping is just deleting.
 pub fn rivals(tables: &Tables, mark: Mark<'_>) -> Vec<Rival> {
-    let mut keys = vec![eq(1, mark.tenant), eq(2, Value::Text(mark.consumer)), eq(3, Value::Uuid(mark.message_id))];
+    let mut keys = vec![eq(1, mark.tenant), eq(2, Value::Text(mark.consumer)), eq(3, mark.message_id)];
     let for_all = tables.processed_message().borrow();
     let mut rivals = find(&for_all, &keys, |row| mark.group.is_none_or(|group| covers_group(&for_all, row, group)));
     keys.extend(mark.group.map(|group| eq(4, Value::Text(group))));
@@ -117,7 +117,7 @@ impl MarkTable {
         }
     }
 
-    fn message_id(self, row: &Row<'_>) -> u128 {
+    fn message_id(self, row: &Row<'_>) -> MessageId {
         match self {
             Self::ForAllGroups => row.get(MESSAGE_ID),
             Self::ForOneGroup => row.get(IN_GROUP_MESSAGE_ID),
@@ -165,7 +165,7 @@ impl MarkTable {
 }
 
 /// Returns the owners of the marks for each consumer's newest messages, each with one of these messages. No index finds all owners.
-pub fn recent_owners(tables: &Tables, tenant: TenantId) -> BTreeMap<String, u128> {
+pub fn recent_owners(tables: &Tables, tenant: TenantId) -> BTreeMap<String, MessageId> {
     const MARKS_PER_CONSUMER: usize = 5000;
     const MAX_CONSUMERS: usize = 200;
     let tenant = eq(1, tenant);

@@ -11,7 +11,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::storage::segment::DATA;
 use crate::tables::storage::segment::{self, Head, Stored, Tail};
 use queen_core::segment::Segment;
-use queen_core::types::PartitionNo;
+use queen_core::types::{MessageId, PartitionNo};
 
 /// Where an append begins.
 #[derive(Clone, Copy)]
@@ -148,7 +148,7 @@ pub fn walk_heads(
 }
 
 /// Returns an open append, from the base `from` on, that may have a message with this id.
-pub fn open_with_id(tables: &Tables, pid: PartitionNo, from: i64, id: u128) -> Option<InProgress> {
+pub fn open_with_id(tables: &Tables, pid: PartitionNo, from: i64, id: MessageId) -> Option<InProgress> {
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, from, i64::MAX, Visibility::IncludingUncommitted);
     let has_id = |parsed: Segment<'_>| (0..parsed.len()).any(|i| parsed.id(i) == Some(id));

@@ -10,7 +10,7 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment, TARGET_BLOCK_BYTES};
-use queen_core::types::PartitionNo;
+use queen_core::types::{MessageId, PartitionNo};
 use std::cell::Ref;
 
 const PID: Column<PartitionNo> = Column::at(0);
@@ -356,7 +356,7 @@ pub fn first_since_upto(tables: &Tables, pid: PartitionNo, time: i64, tail: Tail
 }
 
 /// Returns the offset of the message with this id, if the message was stored between the times `from` and `to`.
-pub fn find_by_id(tables: &Tables, pid: PartitionNo, id: u128, from: i64, to: i64) -> Result<Option<i64>> {
+pub fn find_by_id(tables: &Tables, pid: PartitionNo, id: MessageId, from: i64, to: i64) -> Result<Option<i64>> {
     let Some(start) = first_since(tables, pid, from) else { return Ok(None) };
     let mut found = None;
     walk_all(tables, pid, start, |head, load| {

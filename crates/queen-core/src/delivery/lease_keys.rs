@@ -2,7 +2,7 @@
 
 use crate::id;
 use crate::segment::transaction_hash;
-use crate::types::PartitionNo;
+use crate::types::{MessageId, PartitionNo};
 use std::collections::HashSet;
 
 /// The transaction id of a message.
@@ -11,7 +11,7 @@ pub enum Key {
     /// The hash of the id that the producer has chosen.
     Chosen(u64),
     /// The message id, because the producer has chosen none.
-    MessageId(u128),
+    MessageId(MessageId),
 }
 
 /// The transaction ids that one pop has leased.
@@ -19,7 +19,7 @@ pub enum Key {
 pub struct LeaseKeys {
     hashes: HashSet<(PartitionNo, u64)>,
     /// Message ids never repeat, so they are hashed only when a chosen id might equal one of them.
-    unhashed: Vec<(PartitionNo, u128)>,
+    unhashed: Vec<(PartitionNo, MessageId)>,
 }
 
 impl LeaseKeys {

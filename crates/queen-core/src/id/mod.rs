@@ -16,7 +16,7 @@
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
 //! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
 
-use crate::types::{GroupNo, Id, LeaseId, PartitionId, PartitionNo, UuidBits};
+use crate::types::{GroupNo, Id, LeaseId, MessageId, PartitionId, PartitionNo};
 use std::cell::RefCell;
 use uuid::{Uuid, Variant};
 
@@ -42,7 +42,8 @@ pub enum PartitionTag {
 
 impl PartitionTag {
     /// Returns the tag of a message id, or `None` if it has none.
-    pub fn of(id: u128) -> Option<Self> {
+    pub fn of(id: MessageId) -> Option<Self> {
+        let id = id.raw();
         (id & TAGGED != 0).then_some(if id & HASHED == 0 {
             Self::Default
         } else {
@@ -78,7 +79,7 @@ impl IdGenerator {
     /// The ids contain the time `unix_micros`, which must fit into 48 bits of milliseconds. If the clock has not
     /// advanced or was set back since the last call, the new ids have the time of the previous ids and continue their
     /// counter, so that new ids always sort after previous ones. With another tag, they are a microsecond later.
-    pub fn reserve_tagged(&mut self, unix_micros: u64, n: u64, tag: PartitionTag) -> u128 {
+    pub fn reserve_tagged(&mut self, unix_micros: u64, n: u64, tag: PartitionTag) -> MessageId {
         let n = u128::from(n.clamp(1, MAX_RUN));
         let (bits, mask) = tag.layout();
         // A run starts in the lower half of the counter's range, so that it fits.
@@ -88,31 +89,31 @@ impl IdGenerator {
         // the ids.
         if first | COUNTER_MASK <= self.last | COUNTER_MASK {
             first = self.last.wrapping_add(1);
-            if PartitionTag::of(self.last) != Some(tag) || n > mask - (self.last & mask) {
-                let micros = self::unix_micros(self.last).unwrap_or_default();
+            if PartitionTag::of(MessageId::new(self.last)) != Some(tag) || n > mask - (self.last & mask) {
+                let micros = self::unix_micros(MessageId::new(self.last)).unwrap_or_default();
                 first = id_at(micros.saturating_add(1), start);
             }
         }
         self.last = first + (n - 1);
-        first
+        MessageId::new(first)
     }
 
     /// Returns an id for something that is not a message.
     pub fn other_id<Of>(&mut self, unix_micros: u64) -> Id<Of> {
-        Id::new(self.reserve(unix_micros, 1).bits())
+        Id::new(self.reserve(unix_micros, 1).raw())
     }
 
     /// Reserves ids with the tag [`PartitionTag::Default`].
-    pub fn reserve(&mut self, unix_micros: u64, n: u64) -> u128 {
+    pub fn reserve(&mut self, unix_micros: u64, n: u64) -> MessageId {
         self.reserve_tagged(unix_micros, n, PartitionTag::Default)
     }
 }
 
 /// Returns the id of a message that is scheduled for `unix_micros`. Millions can be scheduled for one instant, so all
 /// bits after the millisecond are random, except the tag.
-pub fn scheduled(unix_micros: u64, tag: PartitionTag) -> u128 {
+pub fn scheduled(unix_micros: u64, tag: PartitionTag) -> MessageId {
     let (bits, mask) = tag.layout();
-    id_at(unix_micros / 1000 * 1000, bits | random() & mask) | (random() & 0xfff) << 64
+    MessageId::new(id_at(unix_micros / 1000 * 1000, bits | random() & mask) | (random() & 0xfff) << 64)
 }
 
 /// Returns the message id with this time and counter. The counter must fit into 62 bits.
@@ -189,8 +190,8 @@ pub fn cursor_of_lease(lease: LeaseId) -> (GroupNo, PartitionNo) {
 /// UUIDv7.
 ///
 /// The time is exact for ids from [`IdGenerator`]. For ids from other programs, the error is at most a millisecond.
-pub fn unix_micros(id: impl UuidBits) -> Option<u64> {
-    let id = id.bits();
+pub fn unix_micros<Of>(id: Id<Of>) -> Option<u64> {
+    let id = id.raw();
     let uuid = Uuid::from_u128(id);
     if uuid.get_version_num() != 7 || uuid.get_variant() != Variant::RFC4122 {
         return None;
@@ -201,23 +202,23 @@ pub fn unix_micros(id: impl UuidBits) -> Option<u64> {
 }
 
 /// Returns the id as text with 36 bytes: with hyphens and in lower case.
-pub fn format(id: impl UuidBits) -> String {
-    Uuid::from_u128(id.bits()).hyphenated().to_string()
+pub fn format<Of>(id: Id<Of>) -> String {
+    Uuid::from_u128(id.raw()).hyphenated().to_string()
 }
 
 /// Writes the text of an id to a buffer, and returns the text.
-pub fn write(id: impl UuidBits, out: &mut [u8; 36]) -> &str {
-    Uuid::from_u128(id.bits()).hyphenated().encode_lower(out)
+pub fn write<Of>(id: Id<Of>, out: &mut [u8; 36]) -> &str {
+    Uuid::from_u128(id.raw()).hyphenated().encode_lower(out)
 }
 
 /// Parses the text that [`format`] returns. Returns `None` for other texts of a UUID, such as upper case or braces.
-pub fn parse_canonical(text: &str) -> Option<u128> {
+pub fn parse_canonical(text: &str) -> Option<MessageId> {
     if text.len() != 36 || text.bytes().any(|b| b.is_ascii_uppercase()) {
         return None;
     }
     // Check the length first, because the parser accepts several forms of a UUID, but only the form with hyphens has 36
     // bytes.
-    Uuid::try_parse(text).ok().map(|uuid| uuid.as_u128())
+    Uuid::try_parse(text).ok().map(MessageId::from)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::headers::Headers;
 use crate::id;
 use crate::jobs::outcome::Outcome;
+use crate::types::{FlowId, MessageId};
 
 /// Header of a member, with the id of its flow.
 pub const FLOW_ID: &str = "x-queen-flow";
@@ -43,12 +44,12 @@ impl Counts {
 }
 
 /// Returns the headers of a member.
-pub fn member_headers(headers: Option<&str>, flow_id: u128) -> String {
+pub fn member_headers(headers: Option<&str>, flow_id: FlowId) -> String {
     headers.and_then(Headers::parse).unwrap_or_default().with(&[(FLOW_ID, id::format(flow_id))])
 }
 
 /// Returns the flow that the headers of a member name.
-pub fn flow_of(headers: Option<&str>) -> Option<u128> {
+pub fn flow_of(headers: Option<&str>) -> Option<MessageId> {
     id::parse_canonical(&Headers::parse(headers?)?.get(FLOW_ID)?)
 }
 

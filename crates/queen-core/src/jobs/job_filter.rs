@@ -4,7 +4,7 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::headers::Headers;
-use crate::types::{GroupNo, PartitionNo, QueueNo};
+use crate::types::{FlowId, GroupNo, MessageId, PartitionNo, QueueNo};
 use crate::{id, input, names};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -87,7 +87,7 @@ impl JobFilter {
             states: given.get("state").map_or(Ok(LiveState::ALL.to_vec()), read_states)?,
             job: text("job")?,
             text: text("text")?.map(|text| lower_case(&text)),
-            flow: flow.transpose()?.map(|flow| id::format(flow.as_u128())),
+            flow: flow.transpose()?.map(|flow| id::format(FlowId::from(flow))),
             given,
         };
         filter.queue.as_deref().map(names::check_queue).transpose()?;
@@ -243,17 +243,17 @@ impl JobCursor {
     }
 
     /// Returns the place of a scheduled job.
-    pub fn of_scheduled(due_at: i64, pushed_at: i64, id: u128) -> Self {
+    pub fn of_scheduled(due_at: i64, pushed_at: i64, id: MessageId) -> Self {
         // Flipping the highest bit of each half makes signed numbers sort like ids.
-        let [high, low] = [id >> 64, id].map(|half: u128| half as i64 ^ i64::MIN);
+        let [high, low] = [id.raw() >> 64, id.raw()].map(|half| half as i64 ^ i64::MIN);
         Self { state: LiveState::Scheduled, key: [due_at, pushed_at, high, low] }
     }
 
     /// Returns the arguments of [`Self::of_scheduled`].
-    pub fn scheduled(self) -> (i64, i64, u128) {
+    pub fn scheduled(self) -> (i64, i64, MessageId) {
         let [due_at, pushed_at, high, low] = self.key;
         let [high, low] = [high, low].map(|half| u128::from((half ^ i64::MIN) as u64));
-        (due_at, pushed_at, high << 64 | low)
+        (due_at, pushed_at, MessageId::new(high << 64 | low))
     }
 
     /// Returns the [`Rank::Time`] of a stored job.

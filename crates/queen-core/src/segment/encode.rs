@@ -6,13 +6,13 @@ use super::{
 };
 use crate::id;
 use crate::segment::compression;
-use crate::types::TraceId;
+use crate::types::{MessageId, TraceId};
 
 /// A message that will be stored in a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NewFrame<'a> {
     /// Id of the message.
-    pub id: u128,
+    pub id: MessageId,
     /// Transaction id of the message, or `None` if the message id is the transaction id.
     pub transaction_id: Option<&'a str>,
     /// Payload of the message, at least one byte.
@@ -68,7 +68,7 @@ pub fn encode(frames: &[NewFrame<'_>], options: &EncodeOptions) -> Result<Vec<u8
             return Err(SegmentError::EmptyPayload { frame: i });
         }
         consecutive &= expected_id == Some(input.id);
-        expected_id = input.id.checked_add(1);
+        expected_id = input.id.plus(1);
         let transaction_id = input.transaction_id.filter(|text| !is_text_of_id(text, input.id));
         hashes.push(transaction_id.map_or(0, transaction_hash));
         let start = raw.len();
@@ -118,7 +118,7 @@ pub fn encode(frames: &[NewFrame<'_>], options: &EncodeOptions) -> Result<Vec<u8
     Ok(out)
 }
 
-fn is_text_of_id(text: &str, id: u128) -> bool {
+fn is_text_of_id(text: &str, id: MessageId) -> bool {
     // Compare the length first, because most chosen transaction ids do not have the length of a UUID.
     text.len() == 36 && id::parse_canonical(text) == Some(id)
 }

@@ -16,7 +16,7 @@
 
 use super::NewFrame;
 use crate::id;
-use crate::types::TraceId;
+use crate::types::{MessageId, TraceId};
 use std::borrow::Cow;
 
 const TRANSACTION_ID: u8 = 1;
@@ -33,7 +33,7 @@ const KNOWN_FLAGS: u8 = (1 << 7) - 1;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Frame<'a> {
     /// Id of the message.
-    pub id: u128,
+    pub id: MessageId,
     /// Transaction id of the message, or `None` if the transaction id is the text of the message id.
     pub transaction_id: Option<&'a str>,
     /// Payload of the message, byte for byte as pushed, or the JSON object with the encrypted payload.
@@ -79,7 +79,7 @@ impl<'a> Frame<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnedFrame {
     /// Id of the message.
-    pub id: u128,
+    pub id: MessageId,
     /// Transaction id of the message; see [`Frame::transaction_id`].
     pub transaction_id: Option<String>,
     /// Payload of the message; see [`Frame::payload`].
@@ -162,7 +162,7 @@ fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// Decodes a message from the bytes of its frame. Returns a description of the damage, for
 /// [`super::SegmentError::Frame`].
-pub fn read(id: u128, raw: &[u8]) -> Result<Frame<'_>, &'static str> {
+pub fn read(id: MessageId, raw: &[u8]) -> Result<Frame<'_>, &'static str> {
     let mut rest = Rest(raw);
     let [flags] = rest.array::<1>()?;
     if flags & !KNOWN_FLAGS != 0 {

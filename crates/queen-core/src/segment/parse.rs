@@ -6,6 +6,7 @@ use super::{
 };
 use crate::id;
 use crate::segment::compression;
+use crate::types::MessageId;
 use std::borrow::Cow;
 
 /// A segment whose header, tables and checksum are valid.
@@ -16,7 +17,7 @@ use std::borrow::Cow;
 pub struct Segment<'a> {
     pub(super) compressed: bool,
     pub(super) raw_len: usize,
-    first_id: u128,
+    first_id: MessageId,
     ends: &'a [[u8; 4]],
     blocks: &'a [[u8; 8]],
     hashes: Option<&'a [[u8; 8]]>,
@@ -91,8 +92,16 @@ impl<'a> Segment<'a> {
             true => None,
             false => Some(table::<16>(&mut rest, count).ok_or(short(needed))?),
         };
-        let segment =
-            Self { compressed: codec == CODEC_ZSTD, raw_len, first_id, ends, blocks, hashes, ids, body: rest };
+        let segment = Self {
+            compressed: codec == CODEC_ZSTD,
+            raw_len,
+            first_id: MessageId::new(first_id),
+            ends,
+            blocks,
+            hashes,
+            ids,
+            body: rest,
+        };
         segment.check_ids()?;
         segment.check_ends()?;
         segment.check_blocks(needed)?;
@@ -103,7 +112,7 @@ impl<'a> Segment<'a> {
         let wrong = |problem| SegmentError::Table { table: "id table", entry: 0, problem };
         match self.ids {
             Some(_) if self.id(0) != Some(self.first_id) => Err(wrong("it does not start with the first id")),
-            None if self.first_id.checked_add(self.len() as u128 - 1).is_none() => Err(wrong("the ids overflow")),
+            None if self.first_id.plus(self.len() - 1).is_none() => Err(wrong("the ids overflow")),
             _ => Ok(()),
         }
     }
@@ -169,15 +178,15 @@ impl<'a> Segment<'a> {
     }
 
     /// Returns the id of the first message in the segment.
-    pub fn first_id(&self) -> u128 {
+    pub fn first_id(&self) -> MessageId {
         self.first_id
     }
 
     /// Returns the id of the message with the index `i`.
-    pub fn id(&self, i: usize) -> Option<u128> {
+    pub fn id(&self, i: usize) -> Option<MessageId> {
         match self.ids {
-            Some(ids) => ids.get(i).map(|id| u128::from_le_bytes(*id)),
-            None if i < self.len() => self.first_id.checked_add(i as u128),
+            Some(ids) => ids.get(i).map(|id| MessageId::from_le_bytes(*id)),
+            None if i < self.len() => self.first_id.plus(i),
             None => None,
         }
     }
@@ -200,10 +209,10 @@ impl<'a> Segment<'a> {
         // If the segment has neither a hash table nor an id table, its message ids are consecutive, so compute the
         // index from the message id.
         let direct = match (self.hashes, self.ids, id) {
-            (None, None, Some(id)) => id.checked_sub(self.first_id),
+            (None, None, Some(id)) => id.steps_from(self.first_id),
             _ => None,
         };
-        let direct = direct.and_then(|i| usize::try_from(i).ok()).filter(|i| *i < self.len());
+        let direct = direct.filter(|i| *i < self.len());
         let scan = match (self.hashes, self.ids, id) {
             (None, None, _) | (None, Some(_), None) => 0..0,
             _ => 0..self.len(),

@@ -16,6 +16,12 @@ pub type PlanId = Id<of::Plan>;
 pub type DeadLetterId = Id<of::DeadLetter>;
 /// The id of a trace, or of one of its events.
 pub type TraceId = Id<of::Trace>;
+/// The id of a message, and so of a job or an event.
+pub type MessageId = Id<of::Message>;
+/// A flow has the id of its last job.
+pub type FlowId = MessageId;
+/// A hash that dead letters with the same tenant, queue, group and cause share. It is stored as a UUID.
+pub type KindHash = Id<of::Kind>;
 
 /// A UUID, sorted as PostgreSQL sorts it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,9 +44,29 @@ impl<Of> Id<Of> {
         self.0
     }
 
-    /// Returns the lowest UUID above this one.
-    pub fn next(self) -> Option<Self> {
-        self.0.checked_add(1).map(Self::new)
+    /// Returns the lowest UUID above this one. [`Self::MAX`] stays as it is.
+    pub const fn next(self) -> Self {
+        Self::new(self.0.saturating_add(1))
+    }
+
+    /// Returns the id that lies `steps` behind this one. The ids of messages that are stored together are consecutive.
+    pub fn plus(self, steps: usize) -> Option<Self> {
+        self.0.checked_add(steps as u128).map(Self::new)
+    }
+
+    /// Returns the id that lies `steps` before this one, or [`Self::NIL`].
+    pub const fn minus(self, steps: usize) -> Self {
+        Self::new(self.0.saturating_sub(steps as u128))
+    }
+
+    /// Returns a number that is equal for the ids that differ only in so many low bits.
+    pub const fn block(self, low_bits: u32) -> u128 {
+        self.0 >> low_bits
+    }
+
+    /// Returns the `steps` with which [`Self::plus`] leads from `first` to this id.
+    pub fn steps_from(self, first: Self) -> Option<usize> {
+        usize::try_from(self.0.checked_sub(first.0)?).ok()
     }
 
     /// Returns bytes that sort like the id.
@@ -56,34 +82,6 @@ impl<Of> Id<Of> {
     /// Reads a result of [`Self::to_le_bytes`].
     pub const fn from_le_bytes(bytes: [u8; 16]) -> Self {
         Self::new(u128::from_le_bytes(bytes))
-    }
-}
-
-/// Lets a function take an id of any kind, or the bits of a UUID whose kind does not matter to it.
-pub trait UuidBits: Copy {
-    /// Wraps the bits.
-    fn from_bits(bits: u128) -> Self;
-    /// Returns the bits.
-    fn bits(self) -> u128;
-}
-
-impl UuidBits for u128 {
-    #[inline]
-    fn from_bits(bits: u128) -> Self {
-        bits
-    }
-    #[inline]
-    fn bits(self) -> u128 {
-        self
-    }
-}
-
-impl<Of: Copy> UuidBits for Id<Of> {
-    fn from_bits(bits: u128) -> Self {
-        Self::new(bits)
-    }
-    fn bits(self) -> u128 {
-        self.0
     }
 }
 

@@ -7,5 +7,5 @@ mod id;
 mod number;
 pub mod of;
 
-pub use id::{DeadLetterId, Id, LeaseId, PartitionId, PlanId, TenantId, TraceId, UuidBits};
+pub use id::{DeadLetterId, FlowId, Id, KindHash, LeaseId, MessageId, PartitionId, PlanId, TenantId, TraceId};
 pub use number::{GroupNo, Number, PartitionNo, QueueNo};

@@ -10,7 +10,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::defaults::Rule;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, Rank, job_type};
 use queen_core::names;
-use queen_core::types::{GroupNo, PartitionId};
+use queen_core::types::{GroupNo, MessageId, PartitionId};
 use std::time::Instant;
 
 const MAX_ARGUMENT_CHARS: usize = 500;
@@ -26,7 +26,7 @@ pub struct Job {
     pub address: Option<(PartitionId, i64)>,
     /// `None` for a scheduled job.
     pub span: Option<Span>,
-    pub message_id: u128,
+    pub message_id: MessageId,
     pub transaction_id: Option<String>,
     pub timer_key: Option<String>,
     pub job_type: Option<String>,

@@ -23,7 +23,7 @@ use give_up::GiveUp;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::names;
 use queen_core::options::DeadLetterPayload;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{MessageId, PartitionNo, QueueNo};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -191,7 +191,7 @@ impl Bulk<'_> {
             let (first, may_be_duplicate) = batch[0];
             let duplicates = usize::from(may_be_duplicate && would_be_duplicate(tables, *tenant, self.queue, first)?);
             tally.leave(Reason::Duplicate, duplicates);
-            let ids: Vec<u128> = batch[duplicates..].iter().map(|&(id, _)| id).collect();
+            let ids: Vec<MessageId> = batch[duplicates..].iter().map(|&(id, _)| id).collect();
             self.apply(ids.len(), tally, || {
                 transaction::wake_worker_at(now);
                 flow_wait::wake_for(*tenant, self.queue, ids.iter().copied());

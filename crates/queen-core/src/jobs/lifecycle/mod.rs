@@ -7,6 +7,7 @@ mod tests;
 
 use super::outcome::Outcome;
 use crate::error::Error;
+use crate::types::MessageId;
 pub use kept::{Kept, Loss};
 pub use report::{Ending, Report, Source, Stage, Traces};
 use std::cmp::Reverse;
@@ -19,7 +20,7 @@ pub struct Subject {
     /// The name of its queue.
     pub queue: String,
     /// Its id.
-    pub message_id: u128,
+    pub message_id: MessageId,
     /// `None` means all groups.
     pub group: Option<String>,
 }
@@ -41,7 +42,7 @@ pub trait Evidence {
     /// Returns the message that has taken over from this missing, dead or substituted one.
     fn successor(&self, message: &Subject, asked_group: Option<&str>) -> Result<Option<Subject>>;
     /// Returns the ids of its replays for any group, and of theirs, within its queue.
-    fn replays_in_queue(&self, message: &Subject) -> Vec<u128>;
+    fn replays_in_queue(&self, message: &Subject) -> Vec<MessageId>;
 }
 
 /// Who wants to know.

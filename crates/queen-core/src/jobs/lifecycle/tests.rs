@@ -1,4 +1,5 @@
 use super::*;
+use crate::types::MessageId;
 use Outcome::{Cancelled, Completed, Dead, Skipped};
 
 type Run = (u128, &'static str, Report);
@@ -43,7 +44,7 @@ impl Evidence for Scene {
     }
 }
 
-fn message(message_id: u128) -> Subject {
+fn message(message_id: MessageId) -> Subject {
     Subject { queue: "q".to_owned(), message_id, group: None }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::names;
 use crate::payload::{PayloadError, raw};
-use crate::types::TraceId;
+use crate::types::{FlowId, TraceId};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
@@ -88,7 +88,7 @@ pub struct PushOptions<'a> {
     /// Whether the status tells if the message with the same key is a job of another type.
     pub checks_job_type: bool,
     /// The flow of which the message is a member.
-    pub flow_id: Option<u128>,
+    pub flow_id: Option<FlowId>,
 }
 
 /// Reads the messages of a push like [`parse_push_items`], and also the keys `delaySeconds`, `deliverAt`, `timerKey`,
@@ -180,7 +180,7 @@ fn unknown_key(index: usize, key: &str, known: &[&str]) -> PayloadError {
 
 fn push_options(index: usize, fields: [Option<&str>; 6]) -> Result<PushOptions<'_>, PayloadError> {
     let [delay, deliver_at, timer_key, unique_until, check, flow_id] = fields;
-    let read_id = |raw| raw::text(raw).and_then(|text| crate::input::id::read(&text).ok()).map(|id| id.as_u128());
+    let read_id = |raw| raw::text(raw).and_then(|text| crate::input::id::read(&text).ok()).map(FlowId::from);
     let no_id = || PayloadError::Item { what: "push", index, problem: "flowId must be a UUID" };
     let flow_id = raw::not_null(flow_id).map(|raw| read_id(raw).ok_or_else(no_id)).transpose()?;
     let problem = "checkJobType must be true or false";
