@@ -10,7 +10,7 @@ use crate::pg::process::{cancel_timer, clock};
 use crate::pg::values::datum::Value;
 use crate::settings;
 use pgrx::pg_sys::Datum;
-use queen_core::types::{QueueNo, TenantId};
+use queen_core::types::{QueueNo, Steady, TenantId};
 use queen_core::{limits, names};
 use std::cell::Cell;
 
@@ -80,8 +80,8 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 
-/// Returns the [steady](clock::steady) time at which a wait ends.
-pub(super) fn end_after(timeout_ms: Option<i32>) -> Result<i64> {
+/// Returns the time at which a wait ends.
+pub(super) fn end_after(timeout_ms: Option<i32>) -> Result<Steady> {
     Ok(clock::steady() + i64::from(arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?) * 1000)
 }
 

@@ -15,7 +15,7 @@ use crate::tables::dead_letters::group_replay;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::options::Interface;
-use queen_core::types::{LeaseId, TenantId};
+use queen_core::types::{LeaseId, Steady, TenantId};
 use std::cell::Cell;
 
 /// Time that a consumer reserves for acknowledging its messages before their lease ends, in microseconds.
@@ -28,7 +28,7 @@ const LARGE_BATCH: i64 = 8;
 /// A queue that the last turn has emptied, so that this one should let messages accumulate before it pops.
 struct EmptiedQueue {
     queue: Queue,
-    lease_end: i64,
+    lease_end: Steady,
     /// Number of messages that the last turn has delivered.
     messages: i64,
 }
@@ -47,7 +47,7 @@ pub struct Next {
     pub batch: i32,
     pub lease_seconds: Option<i32>,
     pub gather_ms: Option<i32>,
-    pub end: i64,
+    pub end: Steady,
     pub client: Option<Client>,
 }
 

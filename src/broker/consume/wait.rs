@@ -16,7 +16,7 @@ use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
-use queen_core::types::{QueueNo, TenantId};
+use queen_core::types::{QueueNo, Steady, TenantId};
 use std::iter::zip;
 
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
@@ -28,8 +28,8 @@ pub struct Wait {
     pub tenant: TenantId,
     pub queues: Vec<String>,
     pub group: String,
-    /// A [steady](clock::steady) time.
-    pub end: i64,
+
+    pub end: Steady,
     /// How long to let further messages accumulate after the first one. Needs a single queue.
     pub gather_ms: i32,
     /// Whether the pop is a call of its own, so that a wake-up costs the client several round trips.
@@ -107,7 +107,7 @@ impl Wait {
     /// Returns the queues in which the group may find a message, or none if the time is up. `registered` has the ids of the queues
     /// whose changes wake this backend. Those of an earlier wait save a check, and may be outdated.
     pub fn until_ready(&self, commits: &Commits, registered: &mut Vec<QueueNo>) -> Result<Vec<WatchedQueue>> {
-        let (mut next_timer, is_served) = (i64::MAX, worker_times::serves_this_database());
+        let (mut next_timer, is_served) = (Steady::MAX, worker_times::serves_this_database());
         let mut waiter = self.waiter(registered);
         let mut woken_by_commit = false;
         let stands_back = self.client_pops && waiter.is_spare();
@@ -123,8 +123,8 @@ impl Wait {
         loop {
             // Without background workers, waiting consumers store the scheduled messages that are due.
             if is_served && settings::background_worker() && !worker_times::lacks_worker_slot() {
-                next_timer = i64::MAX;
-            } else if next_timer == i64::MAX || next_timer <= clock::steady() {
+                next_timer = Steady::MAX;
+            } else if next_timer == Steady::MAX || next_timer <= clock::steady() {
                 next_timer = fire_timers(commits, self.tenant);
             }
             if let Some(quiet) =
@@ -220,8 +220,7 @@ impl Wait {
         now + (self.end - clock::steady())
     }
 
-    /// `next_timer` is a steady time, and `due` is not.
-    fn sleep_ms(&self, next_timer: i64, due: i64) -> i64 {
+    fn sleep_ms(&self, next_timer: Steady, due: i64) -> i64 {
         let micros = (self.end.min(next_timer) - clock::steady()).min(due.saturating_sub(clock::now()));
         ((micros + 999) / 1000).max(1)
     }
@@ -268,9 +267,9 @@ impl Wait {
 }
 
 /// Stores the tenant's scheduled messages that are due. Returns when to do that again.
-fn fire_timers(commits: &Commits, tenant: TenantId) -> i64 {
+fn fire_timers(commits: &Commits, tenant: TenantId) -> Steady {
     if !transaction::may_write() {
-        return i64::MAX;
+        return Steady::MAX;
     }
     let next = commits.background_work(|| due_work::run(Some(tenant)));
     clock::steady() + (next.as_micros() as i64).min(MAX_SLEEP_MS * 1000)

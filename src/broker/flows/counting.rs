@@ -22,7 +22,7 @@ use queen_core::jobs::lifecycle::Stage;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::jobs::stall::STALL_TIME;
 use queen_core::options::Interface;
-use queen_core::types::{FlowId, MessageId, TenantId};
+use queen_core::types::{FlowId, MessageId, Steady, TenantId};
 use std::cell::LazyCell;
 use std::time::Duration;
 
@@ -84,7 +84,7 @@ fn count_due(tenant: Option<TenantId>, reached: &[(Tid, FlowId)]) -> Result<Dura
 }
 
 /// Returns how much of the time since `began` was spent on members that have not ended.
-fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: i64) -> i64 {
+fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: Steady) -> i64 {
     let has_replays = flow.options.keeps_members && members::await_replays(tables, flow);
     let before = flow.counts.total();
     let looked_at = count_members(tables, flow, began + TURN);
@@ -108,7 +108,7 @@ fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: i64)
 }
 
 /// Goes on through the flow's members, and counts those that have ended. Returns how many it has looked at.
-fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
+fn count_members(tables: &Tables, flow: &mut Counting, until: Steady) -> i64 {
     // The members are read first, so that their queues and groups are at least as new.
     let members = watched_job::of_watcher(tables, flow.flow_id, flow.next_member..=MessageId::MAX, MAX_MEMBERS);
     flow.next_member = members.get(MAX_MEMBERS - 1).map_or(MessageId::NIL, |(_, last)| last.message_id.next());

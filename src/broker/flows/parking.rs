@@ -14,7 +14,7 @@ use crate::tables::flows::watched_job;
 use crate::tables::queues::queue;
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, WakeUps, pause_between_rounds, pause_while_parked};
-use queen_core::types::{FlowId, MessageId, PartitionNo};
+use queen_core::types::{FlowId, MessageId, PartitionNo, Steady};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -34,9 +34,9 @@ const COUNT_INTERVAL: i64 = 1_000_000;
 const SHARED_CHECK: i64 = 60_000_000;
 
 thread_local! {
-    /// The steady time of the next look, and the last line that was visited.
-    static NEXT_LOOK: RefCell<(i64, Line)> = RefCell::default();
-    static COUNTED: Cell<Option<(i64, Parking)>> = const { Cell::new(None) };
+    /// The time of the next look, and the last line that was visited.
+    static NEXT_LOOK: RefCell<(Steady, Line)> = RefCell::default();
+    static COUNTED: Cell<Option<(Steady, Parking)>> = const { Cell::new(None) };
 }
 
 #[derive(Clone, Copy)]
@@ -47,7 +47,7 @@ pub struct Parking {
 impl Parking {
     pub fn now() -> Self {
         let known =
-            COUNTED.get().filter(|(at, last)| last.open_flows > FEW_FLOWS && clock::steady() - at < COUNT_INTERVAL);
+            COUNTED.get().filter(|(at, last)| last.open_flows > FEW_FLOWS && clock::steady() - *at < COUNT_INTERVAL);
         let counted =
             known.unwrap_or_else(|| (clock::steady(), Parking { open_flows: flow_turn::count_open(MANY_FLOWS) }));
         COUNTED.set(Some(counted));
@@ -117,7 +117,7 @@ pub fn look() -> Vec<(Tid, FlowId)> {
             reached.extend(reached_in(&tables, &line));
         }
         NEXT_LOOK.set((
-            if reached.len() < MAX_WOKEN { began + 9 * (clock::steady() - began).min(LOOK_TIME) } else { 0 },
+            if reached.len() < MAX_WOKEN { began + 9 * (clock::steady() - began).min(LOOK_TIME) } else { Steady::MIN },
             line,
         ));
     }

@@ -19,7 +19,7 @@ use crate::tables::housekeeping::maintenance_bookmarks::GroupCheck;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::Target;
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Steady};
 use std::collections::BTreeSet;
 
 /// Number of a group's rows in one table that a step reads or deletes at once.
@@ -27,7 +27,7 @@ const FEW_ROWS: usize = 2000;
 
 /// Drops the idle groups of a queue. Skips groups that other transactions use or have locked. If the [steady](clock::steady)
 /// time `until` passes before `check` is done, the next call goes on.
-pub fn drop_idle(tables: &Tables, queue: &Queue, check: &mut GroupCheck, until: Option<i64>) -> Result<()> {
+pub fn drop_idle(tables: &Tables, queue: &Queue, check: &mut GroupCheck, until: Option<Steady>) -> Result<()> {
     let Some(limit) = holders::idle_limit(queue).filter(|_| !check.is_done) else {
         check.is_done = true;
         return Ok(());
@@ -110,7 +110,7 @@ fn search_backlog(
     queue: &Queue,
     group: &Subscription,
     check: &mut GroupCheck,
-    until: Option<i64>,
+    until: Option<Steady>,
 ) -> Result<Found> {
     let now = clock::now();
     for partition in possible_backlog(tables, group, check.pid) {

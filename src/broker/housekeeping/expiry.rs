@@ -22,19 +22,19 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use crate::tables::storage::{overlap, queue_summary, stored_time};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Steady};
 use std::cell::{LazyCell, OnceCell};
 
 /// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
 const SHORTEST_TURN: i64 = 25_000;
 
 /// Deletes a queue's expired messages, from where `bookmarks` say. Returns `false` if it has to stop at the
-/// [steady](clock::steady) time `until`.
+/// time `until`.
 pub fn apply(
     tables: &Tables,
     queue: &Queue,
     bookmarks: &mut Bookmarks,
-    until: Option<i64>,
+    until: Option<Steady>,
     empty_partition: EmptyPartition,
     removed: &mut Removed,
 ) -> bool {
@@ -114,7 +114,7 @@ struct Expiry<'a> {
     holders: OnceCell<Holders<'a>>,
     now: i64,
     limits: Limits,
-    until: Option<i64>,
+    until: Option<Steady>,
     empty_partition: EmptyPartition,
     removals: Removals,
     losses: Losses,

@@ -14,19 +14,20 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::{self, Hint};
 use crate::tables::storage::{partition, segment};
+use queen_core::types::Steady;
 use std::convert::Infallible;
 
 /// After so many hints that must stay, the rest waits for the next round, because the group's pops find messages first.
 const MAX_KEPT_HINTS: usize = 100;
 
-/// Returns `false` if it has stopped at the [steady](clock::steady) time `until`.
-pub fn pass(tables: &Tables, queue: &Queue, until: i64) -> bool {
+/// Returns `false` if it has stopped at `until`.
+pub fn pass(tables: &Tables, queue: &Queue, until: Steady) -> bool {
     !group_replay::may_be_in(tables, queue.qid)
         || reserve::is_disk_low()
         || subscription::one_per_name(tables, queue.qid).iter().all(|group| pass_for_group(tables, queue, group, until))
 }
 
-fn pass_for_group(tables: &Tables, queue: &Queue, group: &Subscription, until: i64) -> bool {
+fn pass_for_group(tables: &Tables, queue: &Queue, group: &Subscription, until: Steady) -> bool {
     let now = clock::now();
     if delivery_hint::between(tables, group.gid, (i64::MIN, now), None, MAX_NEEDLESS_HINTS).len() < MAX_NEEDLESS_HINTS {
         return true;

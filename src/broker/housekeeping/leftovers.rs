@@ -12,7 +12,7 @@ use crate::tables::groups::subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Lap, LeftoverSearch};
 use crate::tables::outcomes::group_offsets;
 use crate::tables::storage::{partition, segment};
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Steady};
 
 /// Number of partitions in a slice.
 const SLICE: i64 = 64;
@@ -22,8 +22,8 @@ const HINTS_PER_REMOVAL: i64 = 8;
 /// Number of rows of a dropped group that are deleted between two looks at the clock.
 const BATCH_ROWS: i64 = 1000;
 
-/// Goes on with the search until it ends, or the [steady](clock::steady) time `until` has passed.
-pub fn remove(tables: &Tables, search: &mut LeftoverSearch, until: Option<i64>) -> Deleted {
+/// Goes on with the search until it ends, or `until` has passed.
+pub fn remove(tables: &Tables, search: &mut LeftoverSearch, until: Option<Steady>) -> Deleted {
     let mut deleted = 0;
     while let Some(&rows) = GroupRows::ALL.get(search.table) {
         let Some(gid) = rows.first_group_from(tables, search.gid) else {
@@ -65,7 +65,7 @@ fn turn_to(search: &mut LeftoverSearch, gid: GroupNo) {
 }
 
 /// A slice that reaches the end of its [`Lap`] goes on at the start of the group's rows.
-fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, until: Option<i64>) -> Deleted {
+fn search_slice(tables: &Tables, rows: GroupRows, search: &mut LeftoverSearch, until: Option<Steady>) -> Deleted {
     let gid = search.gid;
     let length = SLICE + if rows == GroupRows::Hints { HINTS_PER_REMOVAL * search.removed_partitions } else { 0 };
     let mut laps = search.laps.remove(&gid).unwrap_or_default();

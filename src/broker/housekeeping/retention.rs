@@ -17,6 +17,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::Head;
 use crate::tables::storage::{changed_partition, overlap, segment, transaction_id};
 use queen_core::jobs::outcome::Outcome;
+use queen_core::types::Steady;
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.
 const BATCH_SEGMENTS: usize = 1000;
@@ -91,7 +92,7 @@ pub(super) fn trim(
     queue: &Queue,
     partition: &Partition,
     rules: Rules<impl Fn(&Head) -> bool, impl FnMut(&[Head]) -> usize, impl FnMut(&[Head])>,
-    until: Option<i64>,
+    until: Option<Steady>,
     removed: &mut Removed,
 ) -> Trimmed {
     let Rules { is_expired, mut deletable, mut before_deletion, if_unfinished } = rules;

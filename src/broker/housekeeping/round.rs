@@ -35,7 +35,7 @@ use crate::tables::queues::{queue, queue_grant};
 use crate::tables::settle::{failed_attempt, refused_job, wait_reason};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::{subscriber_claim, worker_claim, worker_report};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, TenantId};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady, TenantId};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -75,7 +75,7 @@ impl Scope {
         hold::begin_work().map(|()| scope)
     }
 
-    fn remove_leftovers(self, search: &mut LeftoverSearch, until: Option<i64>) -> old_records::Deleted {
+    fn remove_leftovers(self, search: &mut LeftoverSearch, until: Option<Steady>) -> old_records::Deleted {
         match self {
             Scope::All => leftovers::remove(&Tables::default(), search, until),
             Scope::NoQueues => old_records::Deleted::default(),
@@ -165,7 +165,7 @@ pub fn run_all(tables: &Tables, tenant: TenantId) -> Result<Option<(Removed, Tid
         visited.insert(queue.qid);
         let mut from_start = Bookmarks::default();
         idle::drop_idle(tables, &queue, &mut from_start.groups, None)?;
-        sweeps::advance(tables, &queue, i64::MAX);
+        sweeps::advance(tables, &queue, Steady::MAX);
         expiry::apply(tables, &queue, &mut from_start, None, EmptyPartition::Keep, &mut removed);
     }
     if removed.lacked_room {
@@ -215,7 +215,7 @@ fn record_findings(before: &Progress, held: &[Held], bookmarks: &Bookmarks) {
 
 /// Applies retention to each queue, continuing where the last maintenance step stopped. Returns `true` after the last
 /// queue, or `false` if it has to stop earlier, at the time `until`.
-fn apply_retention(progress: &mut Progress, until: i64) -> bool {
+fn apply_retention(progress: &mut Progress, until: Steady) -> bool {
     progress.bookmarks.shortcuts.retain(|_, shortcut| !candidates::has_ended(shortcut, clock::now()));
     let mut queues = 0;
     while let Some(qid) = queue::next_qid(&Tables::default(), progress.qid) {
@@ -254,7 +254,7 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
 }
 
 /// Deletes old records, does the parts of [`TIDY`], and deletes leftovers. Returns `false` if it has to stop at the time `until`.
-fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
+fn tidy_until(progress: &mut Progress, scope: Scope, until: Steady) -> bool {
     let parts = scope.tidy_parts();
     loop {
         let (part, began) = (progress.tidied_parts as usize, clock::steady());
@@ -280,7 +280,7 @@ fn tidy_until(progress: &mut Progress, scope: Scope, until: i64) -> bool {
 }
 
 /// Drops a queue's idle groups, and deletes its expired messages. Returns `false` if it has to stop at the time `until`.
-fn apply_retention_to(qid: QueueNo, bookmarks: &mut Bookmarks, until: i64, removed: &mut Removed) -> Result<bool> {
+fn apply_retention_to(qid: QueueNo, bookmarks: &mut Bookmarks, until: Steady, removed: &mut Removed) -> Result<bool> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(true) };
     idle::drop_idle(&tables, &queue, &mut bookmarks.groups, Some(until))?;

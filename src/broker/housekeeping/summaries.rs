@@ -18,7 +18,7 @@ use crate::tables::storage::partition_summary::{self, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::segment::{self, Size};
 use crate::tables::storage::{overlap, stored_time};
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, Steady};
 
 /// A round summarizes a partition this many microseconds after its last append.
 const QUIET_TIME: i64 = 15_000_000;
@@ -31,8 +31,8 @@ const PAGE: usize = 64;
 
 #[derive(Clone, Copy)]
 enum Caller {
-    /// A step of a round, which commits soon after this [steady](clock::steady) time.
-    Round { until: i64 },
+    /// A step of a round, which commits soon after this time.
+    Round { until: Steady },
     /// `queen.maintain()`, whose transaction may stay open.
     Maintain,
 }
@@ -44,7 +44,7 @@ impl Caller {
 }
 
 /// Goes on where the round has stopped. Returns `true` after the last queue.
-pub fn step(progress: &mut Progress, until: i64) -> bool {
+pub fn step(progress: &mut Progress, until: Steady) -> bool {
     let (tables, caller) = (Tables::default(), Caller::Round { until });
     let with_rows = queue_summary::queues_with_rows(&tables);
     loop {

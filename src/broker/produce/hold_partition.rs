@@ -10,7 +10,7 @@ use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::produce::timer;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Steady};
 use std::cell::Cell;
 
 /// What to do while another transaction has the partition.
@@ -112,7 +112,7 @@ const CONTENDED_FOR: i64 = 100_000;
 /// to share appends, and had better not wait for each other's flushes.
 fn expects_others(pid: PartitionNo, lock: Lock) -> bool {
     thread_local! {
-        static LAST_MEETING: Cell<Option<(PartitionNo, i64)>> = const { Cell::new(None) };
+        static LAST_MEETING: Cell<Option<(PartitionNo, Steady)>> = const { Cell::new(None) };
     }
     let last = if lock == Lock::Busy { LAST_MEETING.replace(Some((pid, clock::steady()))) } else { LAST_MEETING.get() };
     last.is_some_and(|(other, at)| other != pid && (0..CONTENDED_FOR).contains(&(clock::steady() - at)))

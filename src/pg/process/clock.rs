@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use pgrx::pg_sys;
+use queen_core::types::Steady;
 
 /// Number of microseconds from 1970-01-01 to 2000-01-01, where PostgreSQL's time begins.
 pub const EPOCH_SHIFT: i64 = 946_684_800_000_000;
@@ -12,13 +13,11 @@ pub fn now() -> i64 {
     unsafe { pg_sys::GetCurrentTimestamp() }
 }
 
-/// Returns the microseconds of a clock that is never set. Use it for durations and timeouts. All processes of a machine
-/// share it, but it begins anew with the machine.
-pub fn steady() -> i64 {
+pub fn steady() -> Steady {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the call only fills the struct.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &mut time) };
-    time.tv_sec * 1_000_000 + time.tv_nsec / 1000
+    Steady::new(time.tv_sec * 1_000_000 + time.tv_nsec / 1000)
 }
 
 /// The smallest change of [`lead`] that counts as a step of the clock.
@@ -30,9 +29,14 @@ pub fn lead() -> i64 {
         let (before, now) = (steady(), now());
         // The process may have been stopped between the readings.
         if steady() - before < MIN_STEP / 100 {
-            return now - before;
+            return now - before.raw();
         }
     }
+}
+
+/// Returns what [`now`] has shown or will show at a steady time, unless the clock is set in between.
+pub fn timestamp_of(time: Steady) -> i64 {
+    time.raw() + lead()
 }
 
 /// Returns how far the clock has been set forward, or back if negative, since this process last asked.
@@ -60,7 +64,7 @@ pub fn transaction_start() -> i64 {
     unsafe { pgrx::pg_sys::GetCurrentTransactionStartTimestamp() }
 }
 
-/// Returns whether there is a deadline, as a [`steady`] time, and it has passed.
-pub fn has_passed(deadline: Option<i64>) -> bool {
+/// Returns whether there is a deadline, and it has passed.
+pub fn has_passed(deadline: Option<Steady>) -> bool {
     deadline.is_some_and(|deadline| steady() >= deadline)
 }

@@ -8,9 +8,10 @@
 use crate::pg::process::latch::{self, backends, my_slot, set_latch, wait_latch};
 use crate::pg::process::{clock, interrupts, lock_timeout};
 use crate::pg::shared::area::{self, Shared};
-use queen_core::types::PartitionNo;
+use crate::pg::shared::atomic_time::AtomicSteady;
+use queen_core::types::{PartitionNo, Steady};
 use std::cell::RefCell;
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
 
 /// The longest sleep. A lock that nobody has released in this time is not brief.
@@ -30,14 +31,14 @@ pub(in crate::pg) struct Counts {
     sleepers: AtomicU32,
     rings: AtomicU32,
     /// When a prepared transaction has last kept such a lock. `COMMIT PREPARED` rings no bell.
-    prepared_at: AtomicI64,
+    prepared_at: AtomicSteady,
 }
 
 #[derive(Default)]
 pub(in crate::pg) struct Sleeper {
     /// The hash of its bell, or 0. Whoever clears it also lowers the count, so the next ring cleans up after a dead process.
     bell: AtomicU64,
-    since: AtomicI64,
+    since: AtomicSteady,
 }
 
 pub(in crate::pg) static COUNTS: Shared<Counts> = Shared::new(c"queen bells", || 1024);
@@ -99,7 +100,7 @@ impl Bell {
 impl Counts {
     fn may_be_prepared(&self) -> bool {
         let at = self.prepared_at.load(SeqCst);
-        at != 0 && (0..AFTER_PREPARE_MS * 1000).contains(&(clock::steady() - at))
+        at != Steady::default() && (0..AFTER_PREPARE_MS * 1000).contains(&(clock::steady() - at))
     }
 }
 
@@ -135,7 +136,7 @@ impl Sleeper {
 
 /// One wait for a lock, for all steps of which `lock_timeout` counts together.
 pub struct Wait {
-    began: i64,
+    began: Steady,
 }
 
 impl Wait {

@@ -2,6 +2,7 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
+use crate::pg::shared::atomic_time::AtomicSteady;
 use queen_core::types::PartitionNo;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 
@@ -18,8 +19,8 @@ const SHOWN_FOR: i64 = 60 * SECOND;
 pub(in crate::pg) struct Streak {
     database: AtomicU32,
     pid: AtomicI64,
-    first_at: AtomicI64,
-    last_at: AtomicI64,
+    first_at: AtomicSteady,
+    last_at: AtomicSteady,
     waits: AtomicI64,
     waited: AtomicI64,
 }
@@ -68,7 +69,11 @@ pub fn lasting() -> impl Iterator<Item = (PartitionNo, i64, i64)> {
             && clock::steady() - streak.last_at.load(Relaxed) < SHOWN_FOR
     };
     let describe = |one: &Streak| {
-        (PartitionNo::new(one.pid.load(Relaxed)), one.waits.load(Relaxed), one.first_at.load(Relaxed) + clock::lead())
+        (
+            PartitionNo::new(one.pid.load(Relaxed)),
+            one.waits.load(Relaxed),
+            clock::timestamp_of(one.first_at.load(Relaxed)),
+        )
     };
     STREAKS.all().iter().filter(is_reported).map(describe)
 }

@@ -2,6 +2,7 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
+use crate::pg::shared::atomic_time::AtomicSteady;
 use queen_core::types::QueueNo;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 
@@ -14,7 +15,7 @@ pub(in crate::pg) struct Refusal {
     qid: AtomicI64,
     /// The state of the keys that were configured.
     keys: AtomicU64,
-    at: AtomicI64,
+    at: AtomicSteady,
 }
 
 pub(in crate::pg) static REFUSALS: Shared<Refusal> = Shared::new(c"queen missing keys", || 256);

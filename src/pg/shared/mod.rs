@@ -1,6 +1,7 @@
 //! What processes tell each other through shared memory.
 
 pub(super) mod area;
+mod atomic_time;
 pub mod bell;
 pub mod change_log;
 pub mod commit_waits;

@@ -8,8 +8,9 @@
 use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
 use crate::pg::process::{database, interrupts};
 use crate::pg::shared::area::{self, Shared};
+use crate::pg::shared::atomic_time::AtomicSteady;
 use pgrx::pg_sys;
-use queen_core::types::QueueNo;
+use queen_core::types::{QueueNo, Steady};
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -81,9 +82,9 @@ pub(in crate::pg) struct Entry {
 pub(in crate::pg) static COUNTS: Shared<Counts> = Shared::new(c"queen wake-ups", || 1);
 pub(in crate::pg) static ENTRIES: Shared<Entry> = Shared::new(c"queen waiting consumers", backends);
 /// When a commit has last woken a consumer, by [`Entry::consumers`].
-pub(in crate::pg) static WOKEN_AT: Shared<AtomicI64> = Shared::new(c"queen times of wake-ups", || HASH_SLOTS);
+pub(in crate::pg) static WOKEN_AT: Shared<AtomicSteady> = Shared::new(c"queen times of wake-ups", || HASH_SLOTS);
 
-fn woken_at(consumers: u64) -> &'static AtomicI64 {
+fn woken_at(consumers: u64) -> &'static AtomicSteady {
     &WOKEN_AT.all()[(consumers >> 1) as usize % HASH_SLOTS]
 }
 
@@ -279,8 +280,8 @@ impl Waiter {
             && ENTRIES.all().iter().any(is_idle)
     }
 
-    /// Sleeps before the first check, while this consumer [is spare](Self::is_spare) and nobody wakes it. `end` is a steady time.
-    pub fn stand_back(&self, end: i64) {
+    /// Sleeps before the first check, while this consumer [is spare](Self::is_spare) and nobody wakes it.
+    pub fn stand_back(&self, end: Steady) {
         let (end, mut pause_ms) = (end.min(crate::pg::process::clock::steady() + MAX_SLEEP_MS * 1000), HEAD_START_MS);
         while crate::pg::process::clock::steady() + pause_ms * 1000 <= end && self.is_spare() {
             wait_latch(pause_ms);
@@ -359,7 +360,7 @@ impl Drop for Waiter {
 /// Sleeps for `ms` milliseconds, but not past the time `end`, so that the caller's next pop gets a larger batch. While
 /// the caller waits for its batch to grow, new messages wake no other consumer of its group. The caller must pop after
 /// the sleep, and call [`wake_consumer`] if messages remain.
-pub fn gather(qid: QueueNo, group: &str, ms: i64, end: i64) {
+pub fn gather(qid: QueueNo, group: &str, ms: i64, end: Steady) {
     Waiter::new(&[qid], group).gather(ms.min((end - crate::pg::process::clock::steady()) / 1000));
 }
 
@@ -373,7 +374,7 @@ pub fn another_gathers(qid: QueueNo, group: &str) -> bool {
 /// `end`. If two consumers of a group waited for messages to accumulate at the same time, each would get only half of
 /// them. Stops sleeping and returns `true` if another consumer wakes the caller because messages may be left in the
 /// queue.
-pub fn sleep_while_another_gathers(qid: QueueNo, group: &str, end: i64) -> bool {
+pub fn sleep_while_another_gathers(qid: QueueNo, group: &str, end: Steady) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while crate::pg::process::clock::steady() < end && another_gathers(qid, group) {
         waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min((end - crate::pg::process::clock::steady() + 999) / 1000));

@@ -3,6 +3,7 @@
 use crate::pg::process::clock;
 use crate::pg::rows::invalidation::{queue_generation, queues_changed, queues_changed_at_once};
 use crate::pg::values::datum::Bigint;
+use queen_core::types::Steady;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ const MAX_AGE: i64 = 1_000_000;
 
 /// By key: the [`queue_generation`] and the time from before the lookup, and its result.
 #[derive(Default)]
-pub struct Users(RefCell<BTreeMap<i64, (u64, i64, bool)>>);
+pub struct Users(RefCell<BTreeMap<i64, (u64, Steady, bool)>>);
 
 impl Users {
     /// `look` must include uncommitted rows.

@@ -7,7 +7,7 @@ use crate::pg::shared::group_changes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::queue_summary;
 use foldhash::HashMap;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -22,7 +22,7 @@ pub struct Groups {
     pub horizon: Option<i64>,
     /// The [`queue_generation`] and the count of changes from before they were read.
     version: (u64, Option<u64>),
-    read_at: i64,
+    read_at: Steady,
     /// Whether it is certain that no other transaction was changing one of them.
     is_lasting: bool,
     /// By group and partition: the count of moves during an append that has found the group behind, and that append's end.

@@ -11,7 +11,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 
@@ -122,10 +122,10 @@ impl From<PartitionNo> for Target {
 thread_local! {
     /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
     /// messages that are due within a second.
-    static SHORT_RANGE_UNTIL: RefCell<HashMap<GroupNo, i64>> = RefCell::default();
+    static SHORT_RANGE_UNTIL: RefCell<HashMap<GroupNo, Steady>> = RefCell::default();
     /// The time at which [`next_group`] may scan the index for groups with messages again after slow scans, and whether
     /// its last scan was slow.
-    static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
+    static NEXT_GROUP: Cell<(Steady, bool)> = const { Cell::new((Steady::MIN, false)) };
     /// Hints that this backend has lately followed or written, by [`slot_of`] their partition. [`find`] looks there first, and
     /// checks the row, so nothing invalidates them.
     static RECENT: RefCell<[Option<Hint>; RECENT_SLOTS]> = const { RefCell::new([None; RECENT_SLOTS]) };

@@ -6,6 +6,8 @@
 mod id;
 mod number;
 pub mod of;
+mod time;
 
 pub use id::{DeadLetterId, FlowId, Id, KindHash, LeaseId, MessageId, PartitionId, PlanId, TenantId, TraceId};
 pub use number::{GroupNo, Number, PartitionNo, QueueNo};
+pub use time::{Moment, Steady};

@@ -12,7 +12,7 @@ use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, Hint, Target};
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady};
 use std::collections::BTreeSet;
 
 /// Number of partitions that [`lead_to_unread`] visits itself. It leaves the rest to a sweep.
@@ -154,14 +154,14 @@ pub fn take_all(tables: &Tables, gid: GroupNo) -> Option<PartitionNo> {
 }
 
 /// Moves the queue's sweeps past the partitions in which their groups have caught up, so that neither pops nor counts have
-/// to visit those. Returns `false` if it has stopped at the [steady](clock::steady) time `until`.
-pub fn advance(tables: &Tables, queue: &Queue, until: i64) -> bool {
+/// to visit those. Returns `false` if it has stopped at `until`.
+pub fn advance(tables: &Tables, queue: &Queue, until: Steady) -> bool {
     is_small(tables, queue.qid)
         || reserve::is_disk_low()
         || subscription::of_queue(tables, queue.qid).iter().all(|group| advance_group(tables, queue, group.gid, until))
 }
 
-fn advance_group(tables: &Tables, queue: &Queue, gid: GroupNo, until: i64) -> bool {
+fn advance_group(tables: &Tables, queue: &Queue, gid: GroupNo, until: Steady) -> bool {
     let Some(after) = take_all(tables, gid) else { return true };
     // Read after the sweeps, one of which may have come with another start.
     let Some(group) = &subscription::by_gid(tables, gid) else { return true };

@@ -1,0 +1,26 @@
+//! A point in time that processes share.
+
+use queen_core::types::{Moment, of};
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+pub type AtomicSteady = AtomicMoment<of::SteadyClock>;
+
+/// Begins as the clock's first moment.
+#[derive(Default)]
+#[repr(transparent)]
+pub struct AtomicMoment<Clock>(AtomicI64, PhantomData<Clock>);
+
+impl<Clock> AtomicMoment<Clock> {
+    pub fn load(&self, order: Ordering) -> Moment<Clock> {
+        Moment::new(self.0.load(order))
+    }
+
+    pub fn store(&self, time: Moment<Clock>, order: Ordering) {
+        self.0.store(time.raw(), order);
+    }
+
+    pub fn swap(&self, time: Moment<Clock>, order: Ordering) -> Moment<Clock> {
+        Moment::new(self.0.swap(time.raw(), order))
+    }
+}
