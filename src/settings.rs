@@ -11,7 +11,7 @@ use queen_core::limits;
 use queen_core::options::Parallel;
 use queen_core::secrets::envelope::KeyRing;
 use queen_core::segment::EncodeOptions;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -300,7 +300,7 @@ pub fn timer_horizon_days() -> i32 {
 pub fn is_timer_horizon_chosen() -> bool {
     thread_local! {
         /// The start of the transaction that has asked last, and the answer. Asking costs more than a timer.
-        static KNOWN: Cell<(i64, bool)> = const { Cell::new((0, false)) };
+        static KNOWN: Cell<(Timestamp, bool)> = const { Cell::new((Timestamp::START, false)) };
     }
     if TIMER_HORIZON_DAYS.get() != DEFAULT_HORIZON_DAYS {
         return true;

@@ -53,7 +53,7 @@ fn parse_status(status: Option<&str>) -> Result<Status> {
 /// Returns the time until a message is delivered again, in microseconds.
 fn parse_delay(delay: Option<Interval>) -> Result<Option<i64>> {
     let now = clock::now();
-    match delay.map(|delay| delay.after(now).saturating_sub(now)) {
+    match delay.map(|delay| delay.after(now).saturating_since(now)) {
         Some(..0) => Err(error(ErrorKind::InvalidArgument, "delay must not be negative")),
         delay => Ok(delay),
     }

@@ -5,7 +5,7 @@ use crate::api::payloads::{PayloadArguments, Payloads};
 use crate::broker::dead_letters::view::{PayloadReader, Redaction};
 use crate::broker::rights::{self, operate};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{Timestamp, arguments};
+use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
@@ -18,7 +18,7 @@ use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::failure::classify::Class;
 use queen_core::names;
-use queen_core::types::{DeadLetterId, PartitionId};
+use queen_core::types::{DeadLetterId, PartitionId, Timestamp};
 
 fn return_rows(call: &Call, records: &Listed, redaction: Redaction, mut payloads: Payloads) -> Result<Datum> {
     let mut reader = PayloadReader::new(redaction);
@@ -132,7 +132,7 @@ pub(super) fn list(filter: &FilterArguments<'_>, page: &PageArguments<'_>, parti
             error(ErrorKind::InvalidArgument, "the argument \"after\" must be the page_cursor of a listed dead letter")
         })?),
     };
-    let (from, to) = (page.from.map(|time| time.0), page.to.map(|time| time.0));
+    let (from, to) = (page.from, page.to);
     let page = Page { from, to, after, limit: page.limit()?, skip: 0 };
     let (tenant, filter) = (settings::tenant()?, filter.check()?);
     Ok(match partition {

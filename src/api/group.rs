@@ -8,7 +8,7 @@ use crate::broker::groups::seek::{self, Target};
 use crate::broker::produce::own_pushes;
 use crate::broker::rights::{caller, operate};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{Timestamp, arguments};
+use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
@@ -18,6 +18,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use pgrx::pg_sys::Datum;
 use queen_core::names;
+use queen_core::types::Timestamp;
 
 arguments! {
     pub struct SeekArguments<'a> {
@@ -42,7 +43,7 @@ fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>>
     operate::require_manage(Some(args.queue), Some(group))?;
     let target = match (args.to_end.unwrap_or(false), args.to_timestamp) {
         (true, None) => Target::End,
-        (false, Some(Timestamp(time))) => Target::Time(time),
+        (false, Some(time)) => Target::Time(time),
         (true, Some(_)) => {
             return Err(error(ErrorKind::SeekTarget, "seek takes to_end => true or to_timestamp, but not both"));
         }
@@ -66,7 +67,7 @@ fn check_seek<'a>(tables: &Tables, args: &SeekArguments<'a>) -> Result<Seek<'a>>
 
 pub fn seek(call: &Call, args: SeekArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
-    let time = args.to_timestamp.map_or(i64::MAX, |Timestamp(time)| time);
+    let time = args.to_timestamp.unwrap_or(Timestamp::MAX);
     own_pushes::before_seek(&tables, settings::tenant()?, args.queue, args.partition, time)?;
     let Seek { queue, group, partition, target } = check_seek(&tables, &args)?;
     // The skipped jobs may belong to flows of other queues.
@@ -93,7 +94,7 @@ arguments! {
 }
 
 pub fn set_subscription(call: &Call, args: SetSubscriptionArguments<'_>) -> Result<Datum> {
-    let SetSubscriptionArguments { consumer_group, start_at: Timestamp(start_at) } = args;
+    let SetSubscriptionArguments { consumer_group, start_at } = args;
     names::check_group(consumer_group)?;
     let tables = Tables::default();
     let changed = seek::set_start_in_all_queues(&tables, settings::tenant()?, consumer_group, start_at)?;

@@ -17,7 +17,7 @@ use crate::settings;
 use crate::tables::workers::worker_report;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::{JobCursor, JobFilter, LiveState};
-use queen_core::types::LeaseId;
+use queen_core::types::{LeaseId, Timestamp};
 use queen_core::{id, limits};
 use serde_json::json;
 use std::collections::HashMap;
@@ -157,7 +157,7 @@ fn act(call: &Call, args: &ActionArguments<'_>, action: Action) -> Result<Datum>
 }
 
 /// Refuses a time that a list reads with a warning, which would come too late for an action.
-fn read_clear_time(text: &str, name: &str) -> Result<i64> {
+fn read_clear_time(text: &str, name: &str) -> Result<Timestamp> {
     match times::read_quietly(text, name)? {
         (time, None) => Ok(time),
         _ => Err(error(ErrorKind::InvalidTimestamp, format!("{name} is unclear; write it like 2026-12-25T14:00:00Z"))),

@@ -7,7 +7,6 @@ use crate::broker::storage::find_message;
 use crate::error::Result;
 use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
-use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -17,7 +16,7 @@ use crate::tables::storage::partition;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::names;
-use queen_core::types::{MessageId, PartitionId};
+use queen_core::types::{MessageId, PartitionId, Timestamp};
 
 arguments! {
     pub struct RunNowArguments<'a> {
@@ -94,7 +93,7 @@ pub fn received_ranges(call: &Call, args: ReceivedArguments<'_>) -> Result<Datum
         group: args.of_group,
         partition: partition.as_ref().map(|partition| partition.name.as_str()),
         offset: args.at_offset,
-        from: args.from_micros.map_or(i64::MIN, |micros| clock::from_unix(micros.max(0) as u64)),
+        from: args.from_micros.map_or(Timestamp::MIN, |micros| Timestamp::from_unix_micros(micros.max(0))),
         limit: args.max_rows.map_or(usize::MAX, |rows| rows.max(0) as usize),
     };
     for Received { partition, group, span, is_ordered, .. } in page.read(&tables, &queues) {

@@ -7,7 +7,7 @@ use crate::broker::inspect::message_redaction::{Redacted, redacted};
 use crate::broker::inspect::status::MessageStatus;
 use crate::broker::storage::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{Timestamp, arguments};
+use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::{Call, Rows};
 use crate::pg::process::report;
 use crate::pg::rows::table::Tables;
@@ -18,7 +18,7 @@ use crate::tables::queues::queue::Queue;
 use pgrx::pg_sys::Datum;
 use queen_core::list_place::ListPlace;
 use queen_core::names;
-use queen_core::types::PartitionId;
+use queen_core::types::{PartitionId, Timestamp};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
@@ -186,8 +186,8 @@ pub fn messages(
         queue: args.queue,
         partition: args.partition,
         partition_ids: more.partition_ids.map(|ids| ids.into_iter().collect()),
-        from: args.from.map_or(i64::MIN, |time| time.0),
-        to: args.to.map_or(i64::MAX, |time| time.0),
+        from: args.from.unwrap_or(Timestamp::MIN),
+        to: args.to.unwrap_or(Timestamp::MAX),
         after: place(more.after)?,
         status: args.status.map(parse_status).transpose()?,
         max_rows: max_rows.saturating_add(usize::from(is_default_limit)),

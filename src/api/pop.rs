@@ -21,6 +21,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::input::subscription_mode::UNCHOSEN;
 use queen_core::names;
 use queen_core::options::Interface;
+use queen_core::types::Timestamp;
 use std::cell::RefCell;
 
 arguments! {
@@ -297,7 +298,9 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
         // The sidecar says so how long a request for new messages has waited there.
         if let Some(micros) = from.strip_prefix("now - ").and_then(|rest| rest.strip_suffix(" us")?.parse::<u64>().ok())
         {
-            return Ok(Start::NewSince(clock::now().saturating_sub_unsigned(micros).max(0)));
+            return Ok(Start::NewSince(
+                clock::now().saturating_sub(i64::try_from(micros).unwrap_or(i64::MAX)).max(Timestamp::START),
+            ));
         }
         let (time, warning) = super::times::read_quietly(from, "subscription_from")?;
         if let Some(warning) = warning {

@@ -11,10 +11,13 @@ use crate::pg::values::timestamp::iso;
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::segment::Frame;
-use queen_core::types::Id;
+use queen_core::types::{Id, Timestamp};
 use std::fmt::Write;
 
-fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Frame<'_>) -> Result<()>) -> Result<()> {
+fn each_message(
+    batches: &[Batch],
+    mut visit: impl FnMut(&Batch, i64, Timestamp, &Frame<'_>) -> Result<()>,
+) -> Result<()> {
     for batch in batches {
         for segment in &batch.segments {
             segment_cache::each_frame(segment, batch.first, batch.last, |offset, frame| {

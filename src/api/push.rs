@@ -6,7 +6,7 @@ use crate::broker::produce::message::{Push, UniqueUntil};
 use crate::broker::produce::push::{check_new_queues, checked, push_at_commit, push_now};
 use crate::broker::produce::{own_pushes, pending, timer, unique};
 use crate::error::{Error, ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{Interval, Json, Jsonb, NoArguments, Timestamp, arguments};
+use crate::pg::calls::function_arguments::{Interval, Json, Jsonb, NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
 use crate::pg::process::{clock, report};
 use crate::pg::rows::table::Tables;
@@ -21,7 +21,7 @@ use queen_core::jobs::job_queue;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::{self, PushItem, PushOptions};
-use queen_core::types::{FlowId, MessageId, PartitionId, TenantId, TraceId};
+use queen_core::types::{FlowId, MessageId, PartitionId, TenantId, Timestamp, TraceId};
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -97,7 +97,12 @@ const ITEM_KEYS: OptionNames = OptionNames {
 impl OptionNames {
     /// Returns the time for which the message is scheduled, or `None` for an ordinary push. `delayed` is the end of
     /// its delay.
-    fn due_time(&self, delayed: Option<i64>, at: Option<i64>, key: Option<&str>) -> Result<Option<i64>> {
+    fn due_time(
+        &self,
+        delayed: Option<Timestamp>,
+        at: Option<Timestamp>,
+        key: Option<&str>,
+    ) -> Result<Option<Timestamp>> {
         let Self { delay, deliver_at, timer_key, .. } = self;
         let problem = match (delayed, at) {
             (None, None) if key.is_some() => format!("{timer_key} needs {delay} or {deliver_at}"),
@@ -111,7 +116,7 @@ impl OptionNames {
         &self,
         word: Option<&str>,
         push: &Push<'_>,
-        due: Option<i64>,
+        due: Option<Timestamp>,
         key: Option<&str>,
     ) -> Result<Option<UniqueUntil>> {
         let Self { delay, deliver_at, timer_key, unique_until, transaction_id } = self;
@@ -163,7 +168,7 @@ fn member(message_id: MessageId, is_duplicate: bool) -> Member {
 }
 
 /// Schedules a message if it has a time, and otherwise keeps it for the commit.
-fn accept(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Option<&str>) -> Result<Accepted> {
+fn accept(tables: &Tables, push: Push<'_>, due: Option<Timestamp>, timer_key: Option<&str>) -> Result<Accepted> {
     let Some(time) = due else {
         let pushed = push_at_commit(tables, push)?;
         return Ok(Accepted {
@@ -186,7 +191,7 @@ fn accept(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Option<&
 }
 
 /// Like [`accept`], but the status tells if the message that has the same key is a job of another type.
-fn accept_job(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Option<&str>) -> Result<Accepted> {
+fn accept_job(tables: &Tables, push: Push<'_>, due: Option<Timestamp>, timer_key: Option<&str>) -> Result<Accepted> {
     let replaced = timer_key.and_then(|key| timer::plain_payload(tables, push.tenant, &push.queue, key));
     let accepted = accept(tables, push.clone(), due, timer_key)?;
     let (other, status) = match (accepted.status, accepted.original) {
@@ -219,7 +224,7 @@ pub fn push_to_flow(call: &Call, (flow, args): (FlowArgument, PushArguments<'_>)
 fn push_one(call: &Call, args: PushArguments<'_>, flow: Option<&Joined>) -> Result<Datum> {
     let PushArguments { queue, transaction_id, trace_id, timer_key, .. } = args;
     let delayed = args.delay.map(|delay| delay.after(clock::now()));
-    let due = ARGUMENTS.due_time(delayed, args.deliver_at.map(|Timestamp(time)| time), timer_key)?;
+    let due = ARGUMENTS.due_time(delayed, args.deliver_at, timer_key)?;
     let Jsonb(payload) = args.payload.ok_or_else(|| null_payload("payload"))?;
     let item = PushItem {
         transaction_id: transaction_id.map(Into::into),
@@ -329,7 +334,7 @@ fn checked_item<'a>(
     tenant: TenantId,
     item: PushItem<'a>,
     options: &PushOptions<'_>,
-) -> Result<(Push<'a>, Option<i64>)> {
+) -> Result<(Push<'a>, Option<Timestamp>)> {
     let delayed = options.delay.map(|delay| clock::now().saturating_add(delay));
     let at = options.deliver_at.as_deref().map(|text| times::read(text, ITEM_KEYS.deliver_at)).transpose()?;
     let due = ITEM_KEYS.due_time(delayed, at, options.timer_key.as_deref())?;

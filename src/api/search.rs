@@ -7,7 +7,7 @@ use crate::broker::inspect::browse::{self, MessageFilter};
 use crate::broker::inspect::id_search::IdSearch;
 use crate::broker::inspect::tail;
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::calls::function_arguments::{Timestamp, arguments};
+use crate::pg::calls::function_arguments::arguments;
 use crate::pg::calls::function_call::Call;
 use crate::pg::calls::json_path::{JsonCondition, JsonPath};
 use crate::pg::rows::table::Tables;
@@ -18,7 +18,7 @@ use crate::tables::queues::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::input;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::{MessageId, PartitionId};
+use queen_core::types::{MessageId, PartitionId, Timestamp};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
@@ -55,8 +55,8 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
         queue: args.queue,
         partition: args.partition,
         partition_ids: None,
-        from: args.from.map_or(i64::MIN, |time| time.0),
-        to: args.to.map_or(i64::MAX, |time| time.0),
+        from: args.from.unwrap_or(Timestamp::MIN),
+        to: args.to.unwrap_or(Timestamp::MAX),
         after: place(args.after)?,
         // Filter messages by status only after reading them, so that the search can check its time limit after each
         // message.

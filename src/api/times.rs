@@ -9,9 +9,10 @@ use crate::pg::values::timestamp;
 use pgrx::pg_sys::Datum;
 use queen_core::input::time;
 use queen_core::names;
+use queen_core::types::Timestamp;
 
 /// Reads the argument `name`. A time without a zone is in the session's.
-pub fn read(text: &str, name: &str) -> Result<i64> {
+pub fn read(text: &str, name: &str) -> Result<Timestamp> {
     let (time, warning) = read_quietly(text, name)?;
     if let Some(warning) = warning {
         report::warning!("{warning}");
@@ -20,7 +21,7 @@ pub fn read(text: &str, name: &str) -> Result<i64> {
 }
 
 /// Like [`read`], but returns the warning about an unclear form.
-pub fn read_quietly(text: &str, name: &str) -> Result<(i64, Option<String>)> {
+pub fn read_quietly(text: &str, name: &str) -> Result<(Timestamp, Option<String>)> {
     let time = match time::read(text) {
         Ok(time) => time,
         Err(refused) => {

@@ -6,7 +6,6 @@ use crate::broker::storage::encryption::required_keys;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::calls::function_arguments::{NoArguments, arguments};
 use crate::pg::calls::function_call::Call;
-use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::pg::values::datum::Value;
 use crate::settings;
@@ -112,7 +111,7 @@ pub fn decode_segment(call: &Call, args: DecodeSegmentArguments<'_>) -> Result<D
         let text = std::str::from_utf8(frame.payload).map_err(|_| {
             error(ErrorKind::CorruptSegment, format!("the payload of message {i} in the segment is not UTF-8"))
         })?;
-        let created_at = id::unix_micros(frame.id).map(clock::from_unix);
+        let created_at = id::time_of(frame.id);
         rows.put(&[
             Value::Int4(i as i32),
             frame.id.into(),

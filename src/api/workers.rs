@@ -90,7 +90,7 @@ arguments! {
 
 pub fn refuse_job(call: &Call, args: RefuseArguments<'_>) -> Result<Datum> {
     let (tables, now) = (Tables::default(), clock::now());
-    let wait = args.wait.map(|wait| wait.after(now).saturating_sub(now).max(0));
+    let wait = args.wait.map(|wait| wait.after(now).saturating_since(now).max(0));
     let refusal = Refusal { lease: args.lease_id, worker: args.worker, job_type: args.job_type, wait };
     let leased = lease::find_message(&tables, settings::tenant()?, args.lease_id, args.transaction_id)?;
     let pause = leased.map_or(Some(0), |(rows, offset)| refusal.judge(&rows.consumer(&tables), offset));

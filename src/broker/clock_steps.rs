@@ -25,7 +25,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::stored_time;
 use crate::tables::workers::signs_of_life;
 use queen_core::id;
-use queen_core::types::LeaseId;
+use queen_core::types::{LeaseId, Timestamp};
 
 /// Compares the clock with the last record of it, and adapts the stored times of all tenants. `seen` is a step that this
 /// process has observed. It never waits: a row that is locked is being written with the new time.
@@ -50,7 +50,7 @@ pub fn notice(seen: Option<i64>) {
     }
 }
 
-fn adapt_to(tables: &Tables, step: i64, now: i64) {
+fn adapt_to(tables: &Tables, step: i64, now: Timestamp) {
     report::log!("queen: the clock has made a step of {:+.1} seconds", step as f64 / 1e6);
     for qid in queue::all_qids(tables) {
         // After a step forward, every group would seem idle.
@@ -74,7 +74,7 @@ fn adapt_to(tables: &Tables, step: i64, now: i64) {
     }
 }
 
-fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: i64) {
+fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: Timestamp) {
     let groups = subscription::of_queue(tables, queue.qid);
     let mut survey = Survey::of(tables, queue.qid);
     survey.also_visit_written_since(now);
@@ -90,9 +90,9 @@ fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: i64) {
 }
 
 /// Moves the ends of leases and pauses back with the clock.
-fn move_ends(consumer: &Consumer<'_>, step: i64, now: i64) {
-    let pause_end = |end: i64| end.min((end + step).max(now));
-    let lease_end = |lease: LeaseId, end: i64| match id::unix_micros(lease).map(clock::from_unix) {
+fn move_ends(consumer: &Consumer<'_>, step: i64, now: Timestamp) {
+    let pause_end = |end: Timestamp| end.min((end + step).max(now));
+    let lease_end = |lease: LeaseId, end: Timestamp| match id::time_of(lease) {
         // It has begun or was renewed since the step, or is older than the step is long.
         Some(begin) if begin <= now || end < begin => end,
         // It may have been renewed since, so its consumer gets time to do that again.

@@ -17,7 +17,7 @@ use queen_core::jobs::claims::{self, Claim, OUTRANKED_LOOK_INTERVAL};
 use queen_core::jobs::cron::Cron;
 use queen_core::options::QueueOptions;
 use queen_core::segment::transaction_hash;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 
 /// A schedule that no worker keeps any more ends after this many runs.
 const RUNS: i32 = 2;
@@ -85,7 +85,7 @@ pub fn keep_schedule(
     is_start: bool,
     push: &Push<'_>,
     cron: &Cron,
-) -> Result<(Kept, i64)> {
+) -> Result<(Kept, Timestamp)> {
     let own = Own::note(key, is_start, || {
         let headers = push.headers.as_deref().unwrap_or_default();
         transaction_hash(&[&cron.fields, &cron.zone_name, &*push.partition, headers, &*push.payload].join("\n")) as i64
@@ -111,9 +111,10 @@ pub fn keep_schedule(
 }
 
 /// Returns a time of `cron` that has passed without a run, while its worker was alive and `stored` held.
-fn missed_time(stored: &Schedule, cron: &Cron, alive_since: i64) -> Result<Option<i64>> {
+fn missed_time(stored: &Schedule, cron: &Cron, alive_since: Timestamp) -> Result<Option<Timestamp>> {
     // A schedule that was dropped with its queue has forgotten its runs.
-    let missed = cron::next_time(cron, alive_since.max(stored.created_at).max(stored.last_run_at.unwrap_or(i64::MIN)))?;
+    let missed =
+        cron::next_time(cron, alive_since.max(stored.created_at).max(stored.last_run_at.unwrap_or(Timestamp::MIN)))?;
     let run_of_other_version = stored.last_run_at.filter(|&run| run >= stored.updated_at);
     let following = cron::next_time(cron, missed)?;
     Ok(claims::must_catch_up(missed, following, run_of_other_version, clock::now()).then_some(missed))

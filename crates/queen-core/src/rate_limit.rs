@@ -3,6 +3,8 @@
 //! A group's deliveries are numbered. With a limit of 14, the next one is allowed once the 14th before it has left the
 //! window. So only the pops just above that number matter, however high the limit is.
 
+use crate::types::Timestamp;
+
 /// No window of the length `period` has more than `messages` deliveries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RateLimit {
@@ -20,27 +22,27 @@ pub struct CountedPop {
     /// The number of its last delivery.
     pub total: i64,
     /// When it ended.
-    pub at: i64,
+    pub at: Timestamp,
 }
 
 /// The limit allows no delivery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limited {
     /// When it allows the next one.
-    pub until: i64,
+    pub until: Timestamp,
 }
 
 impl RateLimit {
     /// Returns whether a pop at the time `at` is in the window. One that is over a period ahead is not, or a clock that
     /// was set back would stop the group until it has caught up.
-    pub fn counts(self, at: i64, now: i64) -> bool {
-        at.abs_diff(now) < self.period.unsigned_abs()
+    pub fn counts(self, at: Timestamp, now: Timestamp) -> bool {
+        at.distance_from(now) < self.period
     }
 
     /// Returns the time from which the refund of a delivery counts. It is rounded down, so that refunds share a few rows, and none
     /// outlasts its pop.
-    pub fn time_of_refund(self, popped_at: i64) -> i64 {
-        popped_at - popped_at.rem_euclid((self.period / 64).max(1))
+    pub fn time_of_refund(self, popped_at: Timestamp) -> Timestamp {
+        popped_at.rounded_down((self.period / 64).max(1))
     }
 
     /// Returns how many of `wanted` deliveries may follow the one with the number `total`. `pops` are those above
@@ -53,7 +55,7 @@ impl RateLimit {
         total: i64,
         wanted: i64,
         pops: impl Iterator<Item = CountedPop>,
-        now: i64,
+        now: Timestamp,
     ) -> Result<i64, Limited> {
         let (edge, wanted) = (total - self.messages, wanted.clamp(1, self.messages));
         for pop in pops {
@@ -74,7 +76,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn room(limit: RateLimit, pops: &[CountedPop], wanted: i64, now: i64) -> Result<i64, Limited> {
+    fn room(limit: RateLimit, pops: &[CountedPop], wanted: i64, now: Timestamp) -> Result<i64, Limited> {
         let total = pops.last().map_or(0, |pop| pop.total);
         limit.room(total, wanted, pops.iter().copied().filter(|pop| pop.total > total - limit.messages), now)
     }
@@ -86,7 +88,7 @@ mod tests {
             for (pause, wanted, messages) in steps {
                 now += pause;
                 let limit = RateLimit { messages, period: 100 };
-                let free_at = |time: i64| {
+                let free_at = |time: Timestamp| {
                     messages - pops.iter().filter(|pop| pop.at > time - 100).map(|pop| pop.total - pop.before).sum::<i64>()
                 };
                 match room(limit, &pops, wanted, now) {

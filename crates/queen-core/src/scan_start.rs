@@ -4,6 +4,8 @@
 //! time. So a scan starts at a bound that the previous one has left. A full scan now and then finds rows that were
 //! written below the bound. Times are in microseconds.
 
+use crate::types::Timestamp;
+
 /// Minimum time between two full scans.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 /// The pause after a full scan is at least this many times its duration, so full scans take at most 5% of the time.
@@ -15,35 +17,36 @@ const MAX_PAUSE: i64 = 60_000_000;
 #[derive(Clone, Copy, Debug)]
 pub struct ScanStart {
     /// The time below which the scan skips all entries, or `i64::MIN` in a full scan.
-    pub from: i64,
+    pub from: Timestamp,
     /// The time at which the next full scan is due.
-    pub full_scan_at: i64,
-    began_at: i64,
+    pub full_scan_at: Timestamp,
+    began_at: Timestamp,
 }
 
 impl Default for ScanStart {
     fn default() -> Self {
-        ScanStart { from: i64::MIN, full_scan_at: i64::MIN, began_at: i64::MIN }
+        ScanStart { from: Timestamp::MIN, full_scan_at: Timestamp::MIN, began_at: Timestamp::MIN }
     }
 }
 
 impl ScanStart {
     /// Returns the start of a scan that begins at `now`. It is a full scan if one is due, or the clock was set back.
     #[must_use]
-    pub fn begin(self, now: i64) -> ScanStart {
+    pub fn begin(self, now: Timestamp) -> ScanStart {
         let goes_on = (self.began_at..self.full_scan_at).contains(&now);
-        ScanStart { from: if goes_on { self.from } else { i64::MIN }, began_at: now, ..self }
+        ScanStart { from: if goes_on { self.from } else { Timestamp::MIN }, began_at: now, ..self }
     }
 
     /// Returns whether the scan skips nothing.
     pub fn is_full(&self) -> bool {
-        self.from == i64::MIN
+        self.from == Timestamp::MIN
     }
 
     /// Ends the scan at `now`. The next one may skip the entries below `from`.
     #[must_use]
-    pub fn end(self, from: i64, now: i64) -> ScanStart {
-        let pause = now.saturating_sub(self.began_at).saturating_mul(PAUSE_FACTOR).clamp(FULL_SCAN_INTERVAL, MAX_PAUSE);
+    pub fn end(self, from: Timestamp, now: Timestamp) -> ScanStart {
+        let pause =
+            now.saturating_since(self.began_at).saturating_mul(PAUSE_FACTOR).clamp(FULL_SCAN_INTERVAL, MAX_PAUSE);
         let full_scan_at = if self.is_full() { now.saturating_add(pause) } else { self.full_scan_at };
         ScanStart { from, full_scan_at, ..self }
     }

@@ -3,11 +3,13 @@
 //! The time at which a message was stored cannot tell this, because a transaction can commit long after it has stored its
 //! messages.
 
+use crate::types::Timestamp;
+
 /// The transactions that had ended when a snapshot was taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SeenTransactions {
     /// The time of the snapshot, in microseconds since 2000-01-01 UTC.
-    pub at: i64,
+    pub at: Timestamp,
     /// All transactions with lower ids had ended.
     xmin: u32,
     /// No transaction with this id or a higher one had begun to write.
@@ -23,7 +25,7 @@ fn precedes(one: u32, other: u32) -> bool {
 
 impl SeenTransactions {
     /// Creates the value from the fields of a snapshot of PostgreSQL.
-    pub fn new(at: i64, xmin: u32, xmax: u32, mut running: Vec<u32>) -> Self {
+    pub fn new(at: Timestamp, xmin: u32, xmax: u32, mut running: Vec<u32>) -> Self {
         running.sort_unstable();
         Self { at, xmin, xmax, running }
     }
@@ -52,13 +54,13 @@ impl SeenTransactions {
     /// Writes the value as a short text.
     pub fn to_text(&self) -> String {
         let numbers = [self.xmin, self.xmax].into_iter().chain(self.running.iter().copied());
-        numbers.fold(format!("{:x}", self.at), |text, number| format!("{text}.{number:x}"))
+        numbers.fold(format!("{:x}", self.at.raw()), |text, number| format!("{text}.{number:x}"))
     }
 
     /// Reads a text that [`SeenTransactions::to_text`] has written. Returns `None` for other texts.
     pub fn parse(text: &str) -> Option<Self> {
         let (at, rest) = text.split_once('.')?;
-        let at = i64::from_str_radix(at, 16).ok()?;
+        let at = Timestamp::new(i64::from_str_radix(at, 16).ok()?);
         let numbers: Option<Vec<u32>> = rest.split('.').map(|number| u32::from_str_radix(number, 16).ok()).collect();
         match numbers?.as_slice() {
             [xmin, xmax, running @ ..] => Some(Self::new(at, *xmin, *xmax, running.to_vec())),

@@ -13,7 +13,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::names::cut;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, TenantId};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, TenantId, Timestamp};
 
 /// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
 const CHECKS_PER_ROUND: usize = 1000;
@@ -140,7 +140,7 @@ struct DueMessage {
     next: Option<i64>,
     rolled_back: Option<i64>,
     /// The offset and time of a redelivery, or the deliveries and the hint of an ordered cursor.
-    again: Option<(i64, Option<i64>)>,
+    again: Option<(i64, Option<Timestamp>)>,
 }
 
 /// Returns `None` unless a pop that reached the partition would get a message, and no open transaction is using it.

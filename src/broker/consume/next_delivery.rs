@@ -19,13 +19,13 @@ use crate::tables::storage::delivery_hint::Target;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{delivery_hint, segment};
 use queen_core::priority;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 
 /// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC. `None` means that only
 /// another transaction's commit can make messages available.
-pub type NextDelivery = Option<i64>;
+pub type NextDelivery = Option<Timestamp>;
 
 /// Returns the earliest time at which a pop that names no partition may find messages in the queue.
 pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
@@ -33,7 +33,7 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
         Some(group) if group.paused => None,
         Some(group) => {
             let next = delivery_hint::earliest_of_all(tables, group.gid);
-            skip_in_use(tables, queue, &group, next, clock::now(), i64::MAX)
+            skip_in_use(tables, queue, &group, next, clock::now(), Timestamp::MAX)
         }
         // Pops of the group find no messages while another transaction is creating the group.
         None if subscription::is_being_added(tables, queue.qid, group) => None,
@@ -46,7 +46,13 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
 /// Returns when `queen.wait` should tell a consumer to pop, or `None` if that is later than the time `upto`. The
 /// consumer's group must already have subscribed to all partitions of the queue. A time after `now` only says when to
 /// look again, even if the clock has passed it meanwhile.
-pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, now: i64, upto: i64) -> NextDelivery {
+pub fn of_waiting_group(
+    tables: &Tables,
+    queue: &Queue,
+    group: &Subscription,
+    now: Timestamp,
+    upto: Timestamp,
+) -> NextDelivery {
     if group.paused {
         return None;
     }
@@ -56,7 +62,7 @@ pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, no
 /// Returns the time at which `queen.wait` should tell a consumer to pop, for a group that has never popped without
 /// naming a partition. Tells the consumer to pop now if the queue has messages, unless another transaction is
 /// subscribing the group.
-pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str, now: i64) -> NextDelivery {
+pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str, now: Timestamp) -> NextDelivery {
     (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then_some(now)
 }
 
@@ -89,7 +95,7 @@ pub(super) fn is_due(consumer: &Consumer<'_>) -> bool {
 }
 
 /// Returns when `rateLimit` allows the group's next delivery, or `None` if it allows one now.
-fn rate_limited_until(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<i64> {
+fn rate_limited_until(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<Timestamp> {
     Some(Window::read(tables, group.gid, group.options(queue).rate()?).room(tables, 1).err()?.until)
 }
 
@@ -101,13 +107,13 @@ fn group_limit(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<F
 }
 
 /// Returns when a pop may find messages in the partition, and whether an open transaction is in its way.
-fn look(consumer: &Consumer<'_>, now: i64, redeliveries: Redeliveries) -> Result<(NextDelivery, bool)> {
+fn look(consumer: &Consumer<'_>, now: Timestamp, redeliveries: Redeliveries) -> Result<(NextDelivery, bool)> {
     let outlook = consumer.outlook(now, redeliveries);
     Ok((time_of(consumer, &outlook, now)?, outlook.is_in_use))
 }
 
 /// Returns when a pop may find the messages of an outlook.
-pub(super) fn time_of(consumer: &Consumer<'_>, outlook: &Outlook, now: i64) -> Result<NextDelivery> {
+pub(super) fn time_of(consumer: &Consumer<'_>, outlook: &Outlook, now: Timestamp) -> Result<NextDelivery> {
     let mut next = outlook.again_at;
     for from in outlook.next.into_iter().chain(outlook.rolled_back) {
         // Retention may have deleted rolled-back messages, but a pop must still take them off the list.
@@ -126,8 +132,8 @@ fn skip_in_use(
     queue: &Queue,
     group: &Subscription,
     next: NextDelivery,
-    now: i64,
-    upto: i64,
+    now: Timestamp,
+    upto: Timestamp,
 ) -> NextDelivery {
     let estimate = next?;
     if let Some(end) = rate_limited_until(tables, queue, group) {
@@ -139,7 +145,7 @@ fn skip_in_use(
     if let Some(full) = group_limit(tables, queue, group) {
         return Some(full.until.unwrap_or(now + RECHECK)).filter(|&end| end <= upto);
     }
-    let mut earliest: Option<i64> = None;
+    let mut earliest: Option<Timestamp> = None;
     let mut needless = 0;
     let mut left = LeftEvents::for_wait(group.gid);
     // Check each partition only once, although past leases can leave thousands of hints for it.
@@ -214,9 +220,9 @@ fn skip_in_use(
 }
 
 /// Returns true at most once a second for a group, because a client that rolls its empty pops back never cleans up.
-fn may_ask_for_cleanup(gid: GroupNo, now: i64) -> bool {
+fn may_ask_for_cleanup(gid: GroupNo, now: Timestamp) -> bool {
     thread_local! {
-        static ASKED_AT: RefCell<HashMap<GroupNo, i64>> = RefCell::default();
+        static ASKED_AT: RefCell<HashMap<GroupNo, Timestamp>> = RefCell::default();
     }
     ASKED_AT.with_borrow_mut(|asked| {
         asked.retain(|_, at| (*at..*at + RECHECK).contains(&now));

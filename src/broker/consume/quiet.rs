@@ -13,7 +13,7 @@ use crate::pg::shared::waiters::MAX_SLEEP_MS;
 use crate::pg::shared::{consumer_times, hint_times};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, Timestamp};
 use std::convert::Infallible;
 
 /// The longest time without a check, in microseconds. It is shorter than the silence after which a group counts as
@@ -28,20 +28,20 @@ const END_MARGIN: i64 = 100_000;
 #[derive(Clone, Copy)]
 pub struct QuietGroup {
     gid: GroupNo,
-    last_hint_at: i64,
-    until: i64,
+    last_hint_at: Timestamp,
+    until: Timestamp,
 }
 
 impl QuietGroup {
     /// Returns `None` unless a consumer that waits until `end` can skip a check.
-    pub fn find(tables: &Tables, queue: &Queue, gid: GroupNo, now: i64, end: i64) -> Option<QuietGroup> {
+    pub fn find(tables: &Tables, queue: &Queue, gid: GroupNo, now: Timestamp, end: Timestamp) -> Option<QuietGroup> {
         let longest = match activity::max_lag(queue) {
             0 => LONGEST,
             lag => lag.min(LONGEST),
         };
         let (horizon, next_check) = (end.min(now + longest), now + CHECK_INTERVAL);
         // A busy group would gain nothing, and its dead hints make the longer scan expensive.
-        let last_hint_at = hint_times::latest(gid).filter(|at| (now - at).abs() >= CHECK_INTERVAL)?;
+        let last_hint_at = hint_times::latest(gid).filter(|&at| now.distance_from(at) >= CHECK_INTERVAL)?;
         if horizon <= next_check {
             return None;
         }
@@ -55,7 +55,7 @@ impl QuietGroup {
     }
 
     /// Returns whether [`QuietGroup::find`] would still find the group quiet, if its queue has not changed.
-    pub fn lasts(&self, now: i64) -> bool {
+    pub fn lasts(&self, now: Timestamp) -> bool {
         now + CHECK_INTERVAL < self.until && self.has_no_new_hint()
     }
 
@@ -83,12 +83,12 @@ impl Quiet {
     }
 
     /// Returns when the next check is due.
-    pub fn until(&self) -> i64 {
-        self.groups.iter().map(|group| group.until).min().unwrap_or(i64::MIN)
+    pub fn until(&self) -> Timestamp {
+        self.groups.iter().map(|group| group.until).min().unwrap_or(Timestamp::MIN)
     }
 
     /// Returns whether a check for messages that are due by now, or by `end` if that has passed, would find none.
-    pub fn lasts(&self, end: i64) -> bool {
+    pub fn lasts(&self, end: Timestamp) -> bool {
         clock::now().min(end) < self.until()
             && self.groups.iter().all(QuietGroup::has_no_new_hint)
             && Self::generation() == self.generation

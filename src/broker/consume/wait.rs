@@ -16,7 +16,7 @@ use crate::pg::shared::worker_times;
 use crate::settings;
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
-use queen_core::types::{QueueNo, Steady, TenantId};
+use queen_core::types::{QueueNo, Steady, TenantId, Timestamp};
 use std::iter::zip;
 
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
@@ -42,7 +42,7 @@ pub struct WatchedQueue {
     pub name: String,
     pub qid: QueueNo,
     /// When the group may find a message, or `None` if not within the next [`MAX_SLEEP_MS`].
-    at: Option<i64>,
+    at: Option<Timestamp>,
     /// Whether that time had come when the check began. The time to look again can pass during a slow check.
     is_ready: bool,
     has_group: bool,
@@ -187,7 +187,7 @@ impl Wait {
             watched_generation = Some(generation);
             waiter.note_empty_check();
             let due = waiter.watches_clock(existing.iter().filter_map(|queue| queue.at).min());
-            let mut sleep_ms = self.sleep_ms(next_timer, due.unwrap_or(i64::MAX));
+            let mut sleep_ms = self.sleep_ms(next_timer, due.unwrap_or(Timestamp::MAX));
             if existing.len() < self.queues.len() {
                 // The creation of a queue does not wake this backend.
                 sleep_ms = sleep_ms.min(UNREGISTERED_SLEEP_MS);
@@ -216,12 +216,12 @@ impl Wait {
     }
 
     /// Returns the end of the wait by the clock that shows `now`.
-    fn end_by(&self, now: i64) -> i64 {
+    fn end_by(&self, now: Timestamp) -> Timestamp {
         now + (self.end - clock::steady())
     }
 
-    fn sleep_ms(&self, next_timer: Steady, due: i64) -> i64 {
-        let micros = (self.end.min(next_timer) - clock::steady()).min(due.saturating_sub(clock::now()));
+    fn sleep_ms(&self, next_timer: Steady, due: Timestamp) -> i64 {
+        let micros = (self.end.min(next_timer) - clock::steady()).min(due.saturating_since(clock::now()));
         ((micros + 999) / 1000).max(1)
     }
 

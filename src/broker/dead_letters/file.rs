@@ -38,7 +38,7 @@ use queen_core::replay::replay_headers;
 use queen_core::secrets::mask;
 use queen_core::secrets::redact::{AllowedPaths, redact};
 use queen_core::segment::{Frame, OwnedFrame};
-use queen_core::types::{DeadLetterId, PartitionNo, TenantId};
+use queen_core::types::{DeadLetterId, PartitionNo, TenantId, Timestamp};
 use queen_core::{id, names};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -65,8 +65,8 @@ pub struct Failure<'a> {
     /// Number of earlier failures of the same message.
     pub retries: i32,
     pub attempts: i32,
-    pub first_failed_at: i64,
-    pub now: i64,
+    pub first_failed_at: Timestamp,
+    pub now: Timestamp,
     pub followers: Followers,
     /// Whether an operator has given the message up, which is no reason to pause its group.
     pub is_by_operator: bool,
@@ -102,7 +102,7 @@ pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
 pub struct Found {
     pub frame: OwnedFrame,
     /// Time at which the message was stored, in microseconds since 2000-01-01 UTC.
-    pub stored_at: i64,
+    pub stored_at: Timestamp,
 }
 
 /// Reads the message at `offset`. Returns an error if the message was deleted or is damaged.
@@ -277,7 +277,7 @@ fn store_blocking(tables: &Tables, record: &mut Record) -> Result<bool> {
 }
 
 /// Returns whether the broker itself has pushed a message, as a replay or as a copy of a dead letter.
-fn is_by_broker(tenant: TenantId, frame: &Frame<'_>, transaction_id: &str, stored_at: i64) -> bool {
+fn is_by_broker(tenant: TenantId, frame: &Frame<'_>, transaction_id: &str, stored_at: Timestamp) -> bool {
     frame.by_broker
         || original::is_replay(tenant, frame, stored_at)
         || (transaction_id.starts_with(COPY_PREFIX) && original::lacks_flag(stored_at))

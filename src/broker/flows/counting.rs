@@ -42,7 +42,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Counts due flows for one turn, in the caller's transaction. Returns when to call again, or `None` without flows.
 pub fn take_turn(tenant: Option<TenantId>) -> Option<Duration> {
     let until_next = || {
-        let wait = Duration::from_micros(flow_turn::next_check(tenant)?.saturating_sub(clock::now()).max(0) as u64);
+        let wait = Duration::from_micros(flow_turn::next_check(tenant)?.saturating_since(clock::now()).max(0) as u64);
         Some(wait.min(parking::time_to_next_look()))
     };
     let (wait, reached) = (until_next()?, parking::look());

@@ -61,7 +61,14 @@ impl Parking {
         let (longest, wake_ups) = if may_park { park(tables, flow) } else { (0, WakeUps::Usual) };
         let pause =
             longest.clamp(pause_between_rounds(quiet_for), pause_while_parked(quiet_for, self.open_flows, wake_ups));
-        if pause >= 2 * SHARED_CHECK { pause - (clock::now() + pause) % SHARED_CHECK } else { pause }
+        if pause >= 2 * SHARED_CHECK {
+            {
+                let now = clock::now();
+                (now + pause).rounded_down(SHARED_CHECK) - now
+            }
+        } else {
+            pause
+        }
     }
 }
 

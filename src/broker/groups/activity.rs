@@ -9,11 +9,11 @@ use crate::tables::common::newest_row::NewestRowCache;
 use crate::tables::groups::group_activity;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, QueueNo, Timestamp};
 
 thread_local! {
     /// The activity of each group that [`note_all`] has last seen.
-    static SEEN: NewestRowCache<GroupNo> = const { NewestRowCache::new() };
+    static SEEN: NewestRowCache<GroupNo, Timestamp> = const { NewestRowCache::new() };
 }
 
 /// Returns how far the stored activity may lag behind, in microseconds: a tenth of the idle time.
@@ -22,7 +22,7 @@ pub fn max_lag(queue: &Queue) -> i64 {
 }
 
 /// Records that the group is active now. Returns the stored time, or `None` if the queue keeps idle groups.
-pub fn note(tables: &Tables, queue: &Queue, gid: GroupNo) -> Option<i64> {
+pub fn note(tables: &Tables, queue: &Queue, gid: GroupNo) -> Option<Timestamp> {
     consumer_times::set(gid);
     if max_lag(queue) == 0 || !transaction::may_write() {
         return None;

@@ -22,7 +22,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment::Head;
 use queen_core::defaults::Rule;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, Timestamp};
 
 /// What one group keeps in a partition: the messages behind the offset `settled` that are dated at or after `since`.
 pub struct Hold<'a> {
@@ -30,7 +30,7 @@ pub struct Hold<'a> {
     /// `None` if the group is absent from the queue.
     pub gid: Option<GroupNo>,
     pub settled: i64,
-    pub since: i64,
+    pub since: Timestamp,
 }
 
 impl Hold<'_> {
@@ -43,8 +43,8 @@ impl Hold<'_> {
 pub struct Holders<'a> {
     tables: &'a Tables,
     queue: &'a Queue,
-    by_name: Vec<(&'a Subscription, i64)>,
-    absent: Vec<(String, i64)>,
+    by_name: Vec<(&'a Subscription, Timestamp)>,
+    absent: Vec<(String, Timestamp)>,
 }
 
 impl<'a> Holders<'a> {
@@ -53,11 +53,11 @@ impl<'a> Holders<'a> {
         if !queue.setup.follows(Rule::RetentionWaitsForAllGroups) {
             return holders;
         }
-        let limit = idle_limit(queue).filter(|_| queue.setup.follows(Rule::UnusedHoldsLapse)).unwrap_or(i64::MIN);
+        let limit = idle_limit(queue).filter(|_| queue.setup.follows(Rule::UnusedHoldsLapse)).unwrap_or(Timestamp::MIN);
         for group in groups.iter().filter(|group| !group.registered) {
             let has_lapsed =
                 may_lapse(queue, group) && group_activity::last(tables, group.gid).is_some_and(|at| at <= limit);
-            holders.by_name.push((group, if has_lapsed { limit } else { i64::MIN }));
+            holders.by_name.push((group, if has_lapsed { limit } else { Timestamp::MIN }));
         }
         for (name, since) in absent_groups(tables, queue) {
             // Any further pop of the namespace would have created the group here, but a wait would not.
@@ -69,14 +69,14 @@ impl<'a> Holders<'a> {
 
     /// Returns all holds on a partition, or `None` if nobody is sure to read it, so that no message counts as settled.
     pub fn in_partition<'h>(&'h self, partition: &'h Partition, readers: &Readers<'h>) -> Option<Vec<Hold<'h>>> {
-        let of_group = |&(group, since): &(&'h Subscription, i64)| {
+        let of_group = |&(group, since): &(&'h Subscription, Timestamp)| {
             let consumer = Consumer { tables: self.tables, queue: self.queue, partition, group };
             // A redacted dead letter is replayed from its message, and a rebuild needs the place.
             let settled = consumer.settled_upto().min(consumer.held_place().map_or(i64::MAX, |place| place - 1));
             Hold { name: &group.name, gid: Some(group.gid), settled, since }
         };
         let is_reader = |gid| readers.all.iter().any(|reader| reader.group.gid == gid);
-        let reading = readers.all.iter().map(|reader| of_group(&(reader.group, i64::MIN)));
+        let reading = readers.all.iter().map(|reader| of_group(&(reader.group, Timestamp::MIN)));
         let by_name = self.by_name.iter().filter(|(group, _)| !is_reader(group.gid)).map(of_group);
         let absent = self.absent.iter().map(|(name, since)| Hold { name, gid: None, settled: -1, since: *since });
         readers.is_certain.then(|| reading.chain(by_name).chain(absent).collect())
@@ -84,13 +84,13 @@ impl<'a> Holders<'a> {
 }
 
 /// Returns the groups that have asked for the queue, but do not exist in it, each with the time from which messages are for it.
-pub fn absent_groups(tables: &Tables, queue: &Queue) -> Vec<(String, i64)> {
+pub fn absent_groups(tables: &Tables, queue: &Queue) -> Vec<(String, Timestamp)> {
     let with_start = |group: String| start::asked_since(tables, queue, &group).map(|since| (group, since));
     early_loss::absent_groups(queue).into_iter().filter_map(with_start).collect()
 }
 
 /// Returns the time after which a group must have been active, if the queue has `groupIdleSeconds`.
-pub(super) fn idle_limit(queue: &Queue) -> Option<i64> {
+pub(super) fn idle_limit(queue: &Queue) -> Option<Timestamp> {
     let seconds = i64::from(queue.options.group_idle_seconds);
     (seconds > 0).then(|| clock::now() - seconds * 1_000_000 - activity::max_lag(queue))
 }

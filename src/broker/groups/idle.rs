@@ -19,14 +19,14 @@ use crate::tables::housekeeping::maintenance_bookmarks::GroupCheck;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::Target;
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::{PartitionNo, Steady};
+use queen_core::types::{PartitionNo, Steady, Timestamp};
 use std::collections::BTreeSet;
 
 /// Number of a group's rows in one table that a step reads or deletes at once.
 const FEW_ROWS: usize = 2000;
 
-/// Drops the idle groups of a queue. Skips groups that other transactions use or have locked. If the [steady](clock::steady)
-/// time `until` passes before `check` is done, the next call goes on.
+/// Drops the idle groups of a queue. Skips groups that other transactions use or have locked. If
+/// `until` passes before `check` is done, the next call goes on.
 pub fn drop_idle(tables: &Tables, queue: &Queue, check: &mut GroupCheck, until: Option<Steady>) -> Result<()> {
     let Some(limit) = holders::idle_limit(queue).filter(|_| !check.is_done) else {
         check.is_done = true;
@@ -72,7 +72,12 @@ pub fn drop_idle(tables: &Tables, queue: &Queue, check: &mut GroupCheck, until: 
     Ok(())
 }
 
-fn drop_if_unchanged(tables: &Tables, queue: &Queue, group: &Subscription, last_active: Option<i64>) -> Result<()> {
+fn drop_if_unchanged(
+    tables: &Tables,
+    queue: &Queue,
+    group: &Subscription,
+    last_active: Option<Timestamp>,
+) -> Result<()> {
     let gid = group.gid;
     if !subscription::try_lock_group(queue.qid, &group.name) {
         return Ok(());

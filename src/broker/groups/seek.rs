@@ -24,12 +24,12 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::overlap;
 use crate::tables::storage::partition::{self, Partition};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{PartitionNo, TenantId, Timestamp};
 
 #[derive(Clone, Copy)]
 pub enum Target {
     End,
-    Time(i64),
+    Time(Timestamp),
 }
 
 /// Moves a consumer group to another position in all partitions of the queue, or in one if the argument `only` is set.
@@ -51,7 +51,7 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     watch::before_seek(queue, group_name);
     let start = match target {
         Target::End => Start::New,
-        Target::Time(i64::MIN) => Start::All,
+        Target::Time(Timestamp::MIN) => Start::All,
         Target::Time(time) => Start::At(time),
     };
     let new = NewSubscription { registered: only.is_none(), start, conflation: false };
@@ -224,7 +224,12 @@ pub(super) fn committed_after(tables: &Tables, pid: PartitionNo, target: Target,
 
 /// Calls [`set_start`] for the group in every queue of the tenant. Returns the number of queues to which the group is
 /// subscribed.
-pub fn set_start_in_all_queues(tables: &Tables, tenant: TenantId, group_name: &str, start_at: i64) -> Result<i64> {
+pub fn set_start_in_all_queues(
+    tables: &Tables,
+    tenant: TenantId,
+    group_name: &str,
+    start_at: Timestamp,
+) -> Result<i64> {
     let mut changed = 0;
     for queue in queue::of_tenant(tables, tenant)? {
         // Skip queues to which the group is not subscribed, because changing the time from which the group gets
@@ -237,7 +242,7 @@ pub fn set_start_in_all_queues(tables: &Tables, tenant: TenantId, group_name: &s
 }
 
 /// Sets a group's start position in a queue, which applies to the partitions that the group has not read yet.
-fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) -> bool {
+fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: Timestamp) -> bool {
     subscription::lock_group(queue.qid, group_name);
     let Some(group) = subscription::find(tables, queue.qid, group_name) else { return false };
     sweeps::wait_for_seeks(tables, &group);
@@ -258,10 +263,10 @@ fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) ->
     true
 }
 
-fn time_text(time: i64) -> String {
+fn time_text(time: Timestamp) -> String {
     match time {
-        i64::MIN => "-infinity".to_owned(),
-        i64::MAX => "infinity".to_owned(),
+        Timestamp::MIN => "-infinity".to_owned(),
+        Timestamp::MAX => "infinity".to_owned(),
         time => iso(time),
     }
 }

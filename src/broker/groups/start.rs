@@ -22,7 +22,7 @@ use crate::tables::storage::overlap::{self, End};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::stored_time;
 use queen_core::defaults::Rule;
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{PartitionNo, TenantId, Timestamp};
 
 /// Where a pop wants its group to start, if it creates that.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ impl Wish {
 
 /// Records that a consumer asks for a queue in which its group does not exist. A transaction that cannot write records
 /// nothing.
-pub fn note_wait(tables: &Tables, tenant: TenantId, queue_name: &str, group: &str, at: i64) {
+pub fn note_wait(tables: &Tables, tenant: TenantId, queue_name: &str, group: &str, at: Timestamp) {
     if group == QUEUE_MODE || !transaction::may_write() {
         return;
     }
@@ -66,7 +66,7 @@ pub fn note_wait(tables: &Tables, tenant: TenantId, queue_name: &str, group: &st
             let End { open_from, settled, .. } = overlap::end(tables, pid);
             open_from.and_then(|_| overlap::time_after(tables, pid, settled.offset))
         };
-        let at = Survey::with_uncommitted(tables, queue.qid).active().filter_map(open_since).fold(at, i64::min);
+        let at = Survey::with_uncommitted(tables, queue.qid).active().filter_map(open_since).fold(at, Timestamp::min);
         Since { at, precedes_queue: false }
     });
 }
@@ -78,7 +78,7 @@ pub fn note_poll(tables: &Tables, tenant: TenantId, group: &str, poll: &Poll) {
 }
 
 /// If this is the group's first pop with the filter, returns what [`note_poll`] must record.
-pub fn begin_poll(tables: &Tables, tenant: TenantId, group: &str, filter: &QueueFilter, at: i64) -> Option<Poll> {
+pub fn begin_poll(tables: &Tables, tenant: TenantId, group: &str, filter: &QueueFilter, at: Timestamp) -> Option<Poll> {
     let is_known = || first_poll::of_group(tables, tenant, group).iter().any(|poll| poll.filter == *filter);
     (transaction::may_write() && !is_known()).then(|| {
         let newest = queue::newest(tables);
@@ -88,8 +88,8 @@ pub fn begin_poll(tables: &Tables, tenant: TenantId, group: &str, filter: &Queue
 }
 
 /// Returns from which time on the queue's messages are for a group that it lacks. `i64::MIN` stands for all of them.
-pub fn asked_since(tables: &Tables, queue: &Queue, group: &str) -> Option<i64> {
-    requests(tables, queue, group).map(|since| if since.precedes_queue { i64::MIN } else { since.at }).min()
+pub fn asked_since(tables: &Tables, queue: &Queue, group: &str) -> Option<Timestamp> {
+    requests(tables, queue, group).map(|since| if since.precedes_queue { Timestamp::MIN } else { since.at }).min()
 }
 
 fn requests(tables: &Tables, queue: &Queue, group: &str) -> impl Iterator<Item = Since> {
@@ -100,11 +100,11 @@ fn requests(tables: &Tables, queue: &Queue, group: &str) -> impl Iterator<Item =
 }
 
 /// Returns the time at which a new group starts, if it has asked for the queue before.
-pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Option<i64> {
+pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Option<Timestamp> {
     let now = clock::now();
     let time = |Since { at, precedes_queue }| match precedes_queue {
         // A group reads a partition whole that is younger than its start.
-        true => partition::all(tables, queue.qid).map(|partition| partition.created_at - 1).fold(at, i64::min),
+        true => partition::all(tables, queue.qid).map(|partition| partition.created_at - 1).fold(at, Timestamp::min),
         // The clock was set back, and housekeeping has not moved this time yet.
         false if stored_time::is_ahead(at, now) => {
             let step = maintenance_progress::last_clock().0.map_or(0, |last| clock::lead() - last);

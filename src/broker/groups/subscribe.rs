@@ -16,7 +16,7 @@ use crate::tables::storage::overlap;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::names;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 
 /// Maximum number of partitions that a pop reads to report how many messages a new group skips.
 const MAX_COUNTED_PARTITIONS: usize = 1000;
@@ -203,7 +203,7 @@ fn create_at_end(
     let skipped_in = |partition: &Partition| match since {
         Some(at) if partition.created_at > at => 0,
         _ => {
-            overlap::offset_before(tables, partition.pid, since.unwrap_or(i64::MAX))
+            overlap::offset_before(tables, partition.pid, since.unwrap_or(Timestamp::MAX))
                 - segment::trimmed(tables, partition.pid)
         }
     };

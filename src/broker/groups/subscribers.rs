@@ -17,7 +17,7 @@ use queen_core::events::{StartAt, Subscriber};
 use queen_core::jobs::job_queue::Answer;
 use queen_core::jobs::worker_report::Details;
 use queen_core::options::GroupOptions;
-use queen_core::types::{GroupNo, TenantId};
+use queen_core::types::{GroupNo, TenantId, Timestamp};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -72,7 +72,8 @@ pub fn after_report(
         worker,
         terms: subscriber.map(|subscriber| Rc::new(subscriber.terms())),
         types: &details.job_types,
-        started_at: worker_report::times(tables, tenant, worker, caller.group).map_or(i64::MAX, |(first, _)| first),
+        started_at: worker_report::times(tables, tenant, worker, caller.group)
+            .map_or(Timestamp::MAX, |(first, _)| first),
         is_stopped: details.is_stopped,
     };
     for entry in caller.roster(&group, |recent| recent.of_worker(worker).is_some()).after_report(&report) {
@@ -148,7 +149,7 @@ impl<'a> Caller<'a> {
         let read =
             |from| Roster::new(subscriber_claim::seen_after(self.tables, group.row.gid, from), &self.application, now);
         let recent = read(now - SILENCE);
-        if suffice(&recent) && !recent.needs_silent_entries() { recent } else { read(i64::MIN) }
+        if suffice(&recent) && !recent.needs_silent_entries() { recent } else { read(Timestamp::MIN) }
     }
 
     fn living(&self, group: &Group) -> Roster<'_> {

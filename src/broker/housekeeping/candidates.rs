@@ -14,7 +14,7 @@ use crate::tables::groups::subscription::Subscription;
 use crate::tables::housekeeping::maintenance_bookmarks::{Pass, Shortcut, Stage};
 use crate::tables::storage::delivery_hint;
 use crate::tables::storage::{changed_partition, partition, partition_summary};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
 
 /// Number of kept partitions of each kind that a pass visits despite a shortcut.
 const ALWAYS_TRIED: i64 = 100;
@@ -39,7 +39,7 @@ pub struct Candidates<'a> {
     pub summarized_upto: PartitionNo,
     pub empty_partition: EmptyPartition,
     /// Earlier hints are not searched for pauses.
-    pub hints_from: i64,
+    pub hints_from: Timestamp,
     pub shortcut: Option<Shortcut>,
     pub pass: &'a mut Pass,
 }
@@ -51,9 +51,9 @@ impl<'a> Iterator for Candidates<'a> {
         let found = match self.pass.stage {
             Stage::Active => self.next_active(),
             Stage::Empty if self.empty_partition == EmptyPartition::Keep => None,
-            Stage::Empty => self.next_idle(i64::MIN + 1),
+            Stage::Empty => self.next_idle(Timestamp::MIN + 1),
             Stage::Old => self.next_idle(self.pass.limits.all().into_iter().flatten().max()?),
-            Stage::DatedAhead => self.next_idle(i64::MAX),
+            Stage::DatedAhead => self.next_idle(Timestamp::MAX),
             Stage::Pausing(gid) => return self.next_pause(gid),
         };
         found.or_else(|| self.next_stage())
@@ -83,8 +83,8 @@ impl<'a> Candidates<'a> {
     fn next_stage(&mut self) -> Option<Candidate<'a>> {
         let deletes_unsettled = self.pass.limits.age.or(self.pass.limits.evict).is_some();
         match self.pass.stage {
-            Stage::Active if self.summarized_upto > PartitionNo::NONE => self.begin(Stage::Empty, i64::MIN),
-            Stage::Empty => self.begin(Stage::Old, i64::MIN + 1),
+            Stage::Active if self.summarized_upto > PartitionNo::NONE => self.begin(Stage::Empty, Timestamp::MIN),
+            Stage::Empty => self.begin(Stage::Old, Timestamp::MIN + 1),
             Stage::Old => self.begin(Stage::DatedAhead, clock::now() + clock::MIN_STEP),
             Stage::DatedAhead if deletes_unsettled => self.begin(Stage::Pausing(GroupNo::NONE), self.hints_from),
             _ => return None,
@@ -92,7 +92,7 @@ impl<'a> Candidates<'a> {
         Some(Candidate::Nothing)
     }
 
-    fn begin(&mut self, stage: Stage, time: i64) {
+    fn begin(&mut self, stage: Stage, time: Timestamp) {
         *self.pass = Pass { stage, after: Place::before(time), kept_in_stage: 0, ..*self.pass };
     }
 
@@ -111,7 +111,7 @@ impl<'a> Candidates<'a> {
     }
 
     /// Goes on among the idle partitions whose oldest message is dated before `end`.
-    fn next_idle(&mut self, end: i64) -> Option<Candidate<'a>> {
+    fn next_idle(&mut self, end: Timestamp) -> Option<Candidate<'a>> {
         let place =
             partition_summary::next_by_oldest(self.tables, self.qid, self.pass.after).filter(|next| next.time < end)?;
         if let Some(shortcut) = self.shortcut.filter(|_| self.pass.kept_in_stage >= ALWAYS_TRIED) {
@@ -128,8 +128,8 @@ impl<'a> Candidates<'a> {
     }
 
     /// Returns the first time from `time` on that one of the limits has passed since the last pass.
-    fn first_unseen(&self, shortcut: Shortcut, time: i64) -> Option<i64> {
-        let first_between = |(before, now): (Option<i64>, Option<i64>)| {
+    fn first_unseen(&self, shortcut: Shortcut, time: Timestamp) -> Option<Timestamp> {
+        let first_between = |(before, now): (Option<Timestamp>, Option<Timestamp>)| {
             let first = before.map_or(time, |before| before.max(time));
             (first < now?).then_some(first)
         };
@@ -152,6 +152,6 @@ impl<'a> Candidates<'a> {
 }
 
 /// A shortcut also ends if the clock was set back so far that it would last too long.
-pub fn has_ended(shortcut: &Shortcut, now: i64) -> bool {
+pub fn has_ended(shortcut: &Shortcut, now: Timestamp) -> bool {
     !(now..=now + LONGEST_SHORTCUT).contains(&shortcut.ends_at)
 }

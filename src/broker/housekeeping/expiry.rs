@@ -22,14 +22,13 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use crate::tables::storage::{overlap, queue_summary, stored_time};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{PartitionNo, Steady};
+use queen_core::types::{PartitionNo, Steady, Timestamp};
 use std::cell::{LazyCell, OnceCell};
 
 /// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
 const SHORTEST_TURN: i64 = 25_000;
 
-/// Deletes a queue's expired messages, from where `bookmarks` say. Returns `false` if it has to stop at the
-/// time `until`.
+/// Deletes a queue's expired messages, from where `bookmarks` say. Returns `false` if it has to stop at `until`.
 pub fn apply(
     tables: &Tables,
     queue: &Queue,
@@ -61,7 +60,7 @@ pub fn apply(
         summarized_upto,
         empty_partition,
         // A pop moves a hint that is due too early to the end of its pause, where a later round finds it.
-        hints_from: if until.is_some() { now } else { i64::MIN },
+        hints_from: if until.is_some() { now } else { Timestamp::MIN },
         shortcut: bookmarks.shortcuts.get(&queue.qid).copied(),
         pass: &mut bookmarks.pass,
     };
@@ -96,7 +95,7 @@ pub fn apply(
     has_ended
 }
 
-fn limits_of(queue: &Queue, now: i64) -> Limits {
+fn limits_of(queue: &Queue, now: Timestamp) -> Limits {
     let options = &queue.options;
     let ago = |seconds: i32| (seconds > 0).then(|| now - i64::from(seconds) * 1_000_000);
     Limits {
@@ -112,7 +111,7 @@ struct Expiry<'a> {
     queue: &'a Queue,
     groups: &'a [Subscription],
     holders: OnceCell<Holders<'a>>,
-    now: i64,
+    now: Timestamp,
     limits: Limits,
     until: Option<Steady>,
     empty_partition: EmptyPartition,
@@ -189,7 +188,7 @@ impl Expiry<'_> {
             holders.get_or_init(|| Holders::of(tables, queue, groups)).in_partition(partition, &readers)
         });
         let first_in_use = LazyCell::new(|| readers.all.iter().filter_map(|reader| first_in_use(reader, age?)).min());
-        let is_older = |head: &Head, limit: Option<i64>| {
+        let is_older = |head: &Head, limit: Option<Timestamp>| {
             limit.is_some_and(|time| stored_time::of(tables, partition.pid, head.end, head.created_at, now) < time)
         };
         let is_too_old = |head: &Head| {
@@ -279,7 +278,7 @@ fn count_held(tables: &Tables, partition: &Partition, hold: &Hold<'_>, oldest: &
 }
 
 /// Returns how many of the segments lie before the first result that was stored at or after the time `since`.
-fn before_fresh_result(readers: &Readers<'_>, segments: &[Head], since: Option<i64>) -> usize {
+fn before_fresh_result(readers: &Readers<'_>, segments: &[Head], since: Option<Timestamp>) -> usize {
     let fresh_of = |reader: &Consumer<'_>| {
         job_value::first_result_since(
             reader.tables,

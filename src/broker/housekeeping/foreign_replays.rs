@@ -14,7 +14,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::{self, Hint};
 use crate::tables::storage::{partition, segment};
-use queen_core::types::Steady;
+use queen_core::types::{Steady, Timestamp};
 use std::convert::Infallible;
 
 /// After so many hints that must stay, the rest waits for the next round, because the group's pops find messages first.
@@ -29,7 +29,9 @@ pub fn pass(tables: &Tables, queue: &Queue, until: Steady) -> bool {
 
 fn pass_for_group(tables: &Tables, queue: &Queue, group: &Subscription, until: Steady) -> bool {
     let now = clock::now();
-    if delivery_hint::between(tables, group.gid, (i64::MIN, now), None, MAX_NEEDLESS_HINTS).len() < MAX_NEEDLESS_HINTS {
+    if delivery_hint::between(tables, group.gid, (Timestamp::MIN, now), None, MAX_NEEDLESS_HINTS).len()
+        < MAX_NEEDLESS_HINTS
+    {
         return true;
     }
     let mut kept = 0;

@@ -16,7 +16,7 @@ use crate::tables::storage::partition::Partition;
 use crate::tables::storage::segment;
 use crate::tables::storage::segment::Head;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{GroupNo, PartitionId};
+use queen_core::types::{GroupNo, PartitionId, Timestamp};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashSet};
 
@@ -26,7 +26,7 @@ pub struct Losses {
     /// By group.
     unread: BTreeMap<GroupNo, i64>,
     /// The groups that have asked for the queue, but do not exist in it: name, start and count.
-    awaited: Option<Vec<(String, i64, i64)>>,
+    awaited: Option<Vec<(String, Timestamp, i64)>>,
     canary_partitions: OnceCell<HashSet<PartitionId>>,
 }
 

@@ -18,7 +18,7 @@ use crate::tables::storage::partition_summary::{self, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::segment::{self, Size};
 use crate::tables::storage::{overlap, stored_time};
-use queen_core::types::{PartitionNo, QueueNo, Steady};
+use queen_core::types::{PartitionNo, QueueNo, Steady, Timestamp};
 
 /// A round summarizes a partition this many microseconds after its last append.
 const QUIET_TIME: i64 = 15_000_000;
@@ -127,7 +127,7 @@ struct Pass<'a> {
     tables: &'a Tables,
     qid: QueueNo,
     caller: Caller,
-    quiet_since: i64,
+    quiet_since: Timestamp,
     sum: QueueSummary,
     backlogs: Backlogs<'a>,
 }
@@ -212,7 +212,7 @@ impl Pass<'_> {
             }
             end = overlap::end(tables, pid);
         }
-        let (last, newest_at) = (end.tail.offset, end.tail.written_at.unwrap_or(i64::MIN));
+        let (last, newest_at) = (end.tail.offset, end.tail.written_at.unwrap_or(Timestamp::MIN));
         // After a step of the clock, messages can be older than their partition. A search by `newest_at` would miss it.
         let used_at = end.tail.written_at.unwrap_or(partition.created_at);
         if end.open_from.is_some() || !(partition.created_at..=self.quiet_since).contains(&used_at) {
@@ -224,7 +224,7 @@ impl Pass<'_> {
             return None;
         }
         let new = segment::size(tables, pid, kept.appended, last);
-        let mut oldest_at = i64::MIN;
+        let mut oldest_at = Timestamp::MIN;
         segment::heads(tables, pid, first, last, |head| {
             oldest_at = head.created_at;
             false

@@ -11,7 +11,7 @@ use crate::tables::queues::queue::Queue;
 use queen_core::delivery::behind::{SILENCE, Signs};
 use queen_core::options::QueueOptions;
 use queen_core::rate_limit::RateLimit;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 
 /// Maximum number of partitions that are searched for the open transaction of a consumer.
 const MAX_SEARCHED: usize = 1000;
@@ -22,9 +22,9 @@ const RATE_LIMIT_SLACK: i64 = 1_000_000;
 #[derive(Default, PartialEq)]
 pub struct Backlog {
     pub due: i64,
-    pub due_since: Option<i64>,
+    pub due_since: Option<Timestamp>,
     pub failing: i64,
-    pub failing_since: Option<i64>,
+    pub failing_since: Option<Timestamp>,
     pending: i64,
     processing: i64,
     /// The leased messages that count towards `concurrency`.
@@ -92,7 +92,7 @@ impl Backlog {
     }
 
     /// Looks for consumers that do not report: a lease, a recent call, or a pop whose transaction is open.
-    fn has_consumer(&self, tables: &Tables, gid: GroupNo, now: i64) -> Option<bool> {
+    fn has_consumer(&self, tables: &Tables, gid: GroupNo, now: Timestamp) -> Option<bool> {
         if self.processing > 0 || now - consumer_times::latest(gid)? < SILENCE {
             return Some(true);
         }

@@ -14,7 +14,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::partition_summary::{Summary, Totals};
 use crate::tables::storage::removed_messages;
-use queen_core::types::LeaseId;
+use queen_core::types::{LeaseId, Timestamp};
 use std::collections::BTreeSet;
 
 /// The numbers of messages in all partitions of a queue, by state. Times are microseconds since 2000-01-01 UTC.
@@ -25,11 +25,11 @@ pub struct Depth {
     /// Number of messages that still have to be processed and are not leased.
     pub pending: i64,
     pub processing: i64,
-    pub oldest_pending_at: Option<i64>,
+    pub oldest_pending_at: Option<Timestamp>,
     pub partitions_with_lag: i64,
     /// Number of messages that consumers have not finished, which is `pending` plus `processing`.
     pub total_lag: i64,
-    pub oldest_unsettled_at: Option<i64>,
+    pub oldest_unsettled_at: Option<Timestamp>,
     pub leases: BTreeSet<LeaseId>,
     pub leased_partitions: i64,
     /// Number of messages that consumers have finished since the queue was created.
@@ -50,7 +50,7 @@ impl Depth {
     }
 
     /// Returns the depth of partitions that no group reads.
-    fn all_pending(totals: Totals, oldest_at: Option<i64>) -> Self {
+    fn all_pending(totals: Totals, oldest_at: Option<Timestamp>) -> Self {
         Self {
             pending: totals.messages,
             total_lag: totals.messages,
@@ -65,7 +65,7 @@ impl Depth {
 
     fn add(&mut self, tables: &Tables, stored: &mut StoredRange, progress: &GroupProgress) {
         let lag = progress.pending + progress.processing;
-        let earlier = |one: Option<i64>, other: Option<i64>| one.into_iter().chain(other).min();
+        let earlier = |one: Option<Timestamp>, other: Option<Timestamp>| one.into_iter().chain(other).min();
         self.partitions += 1;
         self.messages += stored.last - stored.first + 1;
         self.partitions_with_messages += i64::from(stored.last >= stored.first);

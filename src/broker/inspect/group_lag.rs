@@ -9,7 +9,7 @@ use crate::pg::process::{clock, interrupts};
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
-use queen_core::types::{PartitionId, PartitionNo};
+use queen_core::types::{PartitionId, PartitionNo, Timestamp};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
@@ -21,9 +21,9 @@ const LIMITS: [i64; 5] = [1_000_000, 10_000_000, 60_000_000, 600_000_000, 3_600_
 const LAG_BANDS: RangeInclusive<usize> = 1..=LIMITS.len() + 1;
 
 /// Returns the times of the messages that belong to one of [`LAG_BANDS`].
-fn times_of(band: usize, now: i64) -> RangeInclusive<i64> {
-    let earliest = LIMITS.get(band - 1).map_or(*ANY_TIME.start(), |limit| now - limit + 1);
-    earliest..=if band == 1 { i64::MAX } else { now - LIMITS[band - 2] }
+fn times_of(band: usize, now: Timestamp) -> RangeInclusive<Timestamp> {
+    let earliest = LIMITS.get(band - 1).map_or(*ANY_TIME.start(), |&limit| (now - limit).next());
+    earliest..=if band == 1 { Timestamp::MAX } else { now - LIMITS[band - 2] }
 }
 
 /// How far a consumer group is behind. Times are microseconds since 2000-01-01 UTC.
@@ -34,7 +34,7 @@ pub struct GroupLag {
     pub pending: i64,
     /// Number of leased messages.
     pub processing: i64,
-    pub oldest_unsettled_at: Option<i64>,
+    pub oldest_unsettled_at: Option<Timestamp>,
     pub backlog: Backlog,
     /// A histogram that counts partitions by the age of the oldest message that the group still has to process.
     /// `distribution[0]` is the number of partitions in which the group has caught up. [`LIMITS`] contains the ages
@@ -43,7 +43,7 @@ pub struct GroupLag {
     /// The partitions whose unprocessed messages have waited longest for the group. Among partitions without lag, this
     /// heap keeps those with the most recent pushes. When this heap exceeds [`WorstFilter::max`] partitions, the one
     /// with the least lag is removed.
-    worst: BinaryHeap<(i64, Reverse<Option<i64>>, PartitionNo, PartitionId)>,
+    worst: BinaryHeap<(Timestamp, Reverse<Option<Timestamp>>, PartitionNo, PartitionId)>,
 }
 
 impl GroupLag {
@@ -53,7 +53,7 @@ impl GroupLag {
     }
 
     /// Returns the lag in the idle partitions of a queue without groups.
-    fn of_unread(survey: &Survey<'_>, now: i64) -> GroupLag {
+    fn of_unread(survey: &Survey<'_>, now: Timestamp) -> GroupLag {
         let (totals, mut lag) = (survey.idle_totals(), GroupLag::new(None));
         if totals.partitions == 0 {
             return lag;
@@ -119,7 +119,8 @@ pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Re
             let band = oldest.map_or(0, |time| 1 + LIMITS.partition_point(|limit| now - time >= *limit));
             lag.distribution[band] += 1;
             if filter.band.is_none_or(|wanted| wanted == band) && partition.name.starts_with(filter.prefix) {
-                let place = (oldest.unwrap_or(i64::MAX), Reverse(stored.last_write_at), partition.pid, partition.id);
+                let place =
+                    (oldest.unwrap_or(Timestamp::MAX), Reverse(stored.last_write_at), partition.pid, partition.id);
                 lag.worst.push(place);
                 if lag.worst.len() > filter.max {
                     lag.worst.pop();
@@ -131,7 +132,12 @@ pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Re
 }
 
 /// Returns the idle partitions that [`GroupLag::worst`] may have to list.
-fn worst_idle(candidates: &Candidates<'_>, groups: &[Subscription], band: Option<usize>, now: i64) -> Vec<PartitionNo> {
+fn worst_idle(
+    candidates: &Candidates<'_>,
+    groups: &[Subscription],
+    band: Option<usize>,
+    now: Timestamp,
+) -> Vec<PartitionNo> {
     let oldest = |times| candidates.oldest(times, |summary| Reverse(summary.newest_at));
     match band {
         None | Some(0) if idle::are_read_by(groups) => candidates.last_written(),
@@ -144,7 +150,7 @@ fn worst_idle(candidates: &Candidates<'_>, groups: &[Subscription], band: Option
 }
 
 /// Returns the lags in the partitions that the survey leaves out.
-fn of_idle(survey: &Survey<'_>, groups: Vec<Subscription>, now: i64) -> Vec<GroupLag> {
+fn of_idle(survey: &Survey<'_>, groups: Vec<Subscription>, now: Timestamp) -> Vec<GroupLag> {
     if groups.is_empty() {
         return vec![GroupLag::of_unread(survey, now)];
     }

@@ -9,7 +9,7 @@ use crate::tables::groups::subscription::Subscription;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::{self, LATEST};
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 use std::collections::BTreeSet;
 
 /// Number of hints that are tried before all are read.
@@ -17,7 +17,7 @@ const FIRST_HINTS: usize = 16;
 
 pub fn has_unsettled(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<bool> {
     let partitions = |pids: BTreeSet<PartitionNo>| pids.into_iter().filter_map(|pid| partition::by_pid(tables, pid));
-    let first_hints = delivery_hint::between(tables, group.gid, (i64::MIN, LATEST), None, FIRST_HINTS);
+    let first_hints = delivery_hint::between(tables, group.gid, (Timestamp::MIN, LATEST), None, FIRST_HINTS);
     if is_in_any(
         tables,
         queue,

@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::transaction_id;
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{MessageId, PartitionId, PartitionNo, QueueNo};
+use queen_core::types::{MessageId, PartitionId, PartitionNo, QueueNo, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -29,7 +29,7 @@ pub struct IdSearch<'a> {
 #[derive(Default)]
 pub struct Matches {
     /// Time, partition id and offset.
-    newest: BTreeSet<(i64, PartitionId, i64)>,
+    newest: BTreeSet<(Timestamp, PartitionId, i64)>,
     pub has_timed_out: bool,
 }
 

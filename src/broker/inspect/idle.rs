@@ -6,15 +6,15 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::partition;
 use crate::tables::storage::partition_summary::Summary;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, Timestamp};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 
 /// The times of a summary without messages.
-const NO_TIME: i64 = i64::MIN;
+const NO_TIME: Timestamp = Timestamp::MIN;
 /// The times of all other summaries.
-pub const ANY_TIME: RangeInclusive<i64> = NO_TIME + 1..=i64::MAX;
+pub const ANY_TIME: RangeInclusive<Timestamp> = NO_TIME.next()..=Timestamp::MAX;
 /// A list reads all partitions with its prefix if they are fewer than this. Otherwise it searches the summaries by time.
 const FEW_NAMES: usize = 1000;
 
@@ -42,7 +42,7 @@ pub fn are_read_by(groups: &[Subscription]) -> bool {
 }
 
 /// Returns the idle partitions whose oldest message has one of these times, oldest first.
-pub fn with_oldest_in(survey: &Survey<'_>, times: RangeInclusive<i64>) -> impl Iterator<Item = Summary> {
+pub fn with_oldest_in(survey: &Survey<'_>, times: RangeInclusive<Timestamp>) -> impl Iterator<Item = Summary> {
     survey
         .idle_oldest_first((*times.start(), PartitionNo::NONE))
         .take_while(move |summary| summary.oldest_at <= *times.end())
@@ -61,8 +61,10 @@ impl Candidates<'_> {
     /// For a list by the last write, which ends with the empty partitions.
     pub fn last_written(&self) -> Vec<PartitionNo> {
         self.by_name_or(|| {
-            let newest =
-                self.survey.idle_newest_first((i64::MAX, PartitionNo::MAX)).take_while(|one| one.newest_at != NO_TIME);
+            let newest = self
+                .survey
+                .idle_newest_first((Timestamp::MAX, PartitionNo::MAX))
+                .take_while(|one| one.newest_at != NO_TIME);
             let mut pids = self.first(newest.map(|one| (Reverse(one.newest_at), (), one.pid)));
             pids.extend(self.all_empty().take(self.max - pids.len()));
             pids
@@ -72,7 +74,7 @@ impl Candidates<'_> {
     /// For a list by the oldest message, and then by `tiebreak`.
     pub fn oldest<T: Ord + Copy>(
         &self,
-        times: RangeInclusive<i64>,
+        times: RangeInclusive<Timestamp>,
         tiebreak: impl Fn(&Summary) -> T,
     ) -> Vec<PartitionNo> {
         let place = |one: Summary| (one.oldest_at, tiebreak(&one), one.pid);

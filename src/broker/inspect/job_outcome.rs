@@ -10,7 +10,7 @@ use crate::broker::rights;
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message;
 use crate::error::Result;
-use crate::pg::process::{clock, interrupts};
+use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, QUEUE_MODE};
 use crate::tables::outcomes::job_value::{self, JobValue, Kind};
@@ -231,7 +231,7 @@ fn add_work(report: &mut Report, consumer: &Consumer<'_>, place: Place, message_
         State::Unsettled(delivery) => {
             report.attempts = Some(delivery.attempts);
             if report.stage == Stage::Running {
-                report.started_at = delivery.lease.and_then(id::unix_micros).map(clock::from_unix);
+                report.started_at = delivery.lease.and_then(id::time_of);
             }
             if delivery.failures > 0 {
                 add_failure(report, message_fate::failed_attempt(consumer.ids(), place.offset, delivery.failures));

@@ -8,6 +8,7 @@ use crate::tables::position::stored_lease::{self, StoredLease};
 use crate::tables::queues::queue;
 use crate::tables::storage::delivery_hint;
 use queen_core::id;
+use queen_core::types::Timestamp;
 use std::collections::BTreeSet;
 
 fn leases(tables: &Tables, group: &Subscription) -> Vec<StoredLease> {
@@ -27,11 +28,8 @@ pub fn overdue_transactions(tables: &Tables, group: &Subscription) -> BTreeSet<u
 }
 
 /// Returns when the oldest live lease of any tenant began. A handler that has been idle since before that has lost its own.
-pub fn oldest_live_start(tables: &Tables) -> Option<i64> {
+pub fn oldest_live_start(tables: &Tables) -> Option<Timestamp> {
     let qids = queue::all_qids(tables);
     let all = qids.flat_map(|qid| subscription::of_queue(tables, qid)).flat_map(|group| leases(tables, &group));
-    all.filter(|lease| lease.ends_at >= clock::now())
-        .filter_map(|lease| id::unix_micros(lease.id))
-        .min()
-        .map(clock::from_unix)
+    all.filter(|lease| lease.ends_at >= clock::now()).filter_map(|lease| id::time_of(lease.id)).min()
 }

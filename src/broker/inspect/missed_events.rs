@@ -9,7 +9,7 @@ use crate::tables::groups::{event_type, ignored_event};
 use crate::tables::queues::queue::{self, Queue};
 use queen_core::events::{ALL_TYPES, Route, Subscriber, type_of};
 use queen_core::names::{MAX_SHOWN_CHARS, cut};
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -83,8 +83,8 @@ fn newest_of(queue: &Queue) -> MessageFilter<'_> {
         queue: Some(&queue.name),
         partition: None,
         partition_ids: None,
-        from: i64::MIN,
-        to: i64::MAX,
+        from: Timestamp::MIN,
+        to: Timestamp::MAX,
         after: None,
         status: None,
         skip: 0,

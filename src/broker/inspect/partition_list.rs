@@ -10,7 +10,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::PartitionId;
+use queen_core::types::{PartitionId, Timestamp};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -34,8 +34,8 @@ pub struct ListedPartition<'a> {
     pub partition: &'a Partition,
     pub stored: &'a StoredRange,
     pub progress: &'a GroupProgress,
-    pub oldest_message_at: Option<i64>,
-    pub oldest_unsettled_at: Option<i64>,
+    pub oldest_message_at: Option<Timestamp>,
+    pub oldest_unsettled_at: Option<Timestamp>,
 }
 
 pub struct PartitionList<'t> {
@@ -45,7 +45,7 @@ pub struct PartitionList<'t> {
     groups: Vec<Subscription>,
     /// Whether the list is restricted to the partitions that one consumer group reads.
     is_of_group: bool,
-    now: i64,
+    now: Timestamp,
 }
 
 impl<'t> PartitionList<'t> {
@@ -236,6 +236,6 @@ impl<'t> PartitionList<'t> {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum SortKey {
-    OldestUnsettled(i64),
-    LastWrite(Reverse<Option<i64>>),
+    OldestUnsettled(Timestamp),
+    LastWrite(Reverse<Option<Timestamp>>),
 }

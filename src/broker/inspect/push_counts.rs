@@ -6,7 +6,7 @@ use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::segment;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 
 /// Maximum number of table rows to read when counting a partition's messages in one time interval. If the messages of a
 /// time interval fill more table rows than this limit, it is faster to compute their number from the offsets at the
@@ -16,7 +16,7 @@ const MAX_READ_SEGMENTS: usize = 100;
 /// Returns the number of messages stored in each time interval. `times` contains the boundaries of the time intervals
 /// in which to count messages, in ascending order. Each time interval includes its start and excludes its end. Reads no
 /// payloads.
-pub fn count_between(tables: &Tables, queue: &Queue, times: &[i64]) -> Result<Vec<i64>> {
+pub fn count_between(tables: &Tables, queue: &Queue, times: &[Timestamp]) -> Result<Vec<i64>> {
     let mut counts = vec![0; times.len().saturating_sub(1)];
     let &[start, .., end] = times else { return Ok(counts) };
     let survey = Survey::of(tables, queue.qid);
@@ -38,7 +38,7 @@ pub fn count_between(tables: &Tables, queue: &Queue, times: &[i64]) -> Result<Ve
     Ok(counts)
 }
 
-fn count_partition(tables: &Tables, pid: PartitionNo, times: &[i64], counts: &mut [i64]) -> Result<()> {
+fn count_partition(tables: &Tables, pid: PartitionNo, times: &[Timestamp], counts: &mut [i64]) -> Result<()> {
     let (Some(&start), Some(&end)) = (times.first(), times.last()) else { return Ok(()) };
     let log_end = segment::tail(tables, pid, Visibility::CommittedNow).offset + 1;
     let mut next = segment::first_since(tables, pid, start);

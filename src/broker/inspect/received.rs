@@ -12,7 +12,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::rc::Rc;
 
 /// Neighbouring messages with the same state.
@@ -23,7 +23,7 @@ pub struct Span {
 }
 
 impl Span {
-    pub fn of(consumer: &Consumer<'_>, delivery: Delivery, now: i64) -> Self {
+    pub fn of(consumer: &Consumer<'_>, delivery: Delivery, now: Timestamp) -> Self {
         let is_pausing = || delivery.due_at > now && !waits_for_queue(consumer, &delivery);
         // Without any of these, a consumer has only released the messages, or a cancel has listed them.
         let has_started = delivery.attempts > 0 || delivery.deferrals > 0 || is_pausing();
@@ -36,19 +36,22 @@ impl Span {
     }
 
     pub fn waiting(first: i64, last: i64) -> Self {
-        Self { delivery: Delivery::new(GroupNo::NONE, PartitionNo::NONE, 0, first, last), state: LiveState::Waiting }
+        Self {
+            delivery: Delivery::new(GroupNo::NONE, PartitionNo::NONE, Timestamp::START, first, last),
+            state: LiveState::Waiting,
+        }
     }
 
     pub fn has_started(&self) -> bool {
         self.state != LiveState::Waiting
     }
 
-    pub fn running_since(&self) -> Option<i64> {
-        self.delivery.lease.filter(|_| self.state == LiveState::Running).and_then(id::unix_micros).map(clock::from_unix)
+    pub fn running_since(&self) -> Option<Timestamp> {
+        self.delivery.lease.filter(|_| self.state == LiveState::Running).and_then(id::time_of)
     }
 
     /// Returns the time by which lists are sorted.
-    pub fn time(&self) -> i64 {
+    pub fn time(&self) -> Timestamp {
         self.running_since().unwrap_or(self.delivery.due_at)
     }
 }
@@ -114,7 +117,7 @@ pub struct Page<'a> {
     pub partition: Option<&'a str>,
     pub offset: Option<i64>,
     /// The page has all spans of this [time](Span::time), `limit` later ones, and all with the time of the last.
-    pub from: i64,
+    pub from: Timestamp,
     pub limit: usize,
 }
 
@@ -159,7 +162,7 @@ impl Page<'_> {
     }
 
     /// Returns a function that gets rising times, and says whether each is still on the page.
-    fn room(&self) -> impl FnMut(i64) -> bool {
+    fn room(&self) -> impl FnMut(Timestamp) -> bool {
         let (mut left, mut last) = (self.limit, self.from);
         move |time| {
             if left > 0 && time > self.from {
@@ -175,7 +178,7 @@ impl Page<'_> {
             if let Some(offset) = self.offset {
                 return delivery::holding(tables, gid, pid, offset).into_iter().collect();
             }
-            let from = if self.state == Some(LiveState::Running) { i64::MAX } else { self.from };
+            let from = if self.state == Some(LiveState::Running) { Timestamp::MAX } else { self.from };
             let (trimmed, mut has_room) = (segment::trimmed(tables, pid), self.room());
             delivery::leased_and_next(tables, (gid, pid), from, |one| {
                 one.last <= trimmed

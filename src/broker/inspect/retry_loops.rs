@@ -15,7 +15,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::stall::{STALL_TIME, Streak, Turn};
-use queen_core::types::{MessageId, PartitionNo};
+use queen_core::types::{MessageId, PartitionNo, Timestamp};
 
 /// Number of messages of a group that are watched at a time.
 const MAX_WATCHED: usize = 200;
@@ -23,7 +23,7 @@ const MAX_WATCHED: usize = 200;
 pub struct Loop {
     pub partition: String,
     pub message_id: MessageId,
-    pub since: i64,
+    pub since: Timestamp,
 }
 
 pub(super) fn makes_progress(consumer: &Consumer<'_>, offset: i64) -> bool {

@@ -17,7 +17,7 @@ use crate::tables::position::delivery;
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::jobs::stall::{Cause, OpenJob, STALL_TIME, Turn};
-use queen_core::types::{FlowId, MessageId, PartitionNo};
+use queen_core::types::{FlowId, MessageId, PartitionNo, Timestamp};
 use std::collections::BTreeSet;
 
 /// Number of partitions of a group, of resting jobs in each, and of members of a flow that are looked at.
@@ -30,23 +30,23 @@ pub struct Stall {
     pub queue: String,
     pub group: Option<String>,
     pub cause: Cause,
-    pub since: i64,
+    pub since: Timestamp,
 }
 
 /// Returns why the messages of a span may be stalled, and since when.
-fn sign(span: &Span, stored_at: i64) -> Option<(Cause, i64)> {
+fn sign(span: &Span, stored_at: Timestamp) -> Option<(Cause, Timestamp)> {
     let delivery::Delivery { due_at, deferrals, failures, .. } = span.delivery;
     OpenJob { stored_at, running_since: span.running_since(), due_at, deferrals, failures }.sign(clock::now())
 }
 
-fn is_long_ago(time: i64) -> bool {
+fn is_long_ago(time: Timestamp) -> bool {
     clock::now() - time > STALL_TIME
 }
 
 /// What the running and resting jobs of some partitions show.
 #[derive(Default)]
 struct Survey {
-    signs: Vec<(Cause, i64)>,
+    signs: Vec<(Cause, Timestamp)>,
     has_progress: bool,
     /// The partitions and offsets of the old messages that may be in a loop.
     turns: Vec<((PartitionNo, i64), Turn)>,
@@ -58,7 +58,7 @@ fn survey(Watch { tables, queue, group }: Watch<'_>, pids: impl Iterator<Item = 
         let consumer = Consumer { tables, queue, partition: &partition, group };
         let stored = || {
             let mut room = 0..MAX_SEARCHED;
-            delivery::leased_and_next(tables, consumer.ids(), i64::MIN, |_| room.next().is_some())
+            delivery::leased_and_next(tables, consumer.ids(), Timestamp::MIN, |_| room.next().is_some())
         };
         let progress = consumer.progress_with(now, stored);
         let is_ordered = progress.ordered.is_some();
@@ -81,9 +81,9 @@ fn survey(Watch { tables, queue, group }: Watch<'_>, pids: impl Iterator<Item = 
 
 impl Survey {
     /// Returns the oldest sign among the jobs, unless one of them makes progress.
-    fn oldest_sign(&self) -> Option<(Cause, i64)> {
+    fn oldest_sign(&self) -> Option<(Cause, Timestamp)> {
         let is_suspect =
-            |&(cause, since): &(Cause, i64)| cause != Cause::Running || clock::now() - since > SUSPECT_TIME;
+            |&(cause, since): &(Cause, Timestamp)| cause != Cause::Running || clock::now() - since > SUSPECT_TIME;
         self.signs.iter().copied().filter(is_suspect).min_by_key(|&(_, since)| since).filter(|_| !self.has_progress)
     }
 }
@@ -125,7 +125,7 @@ pub fn record_paces() {
             }
             // A loop can be in any partition, so the further ones take turns.
             let further_pages = pids.len().saturating_sub(1) / MAX_SEARCHED;
-            let page = 1 + (clock::now() / SUSPECT_TIME) as usize % further_pages.max(1);
+            let page = 1 + clock::now().periods(SUSPECT_TIME) as usize % further_pages.max(1);
             let further = survey(watch, pids.into_iter().skip(page * MAX_SEARCHED));
             let before = streaks.remove(&group.gid).unwrap_or_default();
             retry_streak::insert(group.gid, &watch.next_streaks(before, further.turns.into_iter().chain(first.turns)));
@@ -135,7 +135,7 @@ pub fn record_paces() {
 }
 
 /// Returns since when a dead letter keeps the group from a message that was stored at this time.
-fn blocked_since(reader: &Consumer<'_>, stored_at: i64) -> Option<i64> {
+fn blocked_since(reader: &Consumer<'_>, stored_at: Timestamp) -> Option<Timestamp> {
     let cursor = reader.blocked_cursor()?;
     let death = outcome::find(reader.tables, cursor.gid, cursor.pid, cursor.committed);
     death.and_then(|ending| ending.at).max(Some(stored_at))

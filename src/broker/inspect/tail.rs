@@ -9,7 +9,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::{self, Head};
 use queen_core::seen_transactions::SeenTransactions;
 use queen_core::tail_position::TailPosition;
-use queen_core::types::{PartitionId, PartitionNo, QueueNo};
+use queen_core::types::{PartitionId, PartitionNo, QueueNo, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
@@ -68,7 +68,7 @@ struct Look<'a> {
     found: i64,
     held_from: BTreeMap<PartitionNo, i64>,
     /// Time, pid, partition id, first and last offset of the newest segments. None is empty, so `max_rows` are enough.
-    newest: BTreeSet<(i64, PartitionNo, PartitionId, i64, i64)>,
+    newest: BTreeSet<(Timestamp, PartitionNo, PartitionId, i64, i64)>,
 }
 
 impl Look<'_> {

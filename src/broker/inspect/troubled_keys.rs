@@ -13,7 +13,7 @@ use queen_core::jobs::outcome::Outcome;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::QueueOptions;
 use queen_core::priority;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 use std::cmp::Reverse;
 
 /// Number of punctual keys that are searched for a completed message, those with the newest messages first.
@@ -26,13 +26,13 @@ const MAX_STEPS_BACK: usize = 8;
 pub struct Tally {
     pub keys: i64,
     pub messages: i64,
-    pub since: Option<i64>,
+    pub since: Option<Timestamp>,
     /// The messages, the time and the partition of the worst key.
-    worst: Option<(i64, Reverse<i64>, PartitionNo)>,
+    worst: Option<(i64, Reverse<Timestamp>, PartitionNo)>,
 }
 
 impl Tally {
-    fn add(&mut self, pid: PartitionNo, messages: i64, since: i64) {
+    fn add(&mut self, pid: PartitionNo, messages: i64, since: Timestamp) {
         self.keys += 1;
         self.messages += messages;
         self.since = Some(self.since.map_or(since, |other| other.min(since)));
@@ -50,12 +50,12 @@ impl Tally {
 struct Punctual {
     pid: PartitionNo,
     settled: i64,
-    last_write_at: i64,
+    last_write_at: Timestamp,
 }
 
 impl Punctual {
     /// Returns when the last message for a handler was stored, if that has completed it. A broken service settles messages, too.
-    fn last_completed(&self, tables: &Tables, group: &Subscription) -> Option<i64> {
+    fn last_completed(&self, tables: &Tables, group: &Subscription) -> Option<Timestamp> {
         let pid = self.pid;
         let is_for_handler = |&offset: &i64| {
             !ignored_event::contains(tables, (group.gid, pid), offset)
@@ -78,7 +78,7 @@ pub struct TroubledKeys {
     /// The result of [`Self::compare_with_others`].
     pub are_few_late: bool,
     /// Since when keys are late, or have been blocked for as long. A service that fails in every key stands, too.
-    standing: Vec<i64>,
+    standing: Vec<Timestamp>,
     /// The partitions of `standing`.
     standing_pids: Vec<PartitionNo>,
     punctual: Vec<Punctual>,
@@ -91,10 +91,10 @@ impl TroubledKeys {
         options: &QueueOptions,
         stored: &mut StoredRange,
         progress: &GroupProgress,
-        now: i64,
+        now: Timestamp,
     ) {
         let due = &progress.due;
-        let is_late = |time: &i64| now - time > LATE;
+        let is_late = |time: &Timestamp| now - *time > LATE;
         if let Some(since) = due.blocked_since {
             if is_late(&since) {
                 self.note_standing(stored.pid, since);
@@ -107,7 +107,7 @@ impl TroubledKeys {
         // A key stands at its first message, also while that runs or rests.
         let has_lag = progress.pending + progress.processing > 0;
         let first_at = has_lag.then(|| stored.oldest_unsettled_at(tables, progress)).flatten();
-        let Some(first_at) = first_at.filter(|time| is_late(&(time + delay))) else {
+        let Some(first_at) = first_at.filter(|time| is_late(&(*time + delay))) else {
             return self.add_punctual(stored, progress.settled);
         };
         self.late.add(stored.pid, progress.pending, first_at);
@@ -120,7 +120,7 @@ impl TroubledKeys {
         self.unserved += i64::from(free_since.as_ref().is_some_and(is_late));
     }
 
-    fn note_standing(&mut self, pid: PartitionNo, since: i64) {
+    fn note_standing(&mut self, pid: PartitionNo, since: Timestamp) {
         if self.standing.len() < MANY {
             self.standing.push(since);
             self.standing_pids.push(pid);
@@ -146,7 +146,8 @@ impl TroubledKeys {
         let may_be_few = self.late.keys > 0 && self.unserved == 0 && self.standing.len() < MANY;
         let Some(since) = self.standing.iter().copied().min().filter(|_| may_be_few) else { return };
         if group.registered {
-            let idle = survey.idle_newest_first((i64::MAX, PartitionNo::MAX)).take_while(|one| one.newest_at > since);
+            let idle =
+                survey.idle_newest_first((Timestamp::MAX, PartitionNo::MAX)).take_while(|one| one.newest_at > since);
             self.punctual.extend(idle.take(MAX_SEARCHED).map(|one| Punctual {
                 pid: one.pid,
                 settled: one.totals.appended - 1,

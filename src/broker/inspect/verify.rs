@@ -16,7 +16,7 @@ use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::{overlap, partition};
-use queen_core::types::{PartitionId, PartitionNo, TenantId};
+use queen_core::types::{PartitionId, PartitionNo, TenantId, Timestamp};
 
 pub struct Problem {
     pub partition_id: Option<PartitionId>,
@@ -109,7 +109,7 @@ fn check_segments(
     report: &mut dyn FnMut(Option<i64>, String),
 ) -> Result<()> {
     let mut expected = segment::trimmed(tables, pid) + 1;
-    let mut previous_time = i64::MIN;
+    let mut previous_time = Timestamp::MIN;
     segment::walk_all(tables, pid, 0, |head, load| {
         let segment = load();
         let base = Some(segment.base);

@@ -10,14 +10,14 @@ use crate::tables::outcomes::{job_value, outcome};
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Stage};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, Timestamp};
 use std::collections::HashMap;
 
 /// A stored message of a partition.
 #[derive(Clone, Copy)]
 pub struct Place {
     pub offset: i64,
-    pub stored_at: i64,
+    pub stored_at: Timestamp,
 }
 
 impl Place {
@@ -41,9 +41,9 @@ impl Place {
 #[derive(Clone, Copy)]
 struct Certainty {
     /// The group may have begun behind messages that were stored earlier.
-    start: i64,
+    start: Timestamp,
     /// An older release may have settled messages that were stored earlier.
-    recorded_since: i64,
+    recorded_since: Timestamp,
 }
 
 /// Remembers what all messages of a group share.
@@ -93,8 +93,8 @@ impl Judge {
         let original = replay.and_then(|_| Place::at(consumer, consumer.substitutes().of_replay(offset)?.place));
         let turn = original.unwrap_or(Place { offset, stored_at });
         let certainty = *self.0.entry(gid).or_insert_with(|| Certainty {
-            start: consumer.group.start_at.max(outcome::former_start(tables, gid).unwrap_or(i64::MIN)),
-            recorded_since: outcome::recorded_since(gid).unwrap_or(i64::MIN),
+            start: consumer.group.start_at.max(outcome::former_start(tables, gid).unwrap_or(Timestamp::MIN)),
+            recorded_since: outcome::recorded_since(gid).unwrap_or(Timestamp::MIN),
         });
         let is_before_start =
             turn.stored_at < certainty.start && consumer.start_offset().is_none_or(|start| turn.offset <= start);

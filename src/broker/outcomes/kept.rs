@@ -13,7 +13,7 @@ use crate::tables::queues::queue::Queue;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::{Ending, Kept, Loss, Stage};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::MessageId;
+use queen_core::types::{MessageId, Timestamp};
 
 /// Number of members that are in memory at once.
 const PAGE: usize = 1000;
@@ -71,7 +71,7 @@ pub(super) fn before_seek(queue: &Queue, group: &str) {
 /// Keeps the results behind `after`. The caller has locked the position, so this misses no open acknowledgment, and an erasure misses no copy.
 pub fn before_rewind(reader: &Consumer<'_>, mut after: i64) {
     let next_result =
-        |after: i64| job_value::first_result_since(reader.tables, reader.ids(), after + 1..=i64::MAX, i64::MIN);
+        |after: i64| job_value::first_result_since(reader.tables, reader.ids(), after + 1..=i64::MAX, Timestamp::MIN);
     if next_result(after).is_none() || !flow_member::any_in(reader.tables, reader.queue.tenant, &reader.queue.name) {
         return;
     }

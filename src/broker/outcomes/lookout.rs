@@ -35,7 +35,7 @@ pub(super) fn places(stored: &Stored) -> Result<HashMap<MessageId, Place>> {
 /// Returns the microseconds until the last of the groups may get a message again that it has given back.
 pub fn rest_of_pause(readers: &[Consumer<'_>], offset: i64) -> i64 {
     let rest = |reader: &Consumer<'_>| match reader.delivery_state_of(offset) {
-        State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_sub(clock::now()),
+        State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_since(clock::now()),
         _ => 0,
     };
     readers.iter().map(rest).max().unwrap_or(0)

@@ -6,12 +6,13 @@ use crate::broker::position::{Consumer, Position};
 use crate::pg::process::clock;
 use crate::tables::storage::segment;
 use queen_core::jobs::lifecycle::Ending;
+use queen_core::types::Timestamp;
 
 pub enum OffsetState {
     /// A damaged or deleted message has no ending.
     Processed(Option<Ending>),
-    LeasedUntil(i64),
-    RestingUntil(i64),
+    LeasedUntil(Timestamp),
+    RestingUntil(Timestamp),
     Waiting,
     Blocked,
     Removed,

@@ -25,7 +25,7 @@ pub fn keep(consumer: &Consumer<'_>, offset: i64, result: &JobResult, attempts: 
         JobResult::Problem(problem) => Err(problem.clone()),
     };
     let value = value.unwrap_or_else(|why| JobValue { at: clock::now(), problem: Some(why), ..JobValue::default() });
-    let started_at = lease.and_then(id::unix_micros).map(clock::from_unix);
+    let started_at = lease.and_then(id::time_of);
     let outlasts_seek = matches!(result, JobResult::ValueOfOnlyRun(_));
     let value = JobValue { attempts, started_at, outlasts_seek, ..value };
     job_value::put(consumer.tables, consumer.ids(), offset, Kind::Result, &value);

@@ -36,7 +36,7 @@ use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::{ConcurrencyLimits, QueueOptions};
-use queen_core::types::{GroupNo, LeaseId, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, TenantId, Timestamp};
 use std::rc::Rc;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
@@ -103,13 +103,13 @@ pub struct Outlook {
     /// The offset of a message whose pop was rolled back.
     pub rolled_back: Option<i64>,
     /// The time of the next redelivery, or at which to look again.
-    pub again_at: Option<i64>,
+    pub again_at: Option<Timestamp>,
     /// Whether an open transaction is in the way, so that a pop could not even put the partition off.
     pub is_in_use: bool,
 }
 
 impl Outlook {
-    fn in_use_until(time: i64) -> Self {
+    fn in_use_until(time: Timestamp) -> Self {
         Self { next: None, rolled_back: None, again_at: Some(time), is_in_use: true }
     }
 }
@@ -286,7 +286,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Makes the checks of [`Self::lock_for_pop`], but changes nothing.
-    pub fn outlook(&self, now: i64, redeliveries: Redeliveries) -> Outlook {
+    pub fn outlook(&self, now: Timestamp, redeliveries: Redeliveries) -> Outlook {
         let (gid, pid) = self.ids();
         let parallel = || parallel::outlook(self, now, redeliveries);
         if let Some(outlook) = self.may_share().then(parallel).flatten() {

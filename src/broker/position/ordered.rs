@@ -6,6 +6,7 @@ use crate::pg::process::clock;
 use crate::pg::values::row::IfLocked;
 use crate::tables::position::cursor::{self, Cursor, LockedCursor};
 use crate::tables::position::delivery::Delivery;
+use queen_core::types::Timestamp;
 
 /// A cursor that this transaction has locked, or has the right to create as long as this value lives.
 pub struct HeldCursor {
@@ -35,13 +36,13 @@ impl HeldCursor {
 
 impl Consumer<'_> {
     /// Returns the last offset of another transaction's lease, if that blocks the partition because it is ordered.
-    pub fn blocked_upto(&self, now: i64) -> Option<i64> {
+    pub fn blocked_upto(&self, now: Timestamp) -> Option<i64> {
         let (gid, pid) = self.ids();
         (!self.may_share()).then(|| cursor::leased_upto(self.tables, gid, pid, now)).flatten()
     }
 
     /// Locks the cursor if it has a lease or a pause. Never waits.
-    pub fn lock_if_busy(&self, now: i64) -> Option<Cursor> {
+    pub fn lock_if_busy(&self, now: Timestamp) -> Option<Cursor> {
         let held = HeldCursor::lock(self, IfLocked::Skip, |cursor| cursor.busy_until(now).is_none())?;
         held.cursor.is_stored().then_some(held.cursor)
     }
@@ -72,7 +73,7 @@ impl Consumer<'_> {
 
 /// Returns the messages that were delivered but not settled, as a parallel partition would store them. A replay counts
 /// as soon as the cursor points to it.
-pub(super) fn unsettled(cursor: &Cursor, now: i64) -> Vec<Delivery> {
+pub(super) fn unsettled(cursor: &Cursor, now: Timestamp) -> Vec<Delivery> {
     let Cursor { gid, pid, .. } = *cursor;
     let committed = cursor.leased_after();
     let mut ends: Vec<i64> = cursor.deliveries.ends().chain(cursor.lease.iter().map(|lease| lease.batch_end)).collect();

@@ -19,7 +19,7 @@ use crate::tables::storage::partition;
 use crate::tables::storage::segment;
 use queen_core::delivery::parallel::{Received, Writer};
 use queen_core::options::Parallel;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
 const IN_USE_RECHECK: i64 = 50_000;
@@ -202,7 +202,7 @@ pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
 }
 
 /// Returns the ranges of `received` whose pop is open or was rolled back. No committed delivery lists them.
-pub(super) fn uncommitted(consumer: &Consumer<'_>, received: Received, now: i64) -> (i64, Vec<Delivery>) {
+pub(super) fn uncommitted(consumer: &Consumer<'_>, received: Received, now: Timestamp) -> (i64, Vec<Delivery>) {
     let (gid, pid) = consumer.ids();
     let received = parallel_cursor::without_committed_pops(consumer.tables, gid, pid, received);
     (received.upto, received.taken.iter().map(|taken| Delivery::new(gid, pid, now, taken.first, taken.last)).collect())
@@ -230,7 +230,7 @@ pub fn exclude_pops(gid: GroupNo) {
 
 /// Returns the lowest offset whose lease or pause ends after `since`, or whose pop is open. Returns `None` for an ordered
 /// partition, in which age retention does not look at leases.
-pub fn first_in_use(consumer: &Consumer<'_>, since: i64) -> Option<i64> {
+pub fn first_in_use(consumer: &Consumer<'_>, since: Timestamp) -> Option<i64> {
     let (gid, pid) = consumer.ids();
     let open = taken_by_others(consumer).map(|(first, ..)| first).min();
     open.into_iter().chain(delivery::first_due_after(consumer.tables, gid, pid, since)).min()
@@ -252,7 +252,7 @@ pub(super) fn hold_back(consumer: &Consumer<'_>, offset: i64) -> bool {
 }
 
 /// Returns `None` if the group has no parallel cursor, not even an uncommitted one.
-pub(super) fn outlook(consumer: &Consumer<'_>, now: i64, redeliveries: Redeliveries) -> Option<Outlook> {
+pub(super) fn outlook(consumer: &Consumer<'_>, now: Timestamp, redeliveries: Redeliveries) -> Option<Outlook> {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let newest = parallel_cursor::newest(tables, gid, pid)?;
     if is_being_converted(consumer, &newest) || (newest.other.is_some() && !consumer.may_share()) {

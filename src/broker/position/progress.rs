@@ -26,7 +26,7 @@ use crate::tables::storage::segment;
 pub use due::Due;
 pub use neighbours::each_of_neighbours;
 use queen_core::delivery::ack::Lease;
-use queen_core::types::{LeaseId, PartitionNo};
+use queen_core::types::{LeaseId, PartitionNo, Timestamp};
 
 pub struct Progress {
     /// The last offset that the group has received or skipped.
@@ -54,7 +54,7 @@ pub enum State {
 }
 
 impl Consumer<'_> {
-    pub fn progress(&self, now: i64) -> Progress {
+    pub fn progress(&self, now: Timestamp) -> Progress {
         let (gid, pid) = self.ids();
         self.progress_with(now, || delivery::of_partition(self.tables, gid, pid))
     }
@@ -117,11 +117,11 @@ impl Consumer<'_> {
     }
 
     /// Like [`Self::progress`], with only those rows of `delivery` that `stored` reads.
-    pub fn progress_with(&self, now: i64, stored: impl Fn() -> Vec<Delivery>) -> Progress {
+    pub fn progress_with(&self, now: Timestamp, stored: impl Fn() -> Vec<Delivery>) -> Progress {
         self.progress_from(self.position(), now, stored)
     }
 
-    fn progress_from(&self, mut position: Position, now: i64, stored: impl Fn() -> Vec<Delivery>) -> Progress {
+    fn progress_from(&self, mut position: Position, now: Timestamp, stored: impl Fn() -> Vec<Delivery>) -> Progress {
         let (gid, pid) = self.ids();
         loop {
             let (upto, unsettled, ordered) = match position {
@@ -191,10 +191,10 @@ pub struct StoredRange {
     pub first: i64,
     /// Offset of the last message that was ever stored, or -1 if the partition has never had a message.
     pub last: i64,
-    pub last_write_at: Option<i64>,
+    pub last_write_at: Option<Timestamp>,
     /// Caches the offset and the result of the last call of [`StoredRange::stored_at`], because consumer groups are
     /// often at the same offset.
-    cached_time: Option<(i64, Option<i64>)>,
+    cached_time: Option<(i64, Option<Timestamp>)>,
 }
 
 impl StoredRange {
@@ -217,7 +217,7 @@ impl StoredRange {
         }
     }
 
-    pub fn stored_at(&mut self, tables: &Tables, offset: i64) -> Option<i64> {
+    pub fn stored_at(&mut self, tables: &Tables, offset: i64) -> Option<Timestamp> {
         match self.cached_time {
             _ if offset == self.last => self.last_write_at,
             Some((cached, time)) if cached == offset => time,
@@ -231,7 +231,7 @@ impl StoredRange {
 
     /// Returns the storage time of the oldest message that the group still has to process, or `None` if the group has
     /// caught up.
-    pub fn oldest_unsettled_at(&mut self, tables: &Tables, progress: &GroupProgress) -> Option<i64> {
+    pub fn oldest_unsettled_at(&mut self, tables: &Tables, progress: &GroupProgress) -> Option<Timestamp> {
         if progress.settled < self.last { self.stored_at(tables, progress.settled + 1) } else { None }
     }
 }
@@ -261,7 +261,7 @@ impl GroupProgress {
         group: &Subscription,
         partition: &Partition,
         stored: &StoredRange,
-        now: i64,
+        now: Timestamp,
     ) -> Result<Option<GroupProgress>> {
         let consumer = Consumer { tables, queue, partition, group };
         let foreign = Some(consumer.foreign_replays());
@@ -275,7 +275,7 @@ impl GroupProgress {
         stored: &StoredRange,
         foreign: Option<Foreign<'_>>,
         failures: &FailureTimes,
-        now: i64,
+        now: Timestamp,
     ) -> Option<GroupProgress> {
         let count_foreign = |offsets| foreign.map_or(0, |foreign| foreign.count(offsets));
         let upto = received.upto.max(stored.first - 1);

@@ -18,6 +18,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment::Size;
 use crate::tables::storage::{changed_partition, partition_cache};
+use queen_core::types::Timestamp;
 use std::cell::LazyCell;
 use std::rc::Rc;
 
@@ -83,7 +84,7 @@ fn hold_all(tables: &Tables, targets: &[(&[usize], Target<'_>)]) {
 }
 
 /// Makes a partition active if it may have been idle before this append. Returns whether it has written a row for that.
-fn outdate_summary(tables: &Tables, horizon: Option<i64>, partition: &Partition, written: &Appended) -> bool {
+fn outdate_summary(tables: &Tables, horizon: Option<Timestamp>, partition: &Partition, written: &Appended) -> bool {
     let may_be_idle = Some(written.before.written_at.unwrap_or(partition.created_at)) <= horizon;
     if may_be_idle {
         changed_partition::insert(tables, partition.qid, partition.pid, Size::default());

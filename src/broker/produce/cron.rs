@@ -24,7 +24,7 @@ use crate::tables::produce::timer::Timer;
 use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::jobs::cron::{self, Cron};
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 use queen_core::{headers, id, names};
 use serde_json::json;
 
@@ -66,7 +66,13 @@ pub enum Renewal {
 
 /// Creates or changes the schedule that repeats `push`. Returns the time of its next run. Writes and locks nothing if
 /// the stored schedule is as declared.
-pub fn declare(tables: &Tables, push: &Push<'_>, name: &str, cron: &Cron, runs: Option<i32>) -> Result<(Status, i64)> {
+pub fn declare(
+    tables: &Tables,
+    push: &Push<'_>,
+    name: &str,
+    cron: &Cron,
+    runs: Option<i32>,
+) -> Result<(Status, Timestamp)> {
     declare_if(tables, push, name, cron, runs, Renewal::InTurn, |_, wanted| Ok(Some(wanted)))
 }
 
@@ -79,7 +85,7 @@ pub fn declare_if(
     runs: Option<i32>,
     renewal: Renewal,
     may_change: impl Fn(&Schedule, Schedule) -> Result<Option<Schedule>>,
-) -> Result<(Status, i64)> {
+) -> Result<(Status, Timestamp)> {
     let key = Key { tenant: push.tenant, queue: &push.queue, name };
     let decide = |stored: Option<&Schedule>| -> Result<(Status, Schedule)> {
         Ok(match (declared(tables, stored, push, cron, runs)?, stored) {
@@ -174,12 +180,12 @@ fn declared(
     Ok((status, schedule))
 }
 
-fn credible_last_run(schedule: &Schedule, now: i64) -> Option<i64> {
+fn credible_last_run(schedule: &Schedule, now: Timestamp) -> Option<Timestamp> {
     schedule.last_run_at.filter(|&last| last <= now + MEMORY)
 }
 
 /// Lets the schedules go on that have got their next time from a clock that was far ahead.
-pub fn forget_wrong_clock(now: i64) {
+pub fn forget_wrong_clock(now: Timestamp) {
     for (tenant, queue, name) in &table::used_after(now + MEMORY) {
         let key = Key { tenant: *tenant, queue, name };
         let Some(stored) = table::lock(key, IfLocked::Skip) else { continue };
@@ -200,16 +206,8 @@ pub fn forget_wrong_clock(now: i64) {
     }
 }
 
-pub fn next_time(cron: &Cron, after: i64) -> Result<i64> {
-    Ok(from_seconds(cron.next(to_seconds(after))?))
-}
-
-fn to_seconds(time: i64) -> i64 {
-    time.saturating_add(clock::EPOCH_SHIFT).div_euclid(SECOND)
-}
-
-fn from_seconds(seconds: i64) -> i64 {
-    seconds * SECOND - clock::EPOCH_SHIFT
+pub fn next_time(cron: &Cron, after: Timestamp) -> Result<Timestamp> {
+    Ok(Timestamp::from_unix_seconds(cron.next(after.unix_seconds())?))
 }
 
 fn plain_payload(schedule: &Schedule) -> Result<String> {
@@ -245,7 +243,7 @@ fn write(key: Key<'_>, schedule: &Schedule, if_exists: IfExists) -> bool {
     let now = clock::now();
     let next = |due_at| NextRun {
         due_at,
-        message_id: id::scheduled(clock::to_unix(due_at), partition::tag(&schedule.partition)),
+        message_id: id::scheduled(id::unix_time(due_at), partition::tag(&schedule.partition)),
     };
     if schedule.has_ended() {
         let empty = Schedule { payload: "null".to_owned(), is_encrypted: false, headers: None, ..schedule.clone() };
@@ -307,7 +305,7 @@ pub enum Verdict<'a> {
     /// Delete it.
     Drop,
     /// Look at it again at this time. It does not keep its place, so the partition's other timers pass it.
-    Defer(i64, String),
+    Defer(Timestamp, String),
 }
 
 /// Decides about a due timer that the caller has locked. Only schedules and the timers of their runs cost a query.
@@ -316,7 +314,7 @@ pub fn judge(timer: &Timer) -> Verdict<'_> {
         Some(key) => judge_schedule(key),
         None => match cron::parse_run_id(&timer.key).filter(|_| timer.transaction_id.as_ref() == Some(&timer.key)) {
             Some((name, time)) => {
-                judge_run(Key { tenant: timer.tenant, queue: &timer.queue, name }, from_seconds(time))
+                judge_run(Key { tenant: timer.tenant, queue: &timer.queue, name }, Timestamp::from_unix_seconds(time))
             }
             None => Verdict::Store,
         },
@@ -330,7 +328,7 @@ fn judge_schedule(key: Key<'_>) -> Verdict<'_> {
     match Cron::new(&schedule.cron, &schedule.time_zone).and_then(|cron| next_time(&cron, run_at)) {
         Ok(next_run_at) => {
             let runs_left = schedule.runs_left.map(|runs| runs - 1);
-            let transaction_id = cron::run_id(key.name, to_seconds(schedule.next_run_at));
+            let transaction_id = cron::run_id(key.name, schedule.next_run_at.unix_seconds());
             let after = Schedule { next_run_at, runs_left, last_run_at: Some(run_at), ..schedule };
             let skips = headers::is_on(after.headers.as_deref(), cron::SKIP_IF_UNFINISHED)
                 && schedule_runs::is_last_unfinished(&Tables::default(), key, after.last_message_id);
@@ -342,7 +340,7 @@ fn judge_schedule(key: Key<'_>) -> Verdict<'_> {
 }
 
 /// Decides about the ordinary timer that a worker of 0.1.0 has pushed for one time of a schedule.
-fn judge_run(key: Key<'_>, time: i64) -> Verdict<'static> {
+fn judge_run(key: Key<'_>, time: Timestamp) -> Verdict<'static> {
     let now = clock::now();
     // An open declaration may cover the time. One that gets the lock after this begins after `now`.
     let Some(_guard) = Guard::shared(Resource::Schedules(key.tenant), IfLocked::Skip) else {

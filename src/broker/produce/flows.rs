@@ -17,12 +17,12 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition;
 use queen_core::id;
 use queen_core::jobs::flow::member_headers;
-use queen_core::types::{FlowId, MessageId, TenantId};
+use queen_core::types::{FlowId, MessageId, TenantId, Timestamp};
 
 /// Opens a flow that ends with `last`. Returns its id, which is also the message id of that job.
 pub fn open(tables: &Tables, mut last: Push<'_>, settings: Settings<'_>) -> Result<FlowId> {
     let now = clock::now();
-    let flow_id = id::scheduled(clock::to_unix(now), partition::tag(&last.partition));
+    let flow_id = id::scheduled(id::unix_time(now), partition::tag(&last.partition));
     if let Some(parent) = settings.parent {
         let parent = Joined::lock(last.tenant, parent)?;
         parent.label(&mut last);
@@ -143,10 +143,10 @@ impl Joined {
 }
 
 /// Returns a time that orders the members which this session adds.
-fn next_time() -> i64 {
+fn next_time() -> Timestamp {
     thread_local! {
-        static LAST: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
+        static LAST: std::cell::Cell<Timestamp> = const { std::cell::Cell::new(Timestamp::START) };
     }
-    LAST.set(clock::now().max(LAST.get() + 1));
+    LAST.set(clock::now().max(LAST.get().next()));
     LAST.get()
 }

@@ -1,11 +1,11 @@
 //! A pushed message, and the result of its push.
 
-use crate::pg::process::clock;
+use queen_core::types::{Id, MessageId, PartitionId, TenantId, Timestamp, TraceId};
+
 use crate::tables::storage::partition;
 use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;
 use queen_core::segment::NewFrame;
-use queen_core::types::{Id, MessageId, PartitionId, TenantId, TraceId};
 use std::borrow::Cow;
 use std::cell::RefCell;
 
@@ -15,13 +15,13 @@ thread_local! {
 
 /// Returns an id for something that is not a message. It contains the time `at`, or that of this backend's previous id if
 /// that is later.
-pub fn new_id<Of>(at: i64) -> Id<Of> {
-    IDS.with_borrow_mut(|ids| ids.other_id(clock::to_unix(at)))
+pub fn new_id<Of>(at: Timestamp) -> Id<Of> {
+    IDS.with_borrow_mut(|ids| ids.other_id(id::unix_time(at)))
 }
 
 /// Reserves `n` consecutive message ids, and returns the first. They contain a time like [`new_id`], and a tag of the partition.
-pub fn new_message_ids_in(partition: &str, at: i64, n: u64) -> MessageId {
-    IDS.with_borrow_mut(|ids| ids.reserve_tagged(clock::to_unix(at), n, partition::tag(partition)))
+pub fn new_message_ids_in(partition: &str, at: Timestamp, n: u64) -> MessageId {
+    IDS.with_borrow_mut(|ids| ids.reserve_tagged(id::unix_time(at), n, partition::tag(partition)))
 }
 
 #[derive(Clone)]

@@ -15,7 +15,7 @@ use crate::tables::queues::queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::JobFilter;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 
 /// For a call that may concern any push or timer. Returns the number of stored messages.
 pub fn store_all() -> Result<i64> {
@@ -48,7 +48,7 @@ pub fn before_settling_matches(tables: &Tables, tenant: TenantId, queue: &str, f
 
 /// For a call that moves a group to a time, in one partition or in all. It never skips a pending push: programs push a
 /// snapshot and seek to the end in one transaction, and would lose that message.
-pub fn before_seek(tables: &Tables, tenant: TenantId, queue: &str, only: Option<&str>, time: i64) -> Result<()> {
+pub fn before_seek(tables: &Tables, tenant: TenantId, queue: &str, only: Option<&str>, time: Timestamp) -> Result<()> {
     store_if_any(tenant, queue, |push| {
         // The seek would fail without its queue or partition.
         let creates_target = || match only {

@@ -11,7 +11,7 @@ use crate::pg::process::{interrupts, out_of_memory};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::sorter::Sorter;
 use crate::tables::produce::timer::{self, NewTimer, Timer};
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -71,7 +71,12 @@ impl Pending {
 /// Keeps `timer`, which is the row for `push`.
 pub(super) fn add(push: &Push<'_>, timer: &NewTimer<'_>) {
     let key = timer.key.unwrap_or_default();
-    let header = [timer.deliver_at, timer.now, timer.is_encrypted.into(), key.len() as i64].map(i64::to_le_bytes);
+    let header = [
+        timer.deliver_at.to_le_bytes(),
+        timer.now.to_le_bytes(),
+        i64::from(timer.is_encrypted).to_le_bytes(),
+        (key.len() as i64).to_le_bytes(),
+    ];
     let hashes = [hash((timer.tenant, timer.queue, key)), hash(timer.message_id)];
     PENDING.with_borrow_mut(|p| {
         out_of_memory::reserve(|| p.entries.try_reserve(1));
@@ -96,7 +101,7 @@ fn read<T>(n: usize, visit: impl FnOnce(&NewTimer<'_>) -> T) -> T {
         queue: &push.queue,
         key: Some(&String::from_utf8_lossy(key)),
         partition: &push.partition,
-        deliver_at,
+        deliver_at: Timestamp::new(deliver_at),
         message_id: push.id.unwrap_or_default(),
         transaction_id: push.transaction_id.as_deref(),
         payload: &push.payload,
@@ -106,7 +111,7 @@ fn read<T>(n: usize, visit: impl FnOnce(&NewTimer<'_>) -> T) -> T {
         producer: push.producer.as_deref(),
         interface: push.interface,
         is_unique: push.unique_until.is_some(),
-        now,
+        now: Timestamp::new(now),
     })
 }
 

@@ -33,7 +33,7 @@ use queen_core::defaults::Rule;
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::request::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 use queen_core::{id, names};
 use std::cell::Cell;
 use std::time::Duration;
@@ -67,7 +67,7 @@ thread_local! {
 /// A scheduled message.
 pub struct Scheduled {
     pub message_id: MessageId,
-    pub deliver_at: i64,
+    pub deliver_at: Timestamp,
     /// Whether the message has replaced another scheduled message with the same key.
     pub replaced: bool,
     /// Whether the push repeats an earlier one, whose id is `message_id`, and so has changed nothing.
@@ -104,7 +104,7 @@ pub fn schedule(
     tables: &Tables,
     push: &Push<'_>,
     key: Option<&str>,
-    deliver_at: i64,
+    deliver_at: Timestamp,
     writing: Writing,
 ) -> Result<Scheduled> {
     if let Some(key) = key {
@@ -167,25 +167,25 @@ fn check_horizon(delay: i64, interface: Interface) -> Result<()> {
 
 /// What a timer has beyond its push.
 struct Checked {
-    deliver_at: i64,
-    now: i64,
+    deliver_at: Timestamp,
+    now: Timestamp,
     message_id: MessageId,
     sealed: Option<String>,
 }
 
 impl Checked {
-    fn new(queue: Option<&Queue>, push: &Push<'_>, deliver_at: i64) -> Result<Self> {
+    fn new(queue: Option<&Queue>, push: &Push<'_>, deliver_at: Timestamp) -> Result<Self> {
         let now = clock::now();
         let due_at = deliver_at.max(now);
         check_horizon(due_at - now, push.interface)?;
         let sealer = queue.map(|queue| encryption::sealer(&queue.name, &queue.options)).transpose()?.flatten();
         let sealed = sealer.map(|ring| ring.encrypt(push.payload.as_bytes())).transpose()?;
-        let message_id = id::scheduled(clock::to_unix(due_at), partition::tag(&push.partition));
+        let message_id = id::scheduled(id::unix_time(due_at), partition::tag(&push.partition));
         // Any time before 2000 sorts first, and may be out of PostgreSQL's range.
-        Ok(Checked { deliver_at: deliver_at.max(0), now, message_id, sealed })
+        Ok(Checked { deliver_at: deliver_at.max(Timestamp::START), now, message_id, sealed })
     }
 
-    fn due_at(&self) -> i64 {
+    fn due_at(&self) -> Timestamp {
         self.deliver_at.max(self.now)
     }
 
@@ -220,7 +220,7 @@ pub struct Unkeyed<'a> {
 impl<'a> Unkeyed<'a> {
     /// Returns the id of the message, which is scheduled after [`Self::write`] at the latest. Has the errors of
     /// [`schedule`].
-    pub fn add(&mut self, tables: &Tables, push: Push<'a>, deliver_at: i64) -> Result<MessageId> {
+    pub fn add(&mut self, tables: &Tables, push: Push<'a>, deliver_at: Timestamp) -> Result<MessageId> {
         let checked = Checked::new(queue::find(tables, push.tenant, &push.queue)?.as_ref(), &push, deliver_at)?;
         if self.timers.len() == MAX_BATCH || self.bytes + push.payload.len() as i64 > MAX_BATCH_BYTES {
             self.write();
@@ -358,7 +358,7 @@ pub fn fire(tenant: Option<TenantId>) -> Duration {
     let search = SEARCH_START.get().begin(now);
     let from = search.from;
     let demand = timer::demand(tenant, from, now);
-    let earliest = demand.iter().filter_map(|tenant| tenant.due).fold(now - SEARCH_OVERLAP, i64::min);
+    let earliest = demand.iter().filter_map(|tenant| tenant.due).fold(now - SEARCH_OVERLAP, Timestamp::min);
     SEARCH_START.set(search.end(earliest, clock::now()));
 
     let due = demand.iter().filter(|tenant| tenant.due.is_some()).map(|tenant| tenant.tenant);
@@ -380,7 +380,7 @@ pub fn fire(tenant: Option<TenantId>) -> Duration {
             return Duration::ZERO;
         }
     }
-    let mut next = demand.iter().filter_map(|tenant| tenant.next).min().unwrap_or(i64::MAX);
+    let mut next = demand.iter().filter_map(|tenant| tenant.next).min().unwrap_or(Timestamp::MAX);
     if !search.is_full() {
         next = next.min(search.full_scan_at);
     }

@@ -23,7 +23,7 @@ use crate::tables::storage::{stored_time, transaction_id};
 use foldhash::{HashMap, HashSet};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{NewFrame, encode, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo};
+use queen_core::types::{MessageId, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
 
@@ -85,7 +85,7 @@ impl Writer<'_> {
             before = overlap::end(tables, pid);
         }
         let now = clock::now();
-        let created_at = now.max(before.tail.written_at.map_or(i64::MIN, |at| at + 1));
+        let created_at = now.max(before.tail.written_at.map_or(Timestamp::MIN, |at| at + 1));
         let stored_at = if stored_time::is_ahead(created_at, now) { now } else { created_at };
         let (fresh, repetitions) = self.deduplicate(of_partition, before.tail, stored_at, results)?;
         let end = (!fresh.is_empty()).then(|| self.write(&fresh, before, created_at, results)).transpose()?;
@@ -172,7 +172,7 @@ impl Writer<'_> {
         &self,
         of_partition: &[usize],
         before: segment::Tail,
-        stored_at: i64,
+        stored_at: Timestamp,
         results: &mut [Option<Pushed>],
     ) -> Result<Deduplicated> {
         let Writer { tables, pushes, queue, partition, phase, .. } = *self;
@@ -231,7 +231,7 @@ impl Writer<'_> {
         &self,
         fresh: &[usize],
         end @ End { tail: before, open_from, .. }: End,
-        created_at: i64,
+        created_at: Timestamp,
         results: &mut [Option<Pushed>],
     ) -> Result<i64> {
         let Writer { tables, pushes, partition, sealer, .. } = *self;
@@ -263,7 +263,9 @@ impl Writer<'_> {
         let offered = self.take_offers(&frames, end);
         frames.extend(offered.iter().flat_map(|taken| taken.messages.frames()));
         let mut offset = before.offset + 1;
-        for (part, written_at) in split(&frames).into_iter().zip(created_at..) {
+        for (part, written_at) in
+            split(&frames).into_iter().zip(std::iter::successors(Some(created_at), |time| Some(time.next())))
+        {
             let data = encode(part, &settings::encode_options())?;
             let new = NewSegment { base: offset, frames: part.len(), created_at: written_at, data: &data, open_from };
             segment::insert(tables, partition.pid, &new);

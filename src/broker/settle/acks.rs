@@ -68,7 +68,7 @@ pub fn former_holder(tables: &Tables, lease: LeaseId) -> Option<String> {
 fn is_settled(consumer: &Consumer<'_>, lease: LeaseId, key: &str) -> Result<bool> {
     let (tables, pid) = (consumer.tables, consumer.partition.pid);
     let is_own = former_holder(tables, lease).is_some_and(|name| name == consumer.group.name);
-    let Some(popped_at) = id::unix_micros(lease).filter(|_| is_own).map(clock::from_unix) else { return Ok(false) };
+    let Some(popped_at) = id::time_of(lease).filter(|_| is_own) else { return Ok(false) };
     let is_settled = |offset| matches!(consumer.state_of(offset), State::Settled);
     let mut has_settled = find_message::former_owner(tables, pid, key).is_some_and(is_settled);
     for found in find_message::find(tables, pid, key)? {

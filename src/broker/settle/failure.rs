@@ -19,7 +19,7 @@ use queen_core::failure_text;
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
 use queen_core::options::WorkerRetries;
-use queen_core::types::DeadLetterId;
+use queen_core::types::{DeadLetterId, Timestamp};
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -39,12 +39,12 @@ pub struct Ack<'a> {
     pub own_retries: Option<&'a WorkerRetries>,
     pub result: Option<&'a JobResult>,
     /// When the broker began to apply the request, if that can have several acknowledgments.
-    pub received_at: Option<i64>,
+    pub received_at: Option<Timestamp>,
 }
 
 impl Ack<'_> {
     /// Returns what remains of `delay`. Messages that are given back together become due together, so a batch stays whole.
-    pub fn delay_from(&self, now: i64) -> Option<i64> {
+    pub fn delay_from(&self, now: Timestamp) -> Option<i64> {
         let began_at =
             self.received_at.filter(|_| matches!(self.status, Status::Retry | Status::FreeRetry | Status::Release));
         self.delay.map(|delay| delay - began_at.map_or(0, |at| (now - at).min(delay).max(0)))
@@ -74,7 +74,12 @@ pub fn status(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Status {
 }
 
 /// Returns the policy for a message that first failed at `failing_since`. A failure with a `delay` is never final.
-pub fn policy(consumer: &Consumer<'_>, failing_since: Option<i64>, delay: Option<i64>, now: i64) -> FailurePolicy {
+pub fn policy(
+    consumer: &Consumer<'_>,
+    failing_since: Option<Timestamp>,
+    delay: Option<i64>,
+    now: Timestamp,
+) -> FailurePolicy {
     let options = &consumer.queue.options;
     let retry_limit = match delay {
         Some(_) => i32::MAX,
@@ -102,7 +107,12 @@ pub fn counting() -> Counting {
 
 /// Returns the end of the pause before a returned message comes again, or `None` if there is no pause. `failures` is its
 /// number of failures if the consumer has just reported one.
-pub fn pause_end(consumer: &Consumer<'_>, delay: Option<i64>, failures: Option<i32>, now: i64) -> Option<i64> {
+pub fn pause_end(
+    consumer: &Consumer<'_>,
+    delay: Option<i64>,
+    failures: Option<i32>,
+    now: Timestamp,
+) -> Option<Timestamp> {
     if let Some(delay) = delay {
         return Some(now.saturating_add(delay));
     }
@@ -114,7 +124,7 @@ pub fn pause_end(consumer: &Consumer<'_>, delay: Option<i64>, failures: Option<i
 }
 
 /// Counts a failure after which the message at `offset` is retried, and keeps what the consumer has said about it.
-pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack<'_>, now: i64) {
+pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack<'_>, now: Timestamp) {
     retry_counts::add_one(consumer.group.gid);
     if ack.error.or(ack.job).or(ack.traceback).is_none() {
         return;
@@ -128,7 +138,7 @@ pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack
 }
 
 /// Keeps what the consumer has said when it gave the message at `offset` back until `due_at`, without a failure.
-pub fn keep_wait_reason(consumer: &Consumer<'_>, offset: i64, due_at: i64, text: Option<&str>) {
+pub fn keep_wait_reason(consumer: &Consumer<'_>, offset: i64, due_at: Timestamp, text: Option<&str>) {
     if let Some(text) = text.filter(|text| !text.trim().is_empty()) {
         let reason = failure_text::error(&consumer.queue.options, text);
         wait_reason::replace(consumer.tables, consumer.ids(), offset, due_at, &reason);
@@ -149,7 +159,7 @@ pub fn file(
     ack: &Ack<'_>,
     span: &Span<'_>,
     followers: Followers,
-    now: i64,
+    now: Timestamp,
 ) -> Result<Option<DeadLetterId>> {
     let said = read_report(ack.reason, ack.error);
     let usual_reason = if ack.status == Status::Failed { "retries_exhausted" } else { "fatal" };

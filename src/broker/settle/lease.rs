@@ -18,7 +18,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::position::delivery::Delivery;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
-use queen_core::types::{GroupNo, LeaseId, PartitionId, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, LeaseId, PartitionId, PartitionNo, TenantId, Timestamp};
 
 /// Returns the consumer group that holds the given lease on the partition.
 pub fn group_of(tables: &Tables, pid: PartitionNo, lease: LeaseId) -> Option<Subscription> {
@@ -182,7 +182,7 @@ pub struct Renewed {
     pub pid: PartitionNo,
     pub first: i64,
     pub last: i64,
-    pub expires_at: i64,
+    pub expires_at: Timestamp,
 }
 
 /// Extends leases so that they end at least `seconds` from now. Never shortens a lease. Returns for each lease a list

@@ -19,7 +19,7 @@ use queen_core::delivery::ack::{
     AckResult, AckedOffset, Acknowledgment, Elsewhere, INVALID_LEASE, KEY_BLOCKED, Settlement, Status, Subscribers,
     UNRESOLVABLE, first_failure, settle,
 };
-use queen_core::types::{DeadLetterId, LeaseId};
+use queen_core::types::{DeadLetterId, LeaseId, Timestamp};
 use std::cell::LazyCell;
 
 /// Applies acknowledgments that all carry the lease id `lease`, or none.
@@ -108,7 +108,7 @@ struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
-    fn of(cursor: &Cursor, items: &[Acknowledgment], call: &[Ack<'a>], now: i64) -> Self {
+    fn of(cursor: &Cursor, items: &[Acknowledgment], call: &[Ack<'a>], now: Timestamp) -> Self {
         let Some((offset, _)) = first_failure(&cursor.as_ack_state(), items) else { return Self::default() };
         let acks: Vec<Ack<'a>> = items
             .iter()
@@ -130,7 +130,7 @@ fn store_failure(
     settlement: &Settlement,
     report: &Report<'_>,
     span: &Span<'_>,
-    now: i64,
+    now: Timestamp,
 ) -> Result<Option<DeadLetterId>> {
     let Some(ack) = report.acks.first() else { return Ok(None) };
     if let Some(offset) = settlement.dead_letter {
@@ -184,7 +184,7 @@ fn store_cursor(
     settlement: &Settlement,
     report: &Report<'_>,
     blocked_by: Option<DeadLetterId>,
-    now: i64,
+    now: Timestamp,
 ) {
     if !settlement.cursor_changed {
         return;

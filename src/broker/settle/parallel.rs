@@ -23,7 +23,7 @@ use crate::tables::queues::queue;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
 use queen_core::options::QueueOptions;
-use queen_core::types::{LeaseId, QueueNo, TenantId};
+use queen_core::types::{LeaseId, QueueNo, TenantId, Timestamp};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -312,7 +312,7 @@ pub(super) fn release_lease(tables: &Tables, tenant: TenantId, lease: LeaseId) -
 
 /// Extends a lease until at least `end`, and returns its deliveries. Does not wait for a transaction that has locked one,
 /// because that may stay open for long. Until it ends, no other consumer gets these messages.
-pub(super) fn renew_lease(tables: &Tables, tenant: TenantId, lease: LeaseId, end: i64) -> Result<Vec<Delivery>> {
+pub(super) fn renew_lease(tables: &Tables, tenant: TenantId, lease: LeaseId, end: Timestamp) -> Result<Vec<Delivery>> {
     let repeats = LazyCell::new(|| transaction::count_repeated_renewal(lease));
     let renewed = change_lease(tables, tenant, lease, IfLocked::Skip, |consumer, delivery| {
         if end > delivery.due_at {

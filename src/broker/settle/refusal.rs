@@ -41,9 +41,9 @@ impl Refusal<'_> {
         let Consumer { tables, queue, group, .. } = *consumer;
         let noted = refused_job::add(tables, consumer.ids(), offset, self.lease);
         if !noted.is_repeated
-            && let Some((limit, popped_at)) = consumer.options().rate().zip(id::unix_micros(self.lease))
+            && let Some((limit, popped_at)) = consumer.options().rate().zip(id::time_of(self.lease))
         {
-            rate_window::refund(tables, group.gid, limit, clock::from_unix(popped_at));
+            rate_window::refund(tables, group.gid, limit, popped_at);
             transaction::wake_some_consumers(queue.qid, 1);
         }
         let is_known = |job_type| has_handler(tables, queue.tenant, &queue.name, &group.name, job_type, self.worker);

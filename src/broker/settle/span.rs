@@ -8,7 +8,7 @@ use crate::tables::storage::{overlap, segment};
 use queen_core::delivery::lease_keys::Key;
 use queen_core::id;
 use queen_core::segment::{OwnedFrame, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo};
+use queen_core::types::{MessageId, PartitionNo, Timestamp};
 use std::cell::OnceCell;
 
 /// The stored messages of a lease. They are decompressed only for a chosen key or a dead letter, and then stay in the cache,
@@ -57,7 +57,7 @@ impl<'s> Span<'s> {
     }
 
     /// Returns a message, and the time at which it was stored.
-    fn frame(&self, offset: i64) -> Result<Option<(&OwnedFrame, i64)>> {
+    fn frame(&self, offset: i64) -> Result<Option<(&OwnedFrame, Timestamp)>> {
         let found = self.segments.get(self.segments.partition_point(|(segment, _)| segment.end < offset));
         let Some((segment, cell)) = found.filter(|(segment, _)| segment.base <= offset) else { return Ok(None) };
         let frames = match cell.get() {

@@ -35,7 +35,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, Due, DueHint, Hint};
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::{segment, stored_time};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
 use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
@@ -52,7 +52,7 @@ pub const MAX_SKIPPED: usize = 8;
 
 /// Returns the earliest time at which messages that were stored at `created_at` can be delivered. In a queue without a
 /// delay, messages are due now even if `created_at` is in the future because the clock was set back.
-pub fn due_at(queue: &Queue, created_at: i64) -> i64 {
+pub fn due_at(queue: &Queue, created_at: Timestamp) -> Timestamp {
     let delay = i64::from(queue.options.hold_seconds());
     if delay > 0 { created_at + delay * 1_000_000 } else { created_at.min(clock::now()) }
 }
@@ -63,9 +63,9 @@ pub struct Appended {
     pub before: segment::Tail,
     pub end: i64,
     pub messages: i64,
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// Earlier than `created_at` if that is [ahead](crate::tables::storage::stored_time) of the clock.
-    pub stored_at: i64,
+    pub stored_at: Timestamp,
 }
 
 /// Leads the groups to newly appended messages, unless they are behind and so have a hint already.
@@ -108,7 +108,7 @@ pub fn add_for_append(tables: &Tables, queue: &Queue, partition: &Partition, gro
 }
 
 /// Makes pops visit the partition at `time`.
-pub fn add(tables: &Tables, group: &Subscription, pid: PartitionNo, time: i64) {
+pub fn add(tables: &Tables, group: &Subscription, pid: PartitionNo, time: Timestamp) {
     // A group may have been registered since the caller read it, and its sweep may have missed the caller's rows.
     if group.registered || subscription::may_be_registered(tables, group.gid) {
         delivery_hint::insert(tables, group.gid, time, pid);
@@ -141,7 +141,12 @@ pub fn move_group(
 
 /// Stores the cursor of a pop that has followed no hint, and deletes the hint of its messages, the oldest of which was
 /// stored at `written_at`.
-pub fn replace_found_cursor(consumer: &Consumer<'_>, former_end: Option<i64>, cursor: &Cursor, written_at: i64) {
+pub fn replace_found_cursor(
+    consumer: &Consumer<'_>,
+    former_end: Option<Timestamp>,
+    cursor: &Cursor,
+    written_at: Timestamp,
+) {
     let Consumer { tables, queue, group, .. } = *consumer;
     cursor::replace(tables, cursor);
     if group.registered {
@@ -185,7 +190,7 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
 /// that pointed the last pop to the partition (`cursor.hint_at`) until the group has caught up or must wait for a
 /// retry. If the group's cursor refers to no existing delivery hint, writes a new one if the partition is leased, waits
 /// for a retry or has unread messages.
-pub fn move_to_cursor(tables: &Tables, group: &Subscription, former_end: Option<i64>, cursor: &Cursor) {
+pub fn move_to_cursor(tables: &Tables, group: &Subscription, former_end: Option<Timestamp>, cursor: &Cursor) {
     if !group.registered {
         return;
     }
@@ -266,7 +271,7 @@ pub fn remove_followed(tables: &Tables, hint: &Hint) -> bool {
 
 /// Postpones one delivery hint, so that it points the group's pops to its partition only from `time` on. Returns
 /// `false` if another transaction has locked or deleted the table row `hint`.
-pub fn postpone(tables: &Tables, gid: GroupNo, hint: &Hint, time: i64) -> bool {
+pub fn postpone(tables: &Tables, gid: GroupNo, hint: &Hint, time: Timestamp) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
         // Delete any identical row before the insert, to avoid a duplicate.
@@ -289,7 +294,7 @@ pub fn store_delivery(consumer: &Consumer<'_>, delivery: &Delivery) -> Delivery 
 }
 
 /// Stores the rest of a delivery that was due at `hinted_at`, and has a hint for that time.
-pub fn store_rest(consumer: &Consumer<'_>, rest: &Delivery, hinted_at: i64) {
+pub fn store_rest(consumer: &Consumer<'_>, rest: &Delivery, hinted_at: Timestamp) {
     let stored = delivery::insert(consumer.tables, rest);
     if stored.due_at != hinted_at {
         add_for_delivery(consumer, &stored);
@@ -323,9 +328,9 @@ fn add_for_delivery(consumer: &Consumer<'_>, delivery: &Delivery) {
     }
 }
 
-fn add_shared(consumer: &Consumer<'_>, time: i64) {
+fn add_shared(consumer: &Consumer<'_>, time: Timestamp) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1).saturating_mul(SHARED_HINT_INTERVAL);
+    let time = time.rounded_down(SHARED_HINT_INTERVAL).saturating_add(SHARED_HINT_INTERVAL);
     if !consumer.group.registered || delivery_hint::find(tables, gid, time, pid).is_none() {
         add(tables, consumer.group, pid, time);
     }

@@ -9,14 +9,14 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::{segment, stored_time, transaction_id};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo, QueueNo};
+use queen_core::types::{MessageId, PartitionNo, QueueNo, Timestamp};
 
 /// The offset, the id and the storage time of a message that was found by its transaction id.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
     pub offset: i64,
     pub message_id: MessageId,
-    pub created_at: i64,
+    pub created_at: Timestamp,
 }
 
 /// Returns the partition's messages that have the given transaction id, in order of offsets.
@@ -27,12 +27,12 @@ pub fn find(tables: &Tables, pid: PartitionNo, wanted: &str) -> Result<Vec<Found
 /// Returns the partition and offset of the queue's message with this id. Only for an id without a tag, as releases up
 /// to 0.1.0 have stored them, does it try every partition.
 pub fn in_queue(tables: &Tables, qid: QueueNo, message_id: MessageId) -> Result<Option<(Partition, i64)>> {
-    let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return Ok(None) };
+    let Some(time) = id::time_of(message_id) else { return Ok(None) };
     let partitions: Box<dyn Iterator<Item = Partition>> = match PartitionTag::of(message_id) {
         Some(tag) => {
             // Of a million partitions, 15 share a tag. With so many keys, most get their messages soon after they begin.
             let mut tagged = partition::with_tag(tables, qid, tag);
-            tagged.sort_by_key(|partition| partition.created_at.abs_diff(time));
+            tagged.sort_by_key(|partition| partition.created_at.distance_from(time));
             Box::new(tagged.into_iter())
         }
         None => Box::new(partition::all(tables, qid)),
@@ -56,9 +56,8 @@ pub fn find_by_any_id(tables: &Tables, pid: PartitionNo, wanted: &str) -> Result
 fn search(tables: &Tables, pid: PartitionNo, wanted: &str, matches: impl Fn(&Frame<'_>) -> bool) -> Result<Vec<Found>> {
     let mut offsets = transaction_id::candidates(tables, pid, transaction_hash(wanted));
     if let Some(message_id) = id::parse_canonical(wanted)
-        && let Some(time) = id::unix_micros(message_id)
+        && let Some(time) = id::time_of(message_id)
     {
-        let time = clock::from_unix(time);
         match segment::find_by_id(tables, pid, message_id, time, time + MAX_DELAY_TO_FIND_BY_TIME)? {
             Some(offset) => offsets.push(offset),
             None => offsets.extend(late_ids::find_in_block(tables, pid, message_id)?),
@@ -80,7 +79,7 @@ fn search(tables: &Tables, pid: PartitionNo, wanted: &str, matches: impl Fn(&Fra
 
 /// Returns the stored message that a new push with this transaction id (deduplication key) would duplicate. Ignores
 /// messages that were stored before the time `since`.
-pub fn duplicate(tables: &Tables, pid: PartitionNo, wanted: &str, since: i64) -> Result<Option<Found>> {
+pub fn duplicate(tables: &Tables, pid: PartitionNo, wanted: &str, since: Timestamp) -> Result<Option<Found>> {
     let is_recent = |found: &Found| stored_time::of(tables, pid, found.offset, found.created_at, clock::now()) >= since;
     Ok(find(tables, pid, wanted)?.into_iter().find(is_recent))
 }

@@ -5,13 +5,12 @@
 //! written a row for each message.
 
 use crate::error::Result;
-use crate::pg::process::clock;
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::segment::{self, Stored};
 use crate::tables::storage::transaction_id;
 use queen_core::id;
 use queen_core::segment::{Segment, transaction_hash};
-use queen_core::types::{MessageId, PartitionNo};
+use queen_core::types::{MessageId, PartitionNo, Timestamp};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
@@ -20,9 +19,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
 
 /// Returns whether a message was stored so soon after the timestamp in its id that a search by this timestamp finds it.
-fn is_found_by_time(message_id: MessageId, created_at: i64) -> bool {
-    id::unix_micros(message_id)
-        .is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - clock::from_unix(t))))
+fn is_found_by_time(message_id: MessageId, created_at: Timestamp) -> bool {
+    id::time_of(message_id).is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - t)))
 }
 
 /// The ids of a block differ only in this many low bits. Stored rows depend on it.
@@ -37,7 +35,7 @@ fn own_hash(message_id: MessageId) -> u64 {
 }
 
 /// Returns offset and id of the late messages among those of a segment.
-fn late(base: i64, ids: impl Iterator<Item = MessageId>, created_at: i64) -> Vec<(i64, MessageId)> {
+fn late(base: i64, ids: impl Iterator<Item = MessageId>, created_at: Timestamp) -> Vec<(i64, MessageId)> {
     (base..).zip(ids).filter(|&(_, id)| !is_found_by_time(id, created_at)).collect()
 }
 
@@ -46,7 +44,13 @@ fn blocks(messages: &[(i64, MessageId)]) -> impl Iterator<Item = &[(i64, Message
 }
 
 /// Inserts the rows for a new segment, whose messages have these `ids`.
-pub fn insert(tables: &Tables, pid: PartitionNo, base: i64, ids: impl Iterator<Item = MessageId>, created_at: i64) {
+pub fn insert(
+    tables: &Tables,
+    pid: PartitionNo,
+    base: i64,
+    ids: impl Iterator<Item = MessageId>,
+    created_at: Timestamp,
+) {
     for block in blocks(&late(base, ids, created_at)) {
         match *block {
             [(offset, id)] => transaction_id::insert(tables, pid, own_hash(id), offset),

@@ -12,7 +12,7 @@ use queen_core::headers::Headers;
 use queen_core::input;
 use queen_core::replay::replay_headers::{CAUSATION_ID, ORIGINAL_TRANSACTION_ID, has_replay_prefix};
 use queen_core::segment::Frame;
-use queen_core::types::{MessageId, PartitionId, TenantId};
+use queen_core::types::{MessageId, PartitionId, TenantId, Timestamp};
 
 /// The ids that a message keeps through replays and repairs.
 pub struct Original {
@@ -21,17 +21,17 @@ pub struct Original {
 }
 
 /// Returns whether a message is from release 0.0.1, which has stored no flag `by_broker`.
-pub fn lacks_flag(stored_at: i64) -> bool {
+pub fn lacks_flag(stored_at: Timestamp) -> bool {
     version_history::updated_from("0.0.1").is_some_and(|updated_at| stored_at < updated_at)
 }
 
-pub fn is_replay(tenant: TenantId, frame: &Frame<'_>, stored_at: i64) -> bool {
+pub fn is_replay(tenant: TenantId, frame: &Frame<'_>, stored_at: Timestamp) -> bool {
     has_replay_prefix(&frame.transaction_id_text())
         && (frame.by_broker || (lacks_flag(stored_at) && dlq_event::has_replay(tenant, frame.id)))
 }
 
 /// A message that is no replay is its own original.
-pub fn of(tenant: TenantId, frame: &Frame<'_>, stored_at: i64) -> Original {
+pub fn of(tenant: TenantId, frame: &Frame<'_>, stored_at: Timestamp) -> Original {
     let headers = frame.headers.filter(|_| is_replay(tenant, frame, stored_at));
     let headers = headers.and_then(|raw| Headers::parse(str::from_utf8(raw).ok()?)).unwrap_or_default();
     let named_id = headers.get(CAUSATION_ID).and_then(|text| input::id::read(&text).ok());

@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::tables::storage::segment::{Head, Stored};
 use queen_core::delivery::lease_keys::{Key, LeaseKeys};
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, transaction_hash};
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -21,7 +21,7 @@ pub type Frames = Rc<Vec<OwnedFrame>>;
 struct CachedSegment {
     pid: PartitionNo,
     base: i64,
-    created_at: i64,
+    created_at: Timestamp,
     bytes: usize,
     frames: Frames,
 }
@@ -38,7 +38,7 @@ pub enum Content {
 pub struct ClaimedSegment {
     pub base: i64,
     pub end: i64,
-    pub created_at: i64,
+    pub created_at: Timestamp,
     pub content: Content,
 }
 
@@ -167,7 +167,7 @@ pub fn load(pid: PartitionNo, head: Head, load: impl FnOnce() -> Stored) -> Clai
 }
 
 /// Returns the message at `offset`, or `None` if its segment is not in the cache.
-pub fn cached_message(pid: PartitionNo, base: i64, created_at: i64, offset: i64) -> Option<OwnedFrame> {
+pub fn cached_message(pid: PartitionNo, base: i64, created_at: Timestamp, offset: i64) -> Option<OwnedFrame> {
     CACHE.with_borrow(|kept| {
         let known = kept.iter().find(|k| k.pid == pid && k.base == base && k.created_at == created_at)?;
         known.frames.get(usize::try_from(offset - base).ok()?).cloned()

@@ -10,7 +10,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::partition_summary::{self, Order, Summary, Totals};
 use crate::tables::storage::queue_summary::{self, QueueSummary};
 use crate::tables::storage::{changed_partition, delivery_hint};
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, Timestamp};
 use std::collections::BTreeSet;
 
 /// Many callers want only the first few summaries, so pages begin small.
@@ -104,10 +104,10 @@ impl<'t> Survey<'t> {
         (self.summary.totals.partitions as usize / LISTED_SHARE).max(LARGEST_PAGE)
     }
 
-    pub fn also_visit_written_since(&mut self, time: i64) {
+    pub fn also_visit_written_since(&mut self, time: Timestamp) {
         let most = self.longest_list();
         let written =
-            self.idle_newest_first((i64::MAX, PartitionNo::MAX)).take_while(|summary| summary.newest_at >= time);
+            self.idle_newest_first((Timestamp::MAX, PartitionNo::MAX)).take_while(|summary| summary.newest_at >= time);
         let pids: Vec<PartitionNo> = written.map(|summary| summary.pid).take(most + 1).collect();
         if pids.len() > most { self.also_visit_after(PartitionNo::NONE) } else { self.also_visit(pids) }
     }
@@ -199,17 +199,17 @@ impl<'t> Survey<'t> {
     }
 
     /// Returns the idle partitions whose `oldest_at` and `pid` follow `after`. Those without messages come first.
-    pub fn idle_oldest_first(&self, after: (i64, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
+    pub fn idle_oldest_first(&self, after: (Timestamp, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
         self.idle(Order::OldestFirst, after)
     }
 
     /// Returns the idle partitions whose `newest_at` and `pid` precede `before`. Those without messages come last.
-    pub fn idle_newest_first(&self, before: (i64, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
+    pub fn idle_newest_first(&self, before: (Timestamp, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
         self.idle(Order::NewestFirst, before)
     }
 
     /// Returns the idle partitions that have messages before `bound`, but that [`Self::idle_newest_first`] leaves out.
-    pub fn idle_spanning(&self, bound: (i64, PartitionNo)) -> Vec<PartitionNo> {
+    pub fn idle_spanning(&self, bound: (Timestamp, PartitionNo)) -> Vec<PartitionNo> {
         if !self.has_summaries() || bound.0 > self.summary.horizon {
             return Vec::new();
         }
@@ -218,7 +218,7 @@ impl<'t> Survey<'t> {
         pids
     }
 
-    fn idle(&self, order: Order, start: (i64, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
+    fn idle(&self, order: Order, start: (Timestamp, PartitionNo)) -> impl Iterator<Item = Summary> + '_ {
         let (mut next, mut limit) = (self.has_summaries().then_some(start), FIRST_PAGE);
         let pages = std::iter::from_fn(move || {
             let page = partition_summary::page(self.tables, &self.snapshot, self.qid, order, next?, limit);

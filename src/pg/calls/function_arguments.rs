@@ -9,7 +9,7 @@ use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::values::datum::{Bigint, Value, bytes_of, id_of, uuid_of};
 use crate::pg::values::jsonb;
 use pgrx::pg_sys::{self, Datum, NullableDatum, Oid};
-use queen_core::types::Id;
+use queen_core::types::{Id, Timestamp};
 
 /// Declares a struct with the arguments of a SQL function, in the order of the SQL declaration.
 ///
@@ -227,14 +227,10 @@ impl<'a> ArgumentType<'a> for Jsonb<'a> {
     }
 }
 
-/// A `timestamptz` value, in microseconds since 2000-01-01 UTC.
-#[derive(Clone, Copy)]
-pub struct Timestamp(pub i64);
-
 impl ArgumentType<'_> for Timestamp {
     const SQL_NAME: &'static str = "timestamp with time zone";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
-        Ok(Timestamp(datum.value() as i64))
+        Ok(Timestamp::new(datum.value() as i64))
     }
 }
 
@@ -243,19 +239,19 @@ pub struct Interval(Datum);
 
 impl Interval {
     /// Subtracts this interval from `time`. Raises an error if the resulting timestamp is out of PostgreSQL's range.
-    pub fn before(self, time: i64) -> i64 {
+    pub fn before(self, time: Timestamp) -> Timestamp {
         let arguments = [Value::Time(time).datum(), Some(self.0)];
         // SAFETY: `timestamptz_mi_interval` gets the argument types that it expects: a timestamptz and an interval.
         let earlier = unsafe { pgrx::direct_function_call_as_datum(pg_sys::timestamptz_mi_interval, &arguments) };
-        earlier.map_or(i64::MIN, |datum| datum.value() as i64)
+        earlier.map_or(Timestamp::MIN, |datum| Timestamp::new(datum.value() as i64))
     }
 
     /// Adds this interval to `time`. Raises an error if the new time is out of PostgreSQL's range.
-    pub fn after(self, time: i64) -> i64 {
+    pub fn after(self, time: Timestamp) -> Timestamp {
         let arguments = [Value::Time(time).datum(), Some(self.0)];
         // SAFETY: `timestamptz_pl_interval` gets the argument types that it expects: a timestamptz and an interval.
         let later = unsafe { pgrx::direct_function_call_as_datum(pg_sys::timestamptz_pl_interval, &arguments) };
-        later.map_or(i64::MAX, |datum| datum.value() as i64)
+        later.map_or(Timestamp::MAX, |datum| Timestamp::new(datum.value() as i64))
     }
 }
 

@@ -7,7 +7,7 @@ use crate::pg::values::datum::{Bigint, id_of};
 use pgrx::datum::{DatumWithOid, IntoDatum, TimestampWithTimeZone, Uuid};
 use pgrx::pg_sys::{self, PgOid};
 use pgrx::spi::{OwnedPreparedStatement, SpiClient, SpiHeapTupleData, SpiHeapTupleDataEntry, SpiTupleTable};
-use queen_core::types::Id;
+use queen_core::types::{Id, Timestamp};
 use std::cell::OnceCell;
 use std::ffi::{CStr, CString};
 
@@ -78,11 +78,9 @@ pub fn uuid<Of>(id: Id<Of>) -> Uuid {
     Uuid::from_bytes(id.to_be_bytes())
 }
 
-/// Converts microseconds since 2000-01-01 UTC to a `timestamptz` argument of a statement. `i64::MIN` and `i64::MAX`
-/// become the timestamps `-infinity` and `infinity`.
-pub fn time(micros: i64) -> DatumWithOid<'static> {
+pub fn time(time: Timestamp) -> DatumWithOid<'static> {
     // SAFETY: PostgreSQL stores a timestamptz as microseconds.
-    unsafe { DatumWithOid::new(micros, pg_sys::TIMESTAMPTZOID) }
+    unsafe { DatumWithOid::new(time.raw(), pg_sys::TIMESTAMPTZOID) }
 }
 
 /// Runs a closure with an SPI connection as the extension's owner, and makes the transaction's commit wait until all
@@ -237,9 +235,9 @@ pub fn read_id<Of>(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<Id<Of>>> 
     Ok(value.value::<Uuid>()?.map(id_of))
 }
 
-/// Reads a `timestamptz` from a result column, in microseconds since 2000-01-01 UTC.
-pub fn read_time(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<i64>> {
-    Ok(value.value::<TimestampWithTimeZone>()?.map(i64::from))
+/// Reads a `timestamptz` from a result column, or returns `None` if the column is NULL.
+pub fn read_time(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<Timestamp>> {
+    Ok(value.value::<TimestampWithTimeZone>()?.map(|time| Timestamp::new(time.into())))
 }
 
 /// Converts each row of a query result with the closure `read`, and then frees the row's memory, which PostgreSQL would

@@ -16,7 +16,7 @@ pub use crate::pg::process::xact::{nest_level, old_snapshot};
 use crate::pg::process::{clock, error, interrupts, report, unbound};
 use crate::pg::shared::{bell, change_log, rollback_times, waiters, worker_times};
 use pgrx::pg_sys;
-use queen_core::types::{LeaseId, QueueNo};
+use queen_core::types::{LeaseId, QueueNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::c_void;
@@ -68,7 +68,7 @@ struct State {
     /// The id of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
     wake: Vec<(QueueNo, usize)>,
     /// Time at which this transaction wants a background worker to run, in microseconds since 2000-01-01 UTC.
-    worker_due_at: Option<i64>,
+    worker_due_at: Option<Timestamp>,
     /// Whether this module must flush the commit record after PostgreSQL has released the locks.
     flush_later: bool,
     /// The session's original `synchronous_commit`, if this module has changed it for this commit.
@@ -274,7 +274,7 @@ pub fn wake_worker() {
 }
 
 /// Wakes a background worker for this database at `time`, if the transaction commits.
-pub fn wake_worker_at(time: i64) {
+pub fn wake_worker_at(time: Timestamp) {
     with(|s| s.worker_due_at = Some(s.worker_due_at.map_or(time, |at| at.min(time))));
 }
 

@@ -4,6 +4,7 @@ use queen_core::types::{Moment, of};
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+pub type AtomicTimestamp = AtomicMoment<of::WallClock>;
 pub type AtomicSteady = AtomicMoment<of::SteadyClock>;
 
 /// Begins as the clock's first moment.
@@ -12,6 +13,14 @@ pub type AtomicSteady = AtomicMoment<of::SteadyClock>;
 pub struct AtomicMoment<Clock>(AtomicI64, PhantomData<Clock>);
 
 impl<Clock> AtomicMoment<Clock> {
+    pub const fn new(time: Moment<Clock>) -> Self {
+        Self(AtomicI64::new(time.raw()), PhantomData)
+    }
+
+    pub fn fetch_min(&self, time: Moment<Clock>, order: Ordering) -> Moment<Clock> {
+        Moment::new(self.0.fetch_min(time.raw(), order))
+    }
+
     pub fn load(&self, order: Ordering) -> Moment<Clock> {
         Moment::new(self.0.load(order))
     }

@@ -100,7 +100,7 @@ impl Bell {
 impl Counts {
     fn may_be_prepared(&self) -> bool {
         let at = self.prepared_at.load(SeqCst);
-        at != Steady::default() && (0..AFTER_PREPARE_MS * 1000).contains(&(clock::steady() - at))
+        at != Steady::START && (0..AFTER_PREPARE_MS * 1000).contains(&(clock::steady() - at))
     }
 }
 

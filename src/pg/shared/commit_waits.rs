@@ -3,7 +3,7 @@
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
 use crate::pg::shared::atomic_time::AtomicSteady;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 
 const SECOND: i64 = 1_000_000;
@@ -60,7 +60,7 @@ pub fn note(pid: PartitionNo, micros: i64) {
 }
 
 /// Returns each reported partition of this database, with the number of its waits and the time of the first.
-pub fn lasting() -> impl Iterator<Item = (PartitionNo, i64, i64)> {
+pub fn lasting() -> impl Iterator<Item = (PartitionNo, i64, Timestamp)> {
     let is_reported = |streak: &&Streak| {
         streak.is_of_this_database()
             && streak.length() >= MIN_LENGTH

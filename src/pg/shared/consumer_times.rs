@@ -3,7 +3,7 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, Timestamp};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The groups that share a hash. Each entry has 32 bits of seconds since 2000, then 32 bits of the group's key. A new
@@ -25,7 +25,7 @@ fn entry(gid: GroupNo) -> Option<(&'static AtomicU64, u32)> {
 
 pub fn set(gid: GroupNo) {
     if let Some((entry, key)) = entry(gid) {
-        let value = ((clock::now() / SECOND + 1) as u64) << 32 | u64::from(key);
+        let value = ((clock::now().periods(SECOND) + 1) as u64) << 32 | u64::from(key);
         // Write once a second, so that the consumers of a group do not fight for the cache line.
         if entry.load(Relaxed) != value {
             entry.store(value, Relaxed);
@@ -35,6 +35,8 @@ pub fn set(gid: GroupNo) {
 
 /// Returns a time after which no consumer of the group has called. A replaced entry was older than all that are left, so
 /// those give such a time, too. Returns `None` on a standby, and without shared memory.
-pub fn latest(gid: GroupNo) -> Option<i64> {
-    entry(gid).filter(|_| !database::is_standby()).map(|(entry, _)| (entry.load(Relaxed) >> 32) as i64 * SECOND)
+pub fn latest(gid: GroupNo) -> Option<Timestamp> {
+    entry(gid)
+        .filter(|_| !database::is_standby())
+        .map(|(entry, _)| Timestamp::START + SECOND * (entry.load(Relaxed) >> 32) as i64)
 }

@@ -3,12 +3,13 @@
 
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::{self, Shared};
-use queen_core::types::GroupNo;
+use crate::pg::shared::atomic_time::AtomicTimestamp;
+use queen_core::types::{GroupNo, Timestamp};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed, Ordering::SeqCst};
 
-pub(in crate::pg) static TIMES: Shared<AtomicI64> = Shared::new(c"queen hints", || 1 << 14);
+pub(in crate::pg) static TIMES: Shared<AtomicTimestamp> = Shared::new(c"queen hints", || 1 << 14);
 
-fn slot(gid: GroupNo) -> Option<&'static AtomicI64> {
+fn slot(gid: GroupNo) -> Option<&'static AtomicTimestamp> {
     TIMES.by_hash(area::hash(gid))
 }
 
@@ -17,7 +18,7 @@ fn slot(gid: GroupNo) -> Option<&'static AtomicI64> {
 pub fn set(gid: GroupNo) {
     if let Some(slot) = slot(gid) {
         let now = clock::now();
-        _ = EXPECTED.compare_exchange(slot.swap(now, SeqCst), now, Relaxed, Relaxed);
+        _ = EXPECTED.compare_exchange(slot.swap(now, SeqCst).raw(), now.raw(), Relaxed, Relaxed);
     }
 }
 
@@ -27,11 +28,11 @@ static EXPECTED: AtomicI64 = AtomicI64::new(0);
 /// Runs `work`, and returns whether another backend has written a hint for the group meanwhile.
 pub fn watch<E>(gid: GroupNo, work: impl FnOnce() -> Result<(), E>) -> Result<bool, E> {
     let Some(slot) = slot(gid) else { return work().map(|()| false) };
-    EXPECTED.store(slot.load(SeqCst), Relaxed);
-    work().map(|()| slot.load(SeqCst) != EXPECTED.load(Relaxed))
+    EXPECTED.store(slot.load(SeqCst).raw(), Relaxed);
+    work().map(|()| slot.load(SeqCst).raw() != EXPECTED.load(Relaxed))
 }
 
 /// Returns `None` without shared memory, and on a standby, where hints arrive with the WAL.
-pub fn latest(gid: GroupNo) -> Option<i64> {
+pub fn latest(gid: GroupNo) -> Option<Timestamp> {
     slot(gid).filter(|_| !database::is_standby()).map(|slot| slot.load(SeqCst))
 }

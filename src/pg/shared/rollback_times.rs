@@ -3,16 +3,17 @@
 
 use crate::pg::process::clock;
 use crate::pg::shared::area::{self, Shared};
-use queen_core::types::GroupNo;
+use crate::pg::shared::atomic_time::AtomicTimestamp;
+use queen_core::types::{GroupNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 #[derive(Default)]
 pub(in crate::pg) struct Slot {
     /// A hash of the database and the group.
     key: AtomicU64,
-    at: AtomicI64,
+    at: AtomicTimestamp,
 }
 
 pub(in crate::pg) static SLOTS: Shared<Slot> = Shared::new(c"queen rollbacks", || 1024);
@@ -48,6 +49,6 @@ fn set(gid: GroupNo) {
     }
 }
 
-pub fn get(gid: GroupNo) -> Option<i64> {
+pub fn get(gid: GroupNo) -> Option<Timestamp> {
     slot(gid).filter(|(slot, key)| slot.key.load(SeqCst) == *key).map(|(slot, _)| slot.at.load(SeqCst))
 }

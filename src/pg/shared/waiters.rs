@@ -8,11 +8,11 @@
 use crate::pg::process::latch::{backends, my_slot, set_latch, wait_latch};
 use crate::pg::process::{database, interrupts};
 use crate::pg::shared::area::{self, Shared};
-use crate::pg::shared::atomic_time::AtomicSteady;
+use crate::pg::shared::atomic_time::{AtomicSteady, AtomicTimestamp};
 use pgrx::pg_sys;
-use queen_core::types::{QueueNo, Steady};
+use queen_core::types::{QueueNo, Steady, Timestamp};
 use std::sync::Once;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Number of slots in the hash table that counts the commits to each queue. If two queues hash to the same slot, a
@@ -72,8 +72,8 @@ pub(in crate::pg) struct Entry {
     waits_for: AtomicU64,
     /// A hash of these queues and the group, with [`FLAGS`]. Consumers with the same hash stand in for each other.
     consumers: AtomicU64,
-    /// The time at which the backend looks for messages on behalf of its group, or 0. See [`Waiter::watches_clock`].
-    watches: AtomicI64,
+    /// The time at which the backend looks for messages on behalf of its group, or `START`. See [`Waiter::watches_clock`].
+    watches: AtomicTimestamp,
     /// See [`Waiter::allow_collecting`].
     may_collect: AtomicBool,
     has_checked: AtomicBool,
@@ -256,16 +256,16 @@ impl Waiter {
 
     /// Returns the time at which this consumer must wake up for a message that is due at `time`, or `None` if another
     /// consumer of the group wakes up by then. That one wakes the next when it stops waiting.
-    pub fn watches_clock(&self, time: Option<i64>) -> Option<i64> {
+    pub fn watches_clock(&self, time: Option<Timestamp>) -> Option<Timestamp> {
         if !self.is_registered {
             return time;
         }
         // Give up the old time first, so that two consumers cannot rely on each other.
         let own = &ENTRIES.all()[my_slot()].watches;
-        own.store(0, SeqCst);
-        let is_watched = |time: &i64| {
+        own.store(Timestamp::START, SeqCst);
+        let is_watched = |time: &Timestamp| {
             let of_group = ENTRIES.all().iter().filter(|entry| entry.consumers.load(SeqCst) & !FLAGS == self.consumers);
-            of_group.map(|entry| entry.watches.load(SeqCst)).any(|other| other != 0 && other <= *time)
+            of_group.map(|entry| entry.watches.load(SeqCst)).any(|other| other != Timestamp::START && other <= *time)
         };
         time.filter(|time| !is_watched(time)).inspect(|&time| own.store(time, SeqCst))
     }
@@ -343,7 +343,7 @@ impl Waiter {
     /// but its expiry wakes none of them.
     pub fn wake_another(&self) {
         if self.is_registered {
-            ENTRIES.all()[my_slot()].watches.store(0, SeqCst);
+            ENTRIES.all()[my_slot()].watches.store(Timestamp::START, SeqCst);
             wake_another(self.consumers, if self.has_collected || self.is_spare() { COLLECTS } else { 0 });
         }
     }
@@ -403,7 +403,7 @@ fn unregister() {
         entry.may_collect.store(false, SeqCst);
         entry.has_checked.store(false, SeqCst);
         let consumers = entry.consumers.swap(0, SeqCst);
-        if entry.watches.swap(0, SeqCst) != 0 || consumers & FLAGS != 0 {
+        if entry.watches.swap(Timestamp::START, SeqCst) != Timestamp::START || consumers & FLAGS != 0 {
             wake_another(consumers & !FLAGS, 0);
         }
     }

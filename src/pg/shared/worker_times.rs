@@ -6,9 +6,11 @@
 use crate::pg::process::latch::{my_slot, set_latch};
 use crate::pg::process::{clock, database};
 use crate::pg::shared::area::Shared;
+use crate::pg::shared::atomic_time::AtomicTimestamp;
 use pgrx::pg_sys::Oid;
+use queen_core::types::Timestamp;
 use std::cell::Cell;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 /// Maximum time until the next background worker starts in a database that has the extension.
@@ -20,7 +22,7 @@ const FIRST_RETRY: Duration = Duration::from_secs(1);
 const WITHOUT_EXTENSION: Duration = Duration::from_secs(3600);
 /// A time that never comes, stored in unused entries of the schedule of background workers so that they start no
 /// worker.
-const NEVER: i64 = i64::MAX;
+const NEVER: Timestamp = Timestamp::MAX;
 /// Maximum number of databases that get background workers. In databases without a background worker, queen's HTTP
 /// server or a call of `queen.maintain()` must run maintenance tasks, such as deleting old messages.
 const MAX_DATABASES: usize = 1024;
@@ -28,10 +30,10 @@ const MAX_DATABASES: usize = 1024;
 pub(in crate::pg) struct Entry {
     /// Oid of the database, or 0 if this entry of the schedule of background workers is free.
     database: AtomicU32,
-    /// Time at which the database needs its next background worker, in microseconds since 2000-01-01 UTC.
-    due_at: AtomicI64,
+    /// Time at which the database needs its next background worker.
+    due_at: AtomicTimestamp,
     /// The same time without housekeeping, for which nobody waits.
-    urgent_at: AtomicI64,
+    urgent_at: AtomicTimestamp,
     /// 1 + the index of the database's latest worker in PostgreSQL's array of processes, or 0 if no worker has run yet.
     worker: AtomicU32,
     /// How many workers have started since one has finished a round, and at least 1 during a round.
@@ -61,8 +63,8 @@ impl Default for Entry {
     fn default() -> Self {
         Self {
             database: 0.into(),
-            due_at: NEVER.into(),
-            urgent_at: NEVER.into(),
+            due_at: AtomicTimestamp::new(NEVER),
+            urgent_at: AtomicTimestamp::new(NEVER),
             worker: 0.into(),
             unfinished: 0.into(),
         }
@@ -70,7 +72,7 @@ impl Default for Entry {
 }
 
 impl Entry {
-    fn set(&self, due_at: i64) {
+    fn set(&self, due_at: Timestamp) {
         self.urgent_at.store(NEVER, SeqCst);
         self.due_at.store(due_at, SeqCst);
     }
@@ -163,7 +165,7 @@ pub enum Work {
     Housekeeping,
 }
 
-fn bring_forward_to(database: Oid, at: i64, work: Work) {
+fn bring_forward_to(database: Oid, at: Timestamp, work: Work) {
     let (Some(s), Some(entry)) = (LAUNCHER.get(0), entry(database)) else { return };
     if work == Work::Urgent {
         entry.urgent_at.fetch_min(at, SeqCst);
@@ -238,7 +240,7 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
 /// `due_at` is the time at which the committed transaction needs a worker, for example to push a scheduled message.
 /// Each session adds its database to the schedule of background workers even if it has no work for them, because the
 /// extension may have just been installed.
-pub fn committed(due_at: Option<i64>) {
+pub fn committed(due_at: Option<Timestamp>) {
     match due_at {
         Some(at) => bring_forward_to(database::current(), at, Work::Urgent),
         None if !IS_KNOWN.replace(true) => bring_forward(database::current(), LONGEST, Work::Housekeeping),

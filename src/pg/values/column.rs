@@ -3,7 +3,7 @@
 
 use crate::pg::values::datum::{Bigint, bytes_of, uuid_of};
 use pgrx::pg_sys::Datum;
-use queen_core::types::Id;
+use queen_core::types::{Id, Timestamp};
 use std::marker::PhantomData;
 
 /// A column of a table. `T` must fit its SQL type, and must be an `Option` if a row that is read can have NULL in it.
@@ -72,6 +72,14 @@ impl<T: Bigint> FromColumn for T {
     #[inline]
     unsafe fn read<'row>(datum: Datum, _: bool) -> Self::Value<'row> {
         T::from_bigint(datum.value() as i64)
+    }
+}
+
+impl FromColumn for Timestamp {
+    type Value<'row> = Self;
+    #[inline]
+    unsafe fn read<'row>(datum: Datum, _: bool) -> Self::Value<'row> {
+        Self::new(datum.value() as i64)
     }
 }
 

@@ -4,7 +4,7 @@
 use crate::pg::values::jsonb;
 use crate::pg::values::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
-use queen_core::types::{Id, Number};
+use queen_core::types::{Id, Number, Timestamp};
 
 /// A value of a table column, of an index condition, or of a SQL function's result.
 #[derive(Clone, Copy, Debug)]
@@ -13,8 +13,7 @@ pub enum Value<'a> {
     Bool(bool),
     Int4(i32),
     Int8(i64),
-    /// A `timestamptz`, in microseconds since 2000-01-01 UTC.
-    Time(i64),
+    Time(Timestamp),
     Uuid(u128),
     Text(&'a str),
     Bytes(&'a [u8]),
@@ -32,7 +31,8 @@ impl Value<'_> {
             Value::Null => return None,
             Value::Bool(b) => Datum::from(b),
             Value::Int4(n) => Datum::from(n),
-            Value::Int8(n) | Value::Time(n) => Datum::from(n),
+            Value::Int8(n) => Datum::from(n),
+            Value::Time(time) => Datum::from(time.raw()),
             Value::Uuid(id) => {
                 // SAFETY: `palloc` returns 16 bytes, and this code writes all of them, in network byte order as
                 // `pg_uuid_t` requires.
@@ -73,7 +73,7 @@ impl Value<'_> {
         n.map_or(Value::Null, Value::Int8)
     }
 
-    pub fn opt_time(t: Option<i64>) -> Value<'static> {
+    pub fn opt_time(t: Option<Timestamp>) -> Value<'static> {
         t.map_or(Value::Null, Value::Time)
     }
 }
@@ -101,6 +101,13 @@ impl<Of: Copy> Bigint for Number<Of> {
     }
     fn to_bigint(self) -> i64 {
         self.raw()
+    }
+}
+
+impl From<Timestamp> for Value<'_> {
+    #[inline]
+    fn from(time: Timestamp) -> Self {
+        Value::Time(time)
     }
 }
 

@@ -5,14 +5,14 @@ use crate::pg::process::interrupts;
 use crate::pg::rows::index_scan::{Compare, Key, Visibility, cmp, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
-use crate::pg::values::datum::{Bigint, Value};
-use queen_core::types::{GroupNo, PartitionNo};
+use crate::pg::values::datum::Bigint;
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::cell::Ref;
 
 const GID: Column<GroupNo> = Column::at(0);
 const PID: Column<PartitionNo> = Column::at(1);
-const HINT_DUE_AT: Column<i64> = Column::at(1);
+const HINT_DUE_AT: Column<Timestamp> = Column::at(1);
 const HINT_PID: Column<PartitionNo> = Column::at(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,15 +30,15 @@ pub enum GroupRows {
 /// A place in an index that is ordered by time and partition. Most tables ignore the time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
-    pub time: i64,
+    pub time: Timestamp,
     pub pid: PartitionNo,
 }
 
 impl Place {
-    pub const START: Place = Place::before(i64::MIN);
+    pub const START: Place = Place::before(Timestamp::MIN);
 
     /// The place before the first partition with this time.
-    pub const fn before(time: i64) -> Place {
+    pub const fn before(time: Timestamp) -> Place {
         Place { time, pid: PartitionNo::NONE }
     }
 
@@ -48,15 +48,15 @@ impl Place {
         table: &Table,
         index: usize,
         owner: impl Bigint,
-        (time, pid): (Column<i64>, Column<PartitionNo>),
+        (time, pid): (Column<Timestamp>, Column<PartitionNo>),
     ) -> Option<Place> {
         let first = |keys: &[Key<'_>]| {
             let mut scan = table.scan(index, keys, Visibility::CommittedNow);
             scan.forward().map(|row| Place { time: row.get(time), pid: row.get(pid) })
         };
         let owner = eq(1, owner);
-        first(&[owner, eq(2, Value::Time(self.time)), cmp(3, Compare::Greater, self.pid)])
-            .or_else(|| first(&[owner, cmp(2, Compare::Greater, Value::Time(self.time))]))
+        first(&[owner, eq(2, self.time), cmp(3, Compare::Greater, self.pid)])
+            .or_else(|| first(&[owner, cmp(2, Compare::Greater, self.time)]))
     }
 }
 
@@ -130,7 +130,7 @@ impl GroupRows {
     pub fn delete_at(self, tables: &Tables, gid: GroupNo, place: Place) -> i64 {
         let (group, pid) = (eq(1, gid), place.pid);
         match self {
-            Self::Hints => self.delete(tables, &[group, eq(2, Value::Time(place.time)), eq(3, pid)], i64::MAX),
+            Self::Hints => self.delete(tables, &[group, eq(2, place.time), eq(3, pid)], i64::MAX),
             _ => self.delete(tables, &[group, eq(2, pid)], i64::MAX),
         }
     }

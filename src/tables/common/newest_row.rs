@@ -13,14 +13,14 @@ use std::hash::Hash;
 
 const MAX_ENTRIES: usize = 50_000;
 
-pub struct NewestRowCache<K>(RefCell<Option<HashMap<K, i64>>>);
+pub struct NewestRowCache<K, Place>(RefCell<Option<HashMap<K, Place>>>);
 
-impl<K: Eq + Hash + Copy> NewestRowCache<K> {
+impl<K: Eq + Hash + Copy, Place: Copy> NewestRowCache<K, Place> {
     pub const fn new() -> Self {
         NewestRowCache(RefCell::new(None))
     }
 
-    pub fn get(&self, key: K) -> Option<i64> {
+    pub fn get(&self, key: K) -> Option<Place> {
         self.0.borrow().as_ref()?.get(&key).copied()
     }
 
@@ -29,7 +29,7 @@ impl<K: Eq + Hash + Copy> NewestRowCache<K> {
         *self.0.borrow_mut() = None;
     }
 
-    pub fn set(&self, key: K, place: i64) {
+    pub fn set(&self, key: K, place: Place) {
         let mut known = self.0.borrow_mut();
         let known = known.get_or_insert_with(HashMap::default);
         if known.len() >= MAX_ENTRIES {

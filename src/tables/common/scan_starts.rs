@@ -3,7 +3,7 @@
 use crate::pg::process::clock;
 use foldhash::HashMap;
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::cell::RefCell;
 
 /// Maximum time, in microseconds, by which the `due_at` of a new row may lie in the past when other sessions can first
@@ -32,7 +32,7 @@ pub fn forget() {
 pub struct BoundedScan {
     range: Scanned,
     start: ScanStart,
-    lowest: i64,
+    lowest: Timestamp,
 }
 
 impl BoundedScan {
@@ -43,12 +43,12 @@ impl BoundedScan {
     }
 
     /// Returns the lowest `due_at` that the scan must read.
-    pub fn from(&self) -> i64 {
+    pub fn from(&self) -> Timestamp {
         self.start.from
     }
 
     /// Notes a row, committed or not, that the next scan must read again.
-    pub fn saw(&mut self, due_at: i64) {
+    pub fn saw(&mut self, due_at: Timestamp) {
         self.lowest = self.lowest.min(due_at);
     }
 

@@ -4,7 +4,7 @@ use crate::pg::calls::spi::{self, read_id, read_int8, read_time};
 use crate::pg::values::datum::{Bigint, Value};
 use pgrx::pg_sys::{self, Oid};
 use pgrx::spi::SpiHeapTupleDataEntry;
-use queen_core::types::Id;
+use queen_core::types::{Id, Timestamp};
 
 /// One column of a row that is about to be written.
 pub struct Column<'a> {
@@ -14,36 +14,31 @@ pub struct Column<'a> {
 }
 
 /// A Rust type that holds the values of one SQL type.
-pub trait ColumnType {
-    type Field;
+pub trait ColumnType: Sized {
     const OID: Oid;
-    fn read(entry: &SpiHeapTupleDataEntry<'_>) -> spi::Result<Self::Field>;
-    fn value(field: &Self::Field) -> Value<'_>;
+    fn read(entry: &SpiHeapTupleDataEntry<'_>) -> spi::Result<Self>;
+    fn value(field: &Self) -> Value<'_>;
 }
 
 macro_rules! column_types {
-    ($($([$($generics:tt)*])? for $type:ty $(as $field:ty)?: $oid:ident, |$entry:ident| $read:expr, |$held:ident| $value:expr;)*) => {$(
+    ($($([$($generics:tt)*])? for $type:ty: $oid:ident, |$entry:ident| $read:expr, |$held:ident| $value:expr;)*) => {$(
         impl $(<$($generics)*>)? ColumnType for $type {
-            type Field = column_types!(@ $($field,)? Self);
             const OID: Oid = pg_sys::$oid;
-            fn read($entry: &SpiHeapTupleDataEntry<'_>) -> spi::Result<Self::Field> {
+            fn read($entry: &SpiHeapTupleDataEntry<'_>) -> spi::Result<Self> {
                 $read
             }
-            fn value($held: &Self::Field) -> Value<'_> {
+            fn value($held: &Self) -> Value<'_> {
                 $value
             }
         }
     )*};
-    (@ $field:ty $(, $_:ty)?) => { $field };
 }
-
-pub struct Time;
 
 column_types! {
     for bool: BOOLOID, |entry| Ok(entry.value()?.unwrap_or_default()), |flag| Value::Bool(*flag);
     for i32: INT4OID, |entry| Ok(entry.value()?.unwrap_or_default()), |number| Value::Int4(*number);
     [T: Bigint + Default] for T: INT8OID, |entry| Ok(read_int8(entry)?.unwrap_or_default()), |number| (*number).into();
-    for Time as i64: TIMESTAMPTZOID, |entry| Ok(read_time(entry)?.unwrap_or_default()), |time| Value::Time(*time);
+    for Timestamp: TIMESTAMPTZOID, |entry| Ok(read_time(entry)?.unwrap_or_default()), |time| Value::Time(*time);
     [Of: Copy] for Option<Id<Of>>: UUIDOID, |entry| read_id(entry), |id| (*id).into();
     [Of: Copy + Default] for Id<Of>: UUIDOID, |entry| Ok(read_id(entry)?.unwrap_or_default()), |id| (*id).into();
     for String: TEXTOID, |entry| Ok(entry.value()?.unwrap_or_default()), |text| Value::Text(text);
@@ -52,13 +47,12 @@ column_types! {
     for Option<Vec<u8>>: BYTEAOID, |entry| entry.value(), |bytes| bytes.as_deref().map_or(Value::Null, Value::Bytes);
 }
 
-/// Declares a struct from entries of the form `field: ColumnType = "column",`.
+/// Declares a struct from entries of the form `field: Type = "column",`.
 macro_rules! stored_record {
     ($(#[$doc:meta])* $record:ident; $($(#[$field_doc:meta])* $field:ident: $type:ty = $column:literal,)*) => {
         $(#[$doc])*
         pub struct $record {
-            $($(#[$field_doc])* pub $field:
-                <$type as $crate::tables::common::stored_record::ColumnType>::Field,)*
+            $($(#[$field_doc])* pub $field: $type,)*
         }
 
         impl $record {

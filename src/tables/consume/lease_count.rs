@@ -9,9 +9,10 @@ use crate::pg::rows::index_scan::{Compare, Visibility, cmp, eq};
 use crate::pg::rows::table::Tables;
 use crate::tables::common::scan_starts::MAX_REMEMBERED;
 use crate::tables::position::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
+use queen_core::id::unix_time;
 use queen_core::id::{lease_id, unix_micros};
 use queen_core::scan_start::ScanStart;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -44,7 +45,7 @@ pub struct Leases {
 #[derive(Clone, Copy)]
 pub struct Full {
     /// When the first lease ends, or `None` if an open transaction is changing one, whose end may free it at any time.
-    pub until: Option<i64>,
+    pub until: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +55,7 @@ struct Row {
     first: i64,
     last: i64,
     /// The end of the lease, or `None` if an open transaction has written or deleted the row.
-    end: Option<i64>,
+    end: Option<Timestamp>,
 }
 
 thread_local! {
@@ -74,8 +75,8 @@ pub fn may_grow(lease: LeaseId) -> bool {
 }
 
 /// Lease ids begin with the time of their pop.
-fn first_lease_at(time: i64) -> LeaseId {
-    lease_id(clock::to_unix(time), GroupNo::NONE, PartitionNo::NONE)
+fn first_lease_at(time: Timestamp) -> LeaseId {
+    lease_id(unix_time(time), GroupNo::NONE, PartitionNo::NONE)
 }
 
 impl Leases {
@@ -122,7 +123,13 @@ impl Leases {
     }
 
     /// Reads the running leases whose ids lie between the two of `ids`, or all of them.
-    fn read(self, tables: &Tables, ids: Option<(LeaseId, LeaseId)>, now: i64, caller: StatementSnapshot) -> Vec<Row> {
+    fn read(
+        self,
+        tables: &Tables,
+        ids: Option<(LeaseId, LeaseId)>,
+        now: Timestamp,
+        caller: StatementSnapshot,
+    ) -> Vec<Row> {
         let table = tables.delivery().borrow();
         let gid = self.gid;
         let mut rows = Vec::new();

@@ -13,12 +13,12 @@ use crate::pg::values::row::{Row, Tid};
 use crate::tables::groups::subscription;
 use crate::tables::queues::queue;
 use queen_core::rate_limit::{CountedPop, Limited, RateLimit};
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, QueueNo, Timestamp};
 
 const GID: Column<GroupNo> = Column::at(0);
 const TOTAL: Column<i64> = Column::at(1);
 const MESSAGES: Column<i64> = Column::at(2);
-const AT: Column<i64> = Column::at(3);
+const AT: Column<Timestamp> = Column::at(3);
 const EXPIRED: Column<i64> = Column::at(4);
 
 /// Maximum number of old rows that a pop deletes. It adds one, so they still dwindle.
@@ -43,7 +43,7 @@ impl Window {
         let table = tables.rate_window().borrow();
         let mut scan = table.scan(0, &[eq(1, gid)], Visibility::IncludingUncommitted);
         // Numbers begin at the clock, which is above those of any deleted rows.
-        let first = clock::now();
+        let first = clock::now().raw();
         let (total, expired) = scan.backward().map_or((first, first), |row| (row.get(TOTAL), row.get(EXPIRED)));
         Window { gid, limit, total, expired }
     }
@@ -72,8 +72,8 @@ impl Window {
     /// Returns how many deliveries in the window are [refunded](refund).
     fn refunded(&self, table: &Table) -> i64 {
         let now = clock::now();
-        let since = cmp(2, Compare::Greater, Value::Int8(now - self.limit.period));
-        let keys = [eq(1, self.gid.negated()), since, cmp(2, Compare::LessOrEqual, Value::Int8(now))];
+        let since = cmp(2, Compare::Greater, Value::Int8((now - self.limit.period).raw()));
+        let keys = [eq(1, self.gid.negated()), since, cmp(2, Compare::LessOrEqual, Value::Int8(now.raw()))];
         let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
         std::iter::from_fn(|| scan.forward().map(|row| row.get(MESSAGES))).sum()
     }
@@ -99,9 +99,9 @@ impl Window {
 }
 
 /// Lets one delivery of a pop not count.
-pub fn refund(tables: &Tables, gid: GroupNo, limit: RateLimit, popped_at: i64) {
+pub fn refund(tables: &Tables, gid: GroupNo, limit: RateLimit, popped_at: Timestamp) {
     let (table, at) = (tables.rate_window().borrow(), limit.time_of_refund(popped_at));
-    let (gid, total): (Value<'_>, _) = (gid.negated().into(), Value::Int8(at));
+    let (gid, total): (Value<'_>, _) = (gid.negated().into(), Value::Int8(at.raw()));
     let mut scan = table.scan(0, &[eq(1, gid), eq(2, total)], Visibility::CommittedNow);
     let earlier: Vec<_> = std::iter::from_fn(|| scan.backward().map(|row| (row.tid, row.get(MESSAGES)))).collect();
     let merged: i64 =

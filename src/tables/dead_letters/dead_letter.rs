@@ -16,7 +16,7 @@ use crate::tables::groups::subscription;
 use pgrx::datum::Uuid;
 use queen_core::failure::classify::Class;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, KindHash, PartitionId, TenantId};
+use queen_core::types::{DeadLetterId, KindHash, PartitionId, TenantId, Timestamp};
 use std::collections::HashMap;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
@@ -107,7 +107,7 @@ pub struct Cause {
     kinds: [KindHash; Class::ALL.len()],
     own_kind: KindHash,
     pub fingerprint: String,
-    pub failed_at: i64,
+    pub failed_at: Timestamp,
 }
 
 impl Cause {
@@ -122,13 +122,13 @@ impl Cause {
 }
 
 /// Returns whether [`count_cause`] could reach `enough` if all open transactions commit.
-pub fn may_have(tables: &Tables, cause: &Cause, since: i64, mut enough: i32) -> bool {
+pub fn may_have(tables: &Tables, cause: &Cause, since: Timestamp, mut enough: i32) -> bool {
     let table = tables.dead_letter_record().borrow();
     // An error rarely has another class, so one scan for all statuses mostly rules that class out.
     let exists = |kind| table.scan(3, &[eq(1, kind)], Visibility::IncludingUncommitted).forward().is_some();
     let kinds = cause.kinds.into_iter().filter(|&kind| kind == cause.own_kind || exists(kind));
     for (kind, status) in kinds.flat_map(|kind| STATUSES.map(|status| (kind, status))) {
-        let keys = [eq(1, kind), eq(2, Value::Text(status)), cmp(3, Compare::GreaterOrEqual, Value::Time(since))];
+        let keys = [eq(1, kind), eq(2, Value::Text(status)), cmp(3, Compare::GreaterOrEqual, since)];
         let mut scan = table.scan(3, &keys, Visibility::IncludingUncommitted);
         while enough > 0 && scan.forward().is_some() {
             enough -= 1;
@@ -140,7 +140,7 @@ pub fn may_have(tables: &Tables, cause: &Cause, since: i64, mut enough: i32) -> 
 /// Counts the dead letters of any status that match `cause` and failed at or after the time `since`, but stops at the
 /// limit given in `enough`. The count is 0 if the dead letter whose cause is being counted (`cause.id`) no longer
 /// exists.
-pub fn count_cause(cause: &Cause, since: i64, enough: i32) -> i64 {
+pub fn count_cause(cause: &Cause, since: Timestamp, enough: i32) -> i64 {
     // Run one index scan per pair of the columns `kind` and `status`, so that each scan can start at the time `since`.
     let statement = "SELECT count(*) FROM (SELECT FROM unnest($2::uuid[]) k (kind) CROSS JOIN unnest($3::text[]) s (status) \
           CROSS JOIN LATERAL (SELECT FROM queen.dead_letter_record r \
@@ -217,11 +217,11 @@ impl Listed {
 #[derive(Default)]
 pub struct Page {
     /// Selects only dead letters that failed at or after this time.
-    pub from: Option<i64>,
+    pub from: Option<Timestamp>,
     /// Selects only dead letters that failed before this time.
-    pub to: Option<i64>,
+    pub to: Option<Timestamp>,
     /// Failure time and id of the last dead letter on the previous page, or `None` to select the first page.
-    pub after: Option<(i64, DeadLetterId)>,
+    pub after: Option<(Timestamp, DeadLetterId)>,
     pub limit: i32,
     pub skip: i32,
 }
@@ -232,13 +232,13 @@ const IN_BOUNDS: &str = "r.failed_at >= $3 AND (r.failed_at, r.id) < ($4, $5)";
 
 impl Page {
     /// Returns the parameters of [`IN_BOUNDS`]. A missing bound becomes the lowest or highest possible time.
-    fn bounds(&self) -> (i64, i64, DeadLetterId) {
+    fn bounds(&self) -> (Timestamp, Timestamp, DeadLetterId) {
         let (end, end_id) = [self.to.map(|to| (to, DeadLetterId::NIL)), self.after]
             .into_iter()
             .flatten()
             .min()
-            .unwrap_or((i64::MAX, DeadLetterId::NIL));
-        (self.from.unwrap_or(i64::MIN), end, end_id)
+            .unwrap_or((Timestamp::MAX, DeadLetterId::NIL));
+        (self.from.unwrap_or(Timestamp::MIN), end, end_id)
     }
 }
 

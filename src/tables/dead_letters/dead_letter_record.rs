@@ -4,12 +4,12 @@ use crate::pg::calls::spi;
 use crate::pg::rows::table::Table;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use crate::tables::common::stored_record::{Time, stored_record};
+use crate::tables::common::stored_record::stored_record;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::retry_policy_json;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, KindHash, MessageId, PartitionId, QueueNo, TenantId, TraceId};
+use queen_core::types::{DeadLetterId, KindHash, MessageId, PartitionId, QueueNo, TenantId, Timestamp, TraceId};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(in crate::tables) const ID: Column<DeadLetterId> = Column::at(0);
@@ -21,8 +21,8 @@ pub(in crate::tables) const PARTITION_ID: Column<PartitionId> = Column::at(5);
 pub(in crate::tables) const CONSUMER_GROUP: Column<&str> = Column::at(6);
 pub(in crate::tables) const AT_OFFSET: Column<i64> = Column::at(7);
 pub(in crate::tables) const HEADERS: Column<&[u8]> = Column::at(11);
-pub(in crate::tables) const ENQUEUED_AT: Column<i64> = Column::at(17);
-pub(in crate::tables) const FAILED_AT: Column<i64> = Column::at(19);
+pub(in crate::tables) const ENQUEUED_AT: Column<Timestamp> = Column::at(17);
+pub(in crate::tables) const FAILED_AT: Column<Timestamp> = Column::at(19);
 pub(in crate::tables) const STATUS: Column<&[u8]> = Column::at(29);
 
 stored_record! {
@@ -45,9 +45,9 @@ stored_record! {
     error: Option<String> = "error",
     reason: String = "reason",
     retry_count: i32 = "retry_count",
-    enqueued_at: Time = "enqueued_at",
-    first_failed_at: Time = "first_failed_at",
-    failed_at: Time = "failed_at",
+    enqueued_at: Timestamp = "enqueued_at",
+    first_failed_at: Timestamp = "first_failed_at",
+    failed_at: Timestamp = "failed_at",
     is_encrypted: bool = "is_encrypted",
     class: String = "failure_class",
     code: String = "error_code",
@@ -123,7 +123,7 @@ pub(in crate::tables) fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Record>
 impl Record {
     /// Returns the pagination token with which a client lists the dead letters after this one.
     pub fn page_cursor(&self) -> String {
-        format!("{:x}-{:032x}", self.failed_at, self.id.raw())
+        format!("{:x}-{:032x}", self.failed_at.raw(), self.id.raw())
     }
 
     /// Returns the dead letter as columns of the SQL type `queen.dead_letter`. `payload` and `payload_text` contain
@@ -174,7 +174,7 @@ impl Record {
     }
 }
 
-pub fn parse_page_cursor(text: &str) -> Option<(i64, DeadLetterId)> {
+pub fn parse_page_cursor(text: &str) -> Option<(Timestamp, DeadLetterId)> {
     let (time, id) = text.split_once('-').filter(|(_, id)| id.len() == 32)?;
-    Some((i64::from_str_radix(time, 16).ok()?, DeadLetterId::new(u128::from_str_radix(id, 16).ok()?)))
+    Some((Timestamp::new(i64::from_str_radix(time, 16).ok()?), DeadLetterId::new(u128::from_str_radix(id, 16).ok()?)))
 }

@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter_record::{
 };
 use foldhash::{HashMap, HashMapExt};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId};
+use queen_core::types::{DeadLetterId, PartitionId, QueueNo, TenantId, Timestamp};
 
 const BY_MESSAGE: usize = 0;
 const BY_ID: usize = 1;
@@ -65,13 +65,13 @@ fn status_of(row: &Row<'_>) -> Status {
     }
 }
 
-fn failed_at_if_open(row: &Row<'_>) -> Option<i64> {
+fn failed_at_if_open(row: &Row<'_>) -> Option<Timestamp> {
     (status_of(row) == Status::Open).then(|| row.get(FAILED_AT))
 }
 
 /// Tells when open dead letters have failed.
 #[derive(Default)]
-pub struct FailureTimes(HashMap<DeadLetterId, Option<i64>>);
+pub struct FailureTimes(HashMap<DeadLetterId, Option<Timestamp>>);
 
 impl FailureTimes {
     /// Ids rise with time, so one scan finds those of keys that have failed together. It gives up if it meets mostly others.
@@ -96,7 +96,7 @@ impl FailureTimes {
     }
 
     /// Returns `None` if the dead letter is closed or deleted.
-    pub fn of_open(&self, tables: &Tables, id: DeadLetterId) -> Option<i64> {
+    pub fn of_open(&self, tables: &Tables, id: DeadLetterId) -> Option<Timestamp> {
         let look_up = || tables.dead_letter_record().borrow().find(BY_ID, &[eq(1, id)], failed_at_if_open);
         self.0.get(&id).copied().or_else(look_up)?
     }
@@ -114,7 +114,7 @@ pub struct Source {
     pub headers: Option<Vec<u8>>,
     pub queue: String,
     pub partition: String,
-    pub enqueued_at: i64,
+    pub enqueued_at: Timestamp,
 }
 
 impl Source {

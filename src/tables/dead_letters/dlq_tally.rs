@@ -14,7 +14,7 @@ use crate::tables::database::hold;
 use crate::tables::dead_letters::dead_letter_filter::Filter;
 use crate::tables::dead_letters::dead_letter_record::Record;
 use queen_core::delivery::retry::EXHAUSTED;
-use queen_core::types::{KindHash, TenantId};
+use queen_core::types::{KindHash, TenantId, Timestamp};
 
 const MINUTE: i64 = 60_000_000;
 /// Approximate number of surplus rows in the table `dlq_tally` at which a query of the dead letter counts compacts it.
@@ -43,7 +43,7 @@ pub fn count_filed(tables: &Tables, r: &Record, kind: KindHash) {
         Value::Text(&r.fingerprint),
         Value::Text(&r.status),
         kind.into(),
-        Value::Time(r.failed_at - r.failed_at.rem_euclid(MINUTE)),
+        Value::Time(r.failed_at.rounded_down(MINUTE)),
         Value::Int8(1),
         Value::Int8(i64::from([&r.reason, &r.code].into_iter().any(|word| word == EXHAUSTED))),
         Value::Int8(1),
@@ -140,7 +140,7 @@ pub struct Stat {
     pub discarded: i64,
     /// Number of dead letters, including deleted ones, whose message has failed again after a replay.
     pub again: i64,
-    pub oldest: Option<i64>,
+    pub oldest: Option<Timestamp>,
     pub oldest_seconds: f64,
     pub arrivals: f64,
     pub net: f64,

@@ -3,7 +3,7 @@
 use crate::pg::calls::spi::{self, Prepared, read_id, time, uuid};
 use pgrx::datum::JsonB;
 use queen_core::replay::replay_plan::Plan;
-use queen_core::types::{DeadLetterId, PartitionId, PlanId};
+use queen_core::types::{DeadLetterId, PartitionId, PlanId, Timestamp};
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -66,7 +66,7 @@ pub fn fail_canaries_unless(
 }
 
 /// Stores the outcomes of replays, counts them in their replay plan's totals, and records them in the audit log.
-pub fn save_outcomes(plan_id: PlanId, actor: &str, outcomes: &[Outcome], done_at: i64) {
+pub fn save_outcomes(plan_id: PlanId, actor: &str, outcomes: &[Outcome], done_at: Timestamp) {
     // The redundant bounds on the item number `i.n` keep PostgreSQL from reading all items of the replay plan.
     thread_local! {
         static SAVE: Prepared = const { Prepared::new(STATEMENT) };

@@ -6,7 +6,7 @@ use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::options::ReplayTo;
 use queen_core::replay::replay_plan::{Contents, Pace, Plan, State};
-use queen_core::types::{DeadLetterId, PlanId, TenantId};
+use queen_core::types::{DeadLetterId, PlanId, TenantId, Timestamp};
 use serde_json::Value;
 
 /// The SQL condition for replay plans that have not ended, which matches the partial index `replay_plan_live_idx`.
@@ -41,7 +41,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
             rate: row["messages_per_second"].value()?.unwrap_or_default(),
             due_at: read_time(&row["due_at"])?.unwrap_or_default(),
             next_at: read_time(&row["next_at"])?.unwrap_or_default(),
-            recent: recent_at.into_iter().map(i64::from).zip(recent_n).collect(),
+            recent: recent_at.into_iter().map(|at| Timestamp::new(at.into())).zip(recent_n).collect(),
         },
     })
 }
@@ -61,21 +61,21 @@ pub fn lock(tenant: TenantId, id: PlanId) -> Option<Plan> {
 
 /// Locks the replay plan that has waited longest to replay its next batch of dead letters. Skips replay plans that
 /// another session has locked. If `tenant` is `None`, selects from the replay plans of all tenants.
-pub fn lock_due(tenant: Option<TenantId>, now: i64) -> Option<Plan> {
+pub fn lock_due(tenant: Option<TenantId>, now: Timestamp) -> Option<Plan> {
     let rest = format!("{LIVE} AND {ACTIVE} AND p.next_at <= $2 ORDER BY p.next_at LIMIT 1 FOR UPDATE SKIP LOCKED");
     select(&rest, &[tenant.map(uuid).into(), time(now)]).pop()
 }
 
 /// Locks and returns the replay plans that are past their expiry time, but are not yet marked as ended. Skips replay
 /// plans that another session has locked.
-pub fn lock_expired(tenant: Option<TenantId>, now: i64) -> Vec<Plan> {
+pub fn lock_expired(tenant: Option<TenantId>, now: Timestamp) -> Vec<Plan> {
     let rest = format!("{LIVE} AND p.expires_at <= $2 FOR UPDATE SKIP LOCKED");
     select(&rest, &[tenant.map(uuid).into(), time(now)])
 }
 
 /// Returns the earliest time at which the next batch of dead letters is to be replayed, or `None` if no replay plan is
 /// running.
-pub fn next_at(tenant: Option<TenantId>) -> Option<i64> {
+pub fn next_at(tenant: Option<TenantId>) -> Option<Timestamp> {
     let statement = format!("SELECT min(p.next_at) FROM queen.replay_plan p WHERE {LIVE} AND {ACTIVE}");
     spi::query("reading replay plans", &statement, &[tenant.map(uuid).into()], |row| read_time(&row[1])).pop()?
 }
@@ -154,7 +154,7 @@ pub fn save(plan: &Plan, actor: &str, action: &str, detail: Value) {
 
 pub fn save_progress(plan: &Plan) {
     let (recent_at, recent_n): (Vec<_>, Vec<_>) =
-        plan.pace.recent.iter().map(|&(at, n)| (TimestampWithTimeZone::try_from(at).ok(), n)).unzip();
+        plan.pace.recent.iter().map(|&(at, n)| (TimestampWithTimeZone::try_from(at.raw()).ok(), n)).unzip();
     let statement = "UPDATE queen.replay_plan \
             SET state = $2, phase = CASE WHEN $3 THEN 'rest' ELSE 'canary' END, next_n = $4, due_at = $5, next_at = $6, \
                 recent_at = $7, recent_n = $8, started_by = $9, \
@@ -225,7 +225,7 @@ pub fn status(id: PlanId) -> Value {
 }
 
 /// Lets the plans go on at their rate, after the clock was set back.
-pub fn restart_paces(now: i64) {
+pub fn restart_paces(now: Timestamp) {
     let statement = "UPDATE queen.replay_plan SET due_at = $1, next_at = $1, recent_at = '{}', recent_n = '{}' \
         WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.replay_plan WHERE ended_at IS NULL AND next_at > $1 FOR UPDATE SKIP LOCKED))";
     spi::execute("restarting the pace of plans", statement, &[spi::time(now)]);

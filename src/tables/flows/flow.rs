@@ -5,7 +5,7 @@ use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::pg::commit::transaction;
 use crate::tables::flows::flow_wait;
 use queen_core::id;
-use queen_core::types::{FlowId, MessageId, TenantId};
+use queen_core::types::{FlowId, MessageId, TenantId, Timestamp};
 use std::collections::HashSet;
 
 /// The job that a flow pushes at its end.
@@ -214,7 +214,7 @@ pub fn awaited_by(tenant: TenantId, queue: &str) -> Vec<FlowId> {
 }
 
 /// Returns up to `limit` sealed flows in which nothing has ended since the time `since`, those first that were stalled at their last count.
-pub fn quiet(tenant: TenantId, since: i64, limit: i64) -> Vec<(FlowId, Option<String>)> {
+pub fn quiet(tenant: TenantId, since: Timestamp, limit: i64) -> Vec<(FlowId, Option<String>)> {
     let statement = "SELECT flow_id, name FROM queen.flow WHERE ended_at IS NULL AND changed_at < $2 AND tenant = $1 \
         AND sealed_at IS NOT NULL AND cancelled_at IS NULL ORDER BY is_stalled DESC, changed_at LIMIT $3";
     spi::select("looking for flows", statement, &[uuid(tenant).into(), spi::time(since), limit.into()], |row| {

@@ -7,14 +7,14 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::flows::flow_wait;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{FlowId, MessageId, TenantId};
+use queen_core::types::{FlowId, MessageId, TenantId, Timestamp};
 use std::ops::RangeInclusive;
 
 const FLOW_ID: Column<FlowId> = Column::at(0);
 const MEMBER_ID: Column<MessageId> = Column::at(1);
 const MESSAGE_ID: Column<MessageId> = Column::at(2);
 const TENANT: Column<TenantId> = Column::at(3);
-const ADDED_AT: Column<i64> = Column::at(4);
+const ADDED_AT: Column<Timestamp> = Column::at(4);
 const KIND: Column<i64> = Column::at(5);
 const QUEUE: Column<&str> = Column::at(6);
 const OUTCOME: Column<Option<&str>> = Column::at(7);
@@ -42,7 +42,7 @@ pub struct Listed {
     pub member_id: MessageId,
     pub message_id: MessageId,
     pub tenant: TenantId,
-    pub added_at: i64,
+    pub added_at: Timestamp,
     pub kind: Kind,
     pub queue: String,
     pub outcome: Option<Outcome>,
@@ -113,7 +113,7 @@ pub fn of_flow(tables: &Tables, flow_id: FlowId, kinds: RangeInclusive<Kind>, li
 
 /// Returns the member of a replay, if it is counted as failed.
 pub fn failed_member(tables: &Tables, replay: &Listed) -> Option<(Tid, Listed)> {
-    let keys = [eq(1, replay.flow_id), eq(2, Value::Int8(Kind::Failed as i64)), eq(3, Value::Time(replay.added_at))];
+    let keys = [eq(1, replay.flow_id), eq(2, Value::Int8(Kind::Failed as i64)), eq(3, replay.added_at)];
     read(tables, BY_FLOW, &keys, usize::MAX).into_iter().find(|(_, member)| member.member_id == replay.member_id)
 }
 

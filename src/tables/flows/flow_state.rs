@@ -1,7 +1,7 @@
 //! Reads one row of the view `flows`.
 
 use crate::pg::calls::spi::{self, read_id, read_time, uuid};
-use queen_core::types::FlowId;
+use queen_core::types::{FlowId, Timestamp};
 
 pub struct FlowState {
     pub name: Option<String>,
@@ -11,7 +11,7 @@ pub struct FlowState {
     /// The columns from `total` to `settled`.
     pub counts: Vec<Option<i64>>,
     /// When the flow was created, sealed and ended.
-    pub times: [Option<i64>; 3],
+    pub times: [Option<Timestamp>; 3],
 }
 
 /// Finds a flow of the session's tenant.

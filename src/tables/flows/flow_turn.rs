@@ -4,10 +4,10 @@ use crate::pg::calls::spi::{self, Prepared, uuid};
 use crate::tables::flows::flow::Options;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::flow::Counts;
-use queen_core::types::{FlowId, MessageId, TenantId};
+use queen_core::types::{FlowId, MessageId, TenantId, Timestamp};
 
 /// Returns when the next flow must be counted.
-pub fn next_check(tenant: Option<TenantId>) -> Option<i64> {
+pub fn next_check(tenant: Option<TenantId>) -> Option<Timestamp> {
     let statement = "SELECT check_at FROM queen.flow WHERE ended_at IS NULL AND coalesce(tenant = $1, true) \
          ORDER BY check_at LIMIT 1";
     spi::select("looking for flows", statement, &[tenant.map(uuid).into()], |row| spi::read_time(&row[1])).pop()?
@@ -32,7 +32,7 @@ pub struct Counting {
     pub is_sealed: bool,
     /// The message id at which the current round through its members goes on.
     pub next_member: MessageId,
-    pub changed_at: i64,
+    pub changed_at: Timestamp,
     pub counts: Counts,
     pub group: Option<String>,
     pub options: Options,
@@ -58,7 +58,7 @@ pub enum Choice {
     LastChanged,
 }
 
-pub fn lock_due(tenant: Option<TenantId>, now: i64, choice: Choice) -> Option<Counting> {
+pub fn lock_due(tenant: Option<TenantId>, now: Timestamp, choice: Choice) -> Option<Counting> {
     thread_local! {
         static LONGEST_DUE: Prepared = const { locking!("ORDER BY check_at") };
         static LAST_CHANGED: Prepared = const { locking!("AND changed_at > $2 - interval '1 minute' ORDER BY changed_at DESC") };
@@ -89,7 +89,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Counting> {
     })
 }
 
-pub fn write_counts(flow: &Counting, check_at: i64) {
+pub fn write_counts(flow: &Counting, check_at: Timestamp) {
     thread_local! {
         static WRITE: Prepared = const { Prepared::new(
             "UPDATE queen.flow SET (next_member, changed_at, check_at, skipped, settled, completed, cancelled, expired, dead, is_stalled) \
@@ -104,7 +104,7 @@ pub fn write_counts(flow: &Counting, check_at: i64) {
 }
 
 /// Makes a flow due, before those that have been quiet. Returns `false` if another transaction has locked it.
-pub fn wake(flow_id: FlowId, now: i64) -> bool {
+pub fn wake(flow_id: FlowId, now: Timestamp) -> bool {
     thread_local! {
         static WAKE: Prepared = const { Prepared::new(
             "WITH woken AS (UPDATE queen.flow SET check_at = least(check_at, $2), changed_at = $2 WHERE flow_id = ( \
@@ -116,7 +116,7 @@ pub fn wake(flow_id: FlowId, now: i64) -> bool {
 }
 
 /// Makes all open flows due, after a restore or after the clock was set back.
-pub fn make_due(now: i64) {
+pub fn make_due(now: Timestamp) {
     let statement = "UPDATE queen.flow SET check_at = $1, changed_at = least(changed_at, $1) WHERE ctid = ANY (ARRAY( \
         SELECT ctid FROM queen.flow WHERE ended_at IS NULL AND check_at > $1 FOR NO KEY UPDATE SKIP LOCKED))";
     spi::execute("making flows due", statement, &[spi::time(now)]);

@@ -9,11 +9,11 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::queues::queue::Queue;
 use queen_core::rights;
-use queen_core::types::{QueueNo, TenantId};
+use queen_core::types::{QueueNo, TenantId, Timestamp};
 
 const NAMESPACE: Column<Option<&str>> = Column::at(3);
 const TASK: Column<Option<&str>> = Column::at(4);
-const AT: Column<i64> = Column::at(5);
+const AT: Column<Timestamp> = Column::at(5);
 const NEWEST_QID: Column<QueueNo> = Column::at(6);
 
 /// The values that the options of a queue must have. `None` stands for any.
@@ -36,7 +36,7 @@ impl QueueFilter {
 
 pub struct Poll {
     pub filter: QueueFilter,
-    pub at: i64,
+    pub at: Timestamp,
     /// Queues with a higher id did not exist yet.
     pub newest_qid: QueueNo,
 }
@@ -104,7 +104,7 @@ pub fn remove_orphans() {
 }
 
 /// Moves the times of first pops and waits back with the clock, by the negative `step`.
-pub fn date_back(step: i64, now: i64) {
+pub fn date_back(step: i64, now: Timestamp) {
     for table in ["first_poll", "first_wait"] {
         let statement = format!(
             "UPDATE queen.{table} SET at = least(at + $1 * interval '1 us', $2) \

@@ -7,11 +7,11 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 use std::collections::BTreeMap;
 
 const CONSUMER_GROUP: Column<&str> = Column::at(2);
-const AT: Column<i64> = Column::at(3);
+const AT: Column<Timestamp> = Column::at(3);
 
 /// How far the last recorded wait may lag behind, in microseconds.
 const MAX_LAG: i64 = 3_600_000_000;
@@ -19,7 +19,13 @@ const MAX_LAG: i64 = 3_600_000_000;
 const ABANDONED_AFTER: i64 = 24 * MAX_LAG;
 
 /// Returns the group's rows, oldest first. Consumers that begin to wait at the same time may each insert one.
-fn of_group(tables: &Tables, tenant: TenantId, queue: &str, group: &str, visibility: Visibility) -> Vec<(i64, Tid)> {
+fn of_group(
+    tables: &Tables,
+    tenant: TenantId,
+    queue: &str,
+    group: &str,
+    visibility: Visibility,
+) -> Vec<(Timestamp, Tid)> {
     let table = tables.first_wait().borrow();
     let keys = [eq(1, tenant), eq(2, Value::Text(queue)), eq(3, Value::Text(group))];
     let mut scan = table.scan(0, &keys, visibility);
@@ -29,12 +35,12 @@ fn of_group(tables: &Tables, tenant: TenantId, queue: &str, group: &str, visibil
 }
 
 /// The time of the row which says that the queue did not exist.
-const BEFORE_QUEUE: i64 = i64::MIN;
+const BEFORE_QUEUE: Timestamp = Timestamp::MIN;
 
 /// Since when a group has asked for the messages of a queue.
 #[derive(Clone, Copy)]
 pub struct Since {
-    pub at: i64,
+    pub at: Timestamp,
     /// Whether the queue was committed later, so that all its messages are newer, whatever their time.
     pub precedes_queue: bool,
 }
@@ -46,12 +52,12 @@ pub fn find(tables: &Tables, tenant: TenantId, queue: &str, group: &str) -> Opti
 }
 
 /// Returns each group that has waited for the queue, with the latest time at which it may have done so.
-fn last_waits(tables: &Tables, tenant: TenantId, queue: &str) -> BTreeMap<String, i64> {
+fn last_waits(tables: &Tables, tenant: TenantId, queue: &str) -> BTreeMap<String, Timestamp> {
     let (table, mut groups) = (tables.first_wait().borrow(), BTreeMap::new());
     let keys = [eq(1, tenant), eq(2, Value::Text(queue))];
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     while let Some(row) = scan.forward() {
-        let last = groups.entry(row.get(CONSUMER_GROUP).to_owned()).or_insert(i64::MIN);
+        let last = groups.entry(row.get(CONSUMER_GROUP).to_owned()).or_insert(Timestamp::MIN);
         *last = (row.get(AT) + MAX_LAG).max(*last);
     }
     groups
@@ -68,10 +74,10 @@ pub fn waiting_groups(tables: &Tables, tenant: TenantId, queue: &str) -> impl It
 }
 
 /// Records a wait at the time `at`. For the first one, it records what `first` returns instead.
-pub fn note(tables: &Tables, tenant: TenantId, queue: &str, group: &str, at: i64, first: impl FnOnce() -> Since) {
+pub fn note(tables: &Tables, tenant: TenantId, queue: &str, group: &str, at: Timestamp, first: impl FnOnce() -> Since) {
     let rows = |visibility| of_group(tables, tenant, queue, group, visibility);
     let Since { at, precedes_queue } = match rows(Visibility::IncludingUncommitted).last() {
-        Some(&(last, _)) if at.saturating_sub(last) < MAX_LAG => return,
+        Some(&(last, _)) if at.saturating_since(last) < MAX_LAG => return,
         Some(_) => Since { at, precedes_queue: false },
         None => first(),
     };
@@ -85,7 +91,7 @@ pub fn note(tables: &Tables, tenant: TenantId, queue: &str, group: &str, at: i64
 }
 
 /// Deletes the rows of the queue's groups for which nobody has waited since that time.
-pub fn remove_idle(tables: &Tables, tenant: TenantId, queue: &str, since: i64) {
+pub fn remove_idle(tables: &Tables, tenant: TenantId, queue: &str, since: Timestamp) {
     for (group, _) in last_waits(tables, tenant, queue).into_iter().filter(|&(_, last)| last < since) {
         remove(tables, tenant, Some(queue), Some(&group));
     }

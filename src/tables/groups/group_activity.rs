@@ -8,29 +8,29 @@ use crate::pg::shared::rollback_times;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Tid};
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, Timestamp};
 
-const AT: Column<i64> = Column::at(1);
+const AT: Column<Timestamp> = Column::at(1);
 
 /// Returns the group's last activity. Transactions that are open or have rolled back count, too.
-pub fn last(tables: &Tables, gid: GroupNo) -> Option<i64> {
+pub fn last(tables: &Tables, gid: GroupNo) -> Option<Timestamp> {
     let table = tables.group_activity().borrow();
     let mut scan = table.scan(0, &[eq(1, gid)], Visibility::IncludingUncommitted);
     let stored = scan.backward()?.get(AT);
     Some(rollback_times::get(gid).map_or(stored, |at| at.max(stored)))
 }
 
-pub fn insert(tables: &Tables, gid: GroupNo, at: i64) {
+pub fn insert(tables: &Tables, gid: GroupNo, at: Timestamp) {
     rollback_times::note_use(gid);
     tables.group_activity().borrow().insert(&[gid.into(), Value::Time(at)]);
 }
 
 /// Records that no message has waited for the group before this time. That puts off its drop, but is no activity.
-pub fn insert_excuse(tables: &Tables, gid: GroupNo, at: i64) {
+pub fn insert_excuse(tables: &Tables, gid: GroupNo, at: Timestamp) {
     tables.group_activity().borrow().insert(&[gid.negated().into(), Value::Time(at)]);
 }
 
-pub fn last_excuse(tables: &Tables, gid: GroupNo) -> Option<i64> {
+pub fn last_excuse(tables: &Tables, gid: GroupNo) -> Option<Timestamp> {
     let table = tables.group_activity().borrow();
     table.scan(0, &[eq(1, gid.negated())], Visibility::CommittedNow).backward().map(|row| row.get(AT))
 }

@@ -7,7 +7,7 @@ use crate::pg::shared::group_changes;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::storage::queue_summary;
 use foldhash::HashMap;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady, Timestamp};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -19,7 +19,7 @@ const MAX_AGE: i64 = 1_000_000;
 pub struct Groups {
     pub all: Vec<Subscription>,
     /// See [`queue_summary::horizon`].
-    pub horizon: Option<i64>,
+    pub horizon: Option<Timestamp>,
     /// The [`queue_generation`] and the count of changes from before they were read.
     version: (u64, Option<u64>),
     read_at: Steady,

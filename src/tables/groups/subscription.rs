@@ -20,7 +20,7 @@ use crate::tables::queues::queue::Queue;
 use foldhash::HashMap;
 use queen_core::options::{GroupOptions, QueueOptions};
 use queen_core::segment::transaction_hash;
-use queen_core::types::{GroupNo, QueueNo};
+use queen_core::types::{GroupNo, QueueNo, Timestamp};
 use std::rc::Rc;
 
 const GID: Column<GroupNo> = Column::at(0);
@@ -28,12 +28,12 @@ const QID: Column<QueueNo> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const REGISTERED: Column<bool> = Column::at(3);
 const MODE: Column<&str> = Column::at(4);
-const START_AT: Column<i64> = Column::at(5);
-const CREATED_AT: Column<i64> = Column::at(6);
+const START_AT: Column<Timestamp> = Column::at(5);
+const CREATED_AT: Column<Timestamp> = Column::at(6);
 const CONFLATION: Column<bool> = Column::at(7);
-const PAUSED_AT: Column<Option<i64>> = Column::at(8);
+const PAUSED_AT: Column<Option<Timestamp>> = Column::at(8);
 const PAUSE_REASON: Column<Option<&str>> = Column::at(9);
-const RESUMED_AT: Column<Option<i64>> = Column::at(10);
+const RESUMED_AT: Column<Option<Timestamp>> = Column::at(10);
 
 /// The name of the default group, which consumers join if they name no group.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
@@ -46,9 +46,9 @@ pub enum Start {
     /// The group skips messages that existed when it subscribed.
     New,
     /// Like `New`, for a group whose consumers have waited since this time.
-    NewSince(i64),
+    NewSince(Timestamp),
     /// The group starts with the first message that was stored at or after this time.
-    At(i64),
+    At(Timestamp),
 }
 
 impl Start {
@@ -66,7 +66,7 @@ impl Start {
 }
 
 /// The value `-infinity` of the type timestamptz.
-pub const BEGINNING: i64 = i64::MIN;
+pub const BEGINNING: Timestamp = Timestamp::MIN;
 
 #[derive(Clone, Debug)]
 pub struct Subscription {
@@ -76,7 +76,7 @@ pub struct Subscription {
     /// Whether the group is **registered**, which means that it can pop without naming a partition. Only groups that
     /// can pop without naming a partition get delivery hints, which tell pops where to find messages.
     pub registered: bool,
-    pub start_at: i64,
+    pub start_at: Timestamp,
     /// Whether it gets each message that commits after it has subscribed, even one that is dated before `start_at`.
     pub starts_with_new: bool,
     /// Whether the group gets only the newest message of each partition. Once a group can pop without naming a
@@ -184,7 +184,7 @@ fn may_have_row(tables: &Tables, gid: GroupNo, fits: impl Fn(&Table, &Row<'_>) -
 
 /// Returns all consumer groups of a queue, including uncommitted groups.
 pub fn of_queue(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
-    scan_all(tables, qid, i64::min)
+    scan_all(tables, qid, Timestamp::min)
 }
 
 /// Like [`of_queue`], for a report that has a row for each name. Of a group that an open transaction has dropped and created
@@ -207,7 +207,7 @@ pub fn one_per_name(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
 ///
 /// A group whose start is being changed has the later one, with which it has more likely caught up and needs a hint.
 pub fn for_hints(tables: &Tables, qid: QueueNo) -> Vec<Subscription> {
-    scan_all(tables, qid, i64::max)
+    scan_all(tables, qid, Timestamp::max)
 }
 
 /// Returns the groups of a queue, or `None` if another transaction is changing one of them.
@@ -224,7 +224,7 @@ pub fn unless_changing(tables: &Tables, qid: QueueNo) -> Option<Vec<Subscription
     committed.eq(found.iter().map(|group| group.gid)).then_some(found)
 }
 
-fn scan_all(tables: &Tables, qid: QueueNo, choose_start: fn(i64, i64) -> i64) -> Vec<Subscription> {
+fn scan_all(tables: &Tables, qid: QueueNo, choose_start: fn(Timestamp, Timestamp) -> Timestamp) -> Vec<Subscription> {
     let table = tables.subscription().borrow();
     let mut found: Vec<Subscription> = Vec::new();
     let mut places: HashMap<GroupNo, usize> = HashMap::default();
@@ -329,15 +329,15 @@ pub fn create(tables: &Tables, qid: QueueNo, name: &str, new: NewSubscription) -
 /// The columns of the table `subscription` that a pop does not read.
 struct OtherColumns {
     mode: String,
-    created_at: i64,
+    created_at: Timestamp,
     pause: Pause,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Pause {
-    since: Option<i64>,
+    since: Option<Timestamp>,
     reason: Option<String>,
-    resumed_at: Option<i64>,
+    resumed_at: Option<Timestamp>,
 }
 
 impl OtherColumns {
@@ -406,7 +406,7 @@ pub fn register(tables: &Tables, subscription: &mut Subscription, conflation: bo
 
 /// Changes the position at which a group starts to read partitions that it has not read yet. Returns `false` if the
 /// group does not exist. The caller has locked the group with [`lock_group`].
-pub fn set_start(tables: &Tables, gid: GroupNo, start_at: i64) -> bool {
+pub fn set_start(tables: &Tables, gid: GroupNo, start_at: Timestamp) -> bool {
     replace(tables, gid, |stored, rest| {
         stored.start_at = start_at;
         rest.mode = Start::At(start_at).mode().to_owned();
@@ -457,11 +457,11 @@ pub fn resume(tables: &Tables, gid: GroupNo) -> bool {
 /// Returns the time at which the group was last resumed, or `i64::MIN` if it was never resumed. When queen decides
 /// whether to pause a group for too many dead letters, it counts only those since the group was last resumed. Returns
 /// `None` if the group is already paused or does not exist.
-pub fn counts_since(tables: &Tables, gid: GroupNo) -> Option<i64> {
+pub fn counts_since(tables: &Tables, gid: GroupNo) -> Option<Timestamp> {
     let table = tables.subscription().borrow();
     table
         .find(1, &[eq(1, gid)], |row| (row.get(PAUSED_AT).is_none(), row.get(RESUMED_AT)))
-        .and_then(|(active, resumed_at)| active.then_some(resumed_at.unwrap_or(i64::MIN)))
+        .and_then(|(active, resumed_at)| active.then_some(resumed_at.unwrap_or(Timestamp::MIN)))
 }
 
 fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) {

@@ -1,7 +1,7 @@
 //! The column `bookmarks` of `queen.maintenance_progress`: where the searches of housekeeping go on. Losing it only repeats work.
 
 use crate::tables::common::group_rows::{GroupRows, Place};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -21,8 +21,8 @@ pub struct Bookmarks {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct MarkSearch {
     /// By lifetime, in days.
-    pub frontiers: BTreeMap<u32, i64>,
-    pub patrol: Option<i64>,
+    pub frontiers: BTreeMap<u32, Timestamp>,
+    pub patrol: Option<Timestamp>,
 }
 
 /// One way through the rows of a group in a table.
@@ -40,22 +40,22 @@ pub struct GroupCheck {
     pub gid: GroupNo,
     pub pid: PartitionNo,
     /// Since when messages have waited in the partitions up to there.
-    pub waiting_since: Option<i64>,
+    pub waiting_since: Option<Timestamp>,
 }
 
 /// The times before which messages expire by each option, if that is on.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct Limits {
     /// `retentionSeconds`
-    pub age: Option<i64>,
+    pub age: Option<Timestamp>,
     /// `completedRetentionSeconds`
-    pub completed: Option<i64>,
+    pub completed: Option<Timestamp>,
     /// `maxWaitTimeSeconds`
-    pub evict: Option<i64>,
+    pub evict: Option<Timestamp>,
 }
 
 impl Limits {
-    pub fn all(self) -> [Option<i64>; 3] {
+    pub fn all(self) -> [Option<Timestamp>; 3] {
         [self.age, self.completed, self.evict]
     }
 }
@@ -88,7 +88,7 @@ pub struct Pass {
 /// Lets passes skip the many partitions of a queue that an earlier pass had to keep.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Shortcut {
-    pub ends_at: i64,
+    pub ends_at: Timestamp,
     /// The partitions with older messages were visited.
     pub limits: Limits,
 }

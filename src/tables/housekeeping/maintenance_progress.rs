@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, read_int8, read_time};
 use crate::tables::housekeeping::maintenance_bookmarks::Bookmarks;
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
@@ -64,7 +64,7 @@ pub struct Progress {
     pub bookmarks: Bookmarks,
     /// The queue and partition with which the summaries go on, after retention.
     pub summarized: (QueueNo, PartitionNo),
-    pub due_at: i64,
+    pub due_at: Timestamp,
     /// Time that maintenance has spent so far on its current round through all queues.
     pub spent: i64,
     /// The part of `spent` that expired rows have caused.
@@ -73,9 +73,9 @@ pub struct Progress {
     pub has_left_some: bool,
     /// Time that maintenance spent on its previous round through all queues.
     pub last_spent: i64,
-    pub ended_at: i64,
+    pub ended_at: Timestamp,
     /// Time at which maintenance last deleted outdated rows, such as those of dropped consumer groups and partitions.
-    pub tidied_at: i64,
+    pub tidied_at: Timestamp,
     /// How many parts of that the current round has done.
     pub tidied_parts: i32,
     /// What the current pass through all queues has found so far, and what the last one has.
@@ -183,7 +183,7 @@ impl HintCheck {
 }
 
 /// Returns the last [lead](crate::pg::process::clock::lead) of the running server's clock, and the end of the last round.
-pub fn last_clock() -> (Option<i64>, Option<i64>) {
+pub fn last_clock() -> (Option<i64>, Option<Timestamp>) {
     let statement = "SELECT CASE server_started_at WHEN pg_postmaster_start_time() THEN clock_lead END, ended_at \
                      FROM queen.maintenance_progress";
     let mut rows =
@@ -192,7 +192,7 @@ pub fn last_clock() -> (Option<i64>, Option<i64>) {
 }
 
 /// After a step back, the next round is due at once.
-pub fn write_clock(lead: i64, now: i64, was_set_back: bool) {
+pub fn write_clock(lead: i64, now: Timestamp, was_set_back: bool) {
     let statement = "UPDATE queen.maintenance_progress SET clock_lead = $1, server_started_at = pg_postmaster_start_time(), \
         due_at = CASE WHEN $3 THEN least(due_at, $2) ELSE due_at END, \
         ended_at = CASE WHEN ended_at > $2 THEN $2 ELSE ended_at END, \

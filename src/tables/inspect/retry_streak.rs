@@ -5,7 +5,7 @@ use crate::pg::values::datum::Bigint;
 use pgrx::spi::SpiHeapTupleDataEntry;
 use pgrx::spi::{SpiHeapTupleData, SpiResult};
 use queen_core::jobs::stall::{Streak, Turn};
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::collections::BTreeMap;
 
 const TASK: &str = "watching messages that come back";
@@ -34,7 +34,7 @@ fn by_group(rows: Vec<(GroupNo, (PartitionNo, i64), Streak)>) -> BTreeMap<GroupN
 }
 
 /// Returns the streaks that began before `time`, by group.
-pub fn begun_before(time: i64) -> BTreeMap<GroupNo, Streaks> {
+pub fn begun_before(time: Timestamp) -> BTreeMap<GroupNo, Streaks> {
     let statement = format!("SELECT {COLUMNS} FROM queen.retry_streak WHERE first_seen_at < $1");
     by_group(spi::select(TASK, &statement, &[spi::time(time)], read))
 }
@@ -60,12 +60,12 @@ pub fn insert(gid: GroupNo, streaks: &Streaks) {
         spi::int8(gid),
         spi::int8s(&pids),
         spi::int8s(&offsets),
-        column(|streak| streak.turn.at),
+        column(|streak| streak.turn.at.raw()),
         column(|streak| streak.turn.deliveries.into()),
         column(|streak| streak.changes.into()),
-        column(|streak| streak.first_seen_at),
-        column(|streak| streak.seen_at),
-        spi::time(0),
+        column(|streak| streak.first_seen_at.raw()),
+        column(|streak| streak.seen_at.raw()),
+        spi::time(Timestamp::START),
     ];
     spi::execute(TASK, &statement, &arguments);
 }

@@ -3,7 +3,7 @@
 use crate::pg::calls::spi::{self, read_id, read_time, uuid};
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
-use queen_core::types::{PartitionId, TenantId, TraceId};
+use queen_core::types::{PartitionId, TenantId, Timestamp, TraceId};
 
 pub struct Trace {
     pub id: TraceId,
@@ -15,7 +15,7 @@ pub struct Trace {
     pub event_type: String,
     pub data: String,
     pub names: Vec<String>,
-    pub created_at: i64,
+    pub created_at: Timestamp,
 }
 
 /// A name that consumers have given to their notes on messages (traces), with statistics about these notes.
@@ -23,7 +23,7 @@ pub struct Name {
     pub name: String,
     pub traces: i64,
     pub messages: i64,
-    pub last_seen_at: i64,
+    pub last_seen_at: Timestamp,
     /// Total number of distinct trace names that match the query, before pagination.
     pub total: i64,
 }
@@ -129,7 +129,7 @@ pub fn names(tenant: TenantId, only: Option<&str>, limit: i32, skip: i32) -> Vec
 }
 
 /// Deletes the traces that were created before the time `before`.
-pub fn delete_before(tenant: TenantId, before: i64) -> i64 {
+pub fn delete_before(tenant: TenantId, before: Timestamp) -> i64 {
     let statement = "WITH names AS (DELETE FROM queen.trace_name WHERE tenant = $1 AND created_at < $2)
          DELETE FROM queen.trace WHERE tenant = $1 AND created_at < $2";
     spi::execute("deleting traces", statement, &[uuid(tenant).into(), spi::time(before)])

@@ -8,12 +8,12 @@ use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Row;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::ops::RangeInclusive;
 
 pub(in crate::tables) const AT_OFFSET: Column<i64> = Column::at(2);
-const AT: Column<i64> = Column::at(3);
-const STARTED_AT: Column<Option<i64>> = Column::at(4);
+const AT: Column<Timestamp> = Column::at(3);
+const STARTED_AT: Column<Option<Timestamp>> = Column::at(4);
 const ATTEMPTS: Column<i32> = Column::at(5);
 const IS_ENCRYPTED: Column<bool> = Column::at(7);
 const VALUE: Column<Option<&str>> = Column::at(8);
@@ -27,8 +27,8 @@ pub enum Kind {
 
 #[derive(Clone, Default, PartialEq)]
 pub struct JobValue {
-    pub at: i64,
-    pub started_at: Option<i64>,
+    pub at: Timestamp,
+    pub started_at: Option<Timestamp>,
     pub attempts: i32,
     pub is_encrypted: bool,
     pub json: Option<String>,
@@ -95,12 +95,12 @@ pub fn find(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, ki
 }
 
 /// Returns when the job has stored a result, without reading that.
-pub fn completed_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64) -> Option<i64> {
+pub fn completed_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64) -> Option<Timestamp> {
     let table = tables.job_value().borrow();
     table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).backward().map(|row| row.get(AT))
 }
 
-pub fn last_progress_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64) -> Option<i64> {
+pub fn last_progress_at(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64) -> Option<Timestamp> {
     let table = tables.job_value().borrow();
     table.scan(0, &keys(gid, pid, offset, Kind::Progress), Visibility::LatestSnapshot).backward().map(|row| row.get(AT))
 }
@@ -110,7 +110,7 @@ pub fn first_result_since(
     tables: &Tables,
     (gid, pid): (GroupNo, PartitionNo),
     offsets: RangeInclusive<i64>,
-    since: i64,
+    since: Timestamp,
 ) -> Option<i64> {
     let table = tables.job_value().borrow();
     let keys = [
@@ -126,7 +126,7 @@ pub fn first_result_since(
 }
 
 /// Lets the age of results begin now if the clock was set back since they were stored.
-pub fn date_back(now: i64) {
+pub fn date_back(now: Timestamp) {
     let statement = "UPDATE queen.job_value SET at = $1, started_at = started_at - (at - $1) \
         WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.job_value WHERE is_result AND at > $1 FOR UPDATE SKIP LOCKED))";
     spi::execute("dating results", statement, &[spi::time(now)]);

@@ -10,10 +10,10 @@ use crate::tables::outcomes::job_value::JobValue;
 use crate::tables::queues::queue::Queue;
 use queen_core::jobs::lifecycle::{Ending, Kept};
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 use std::collections::BTreeMap;
 
-const AT: Column<Option<i64>> = Column::at(2);
+const AT: Column<Option<Timestamp>> = Column::at(2);
 const IS_ENCRYPTED: Column<bool> = Column::at(3);
 const IS_FORMER: Column<bool> = Column::at(4);
 const CONSUMER_GROUP: Column<&str> = Column::at(7);

@@ -9,7 +9,7 @@ use queen_core::id;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{GroupNo, MessageId, PartitionId, PartitionNo, TenantId};
+use queen_core::types::{GroupNo, MessageId, PartitionId, PartitionNo, TenantId, Timestamp};
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
 pub fn is_dead_letter(
@@ -59,7 +59,7 @@ pub fn last_event(tenant: TenantId, queue: &str, group: Option<&str>, message_id
     let [to_queue, as_message, by, at] = spi::first_row_now("reading the audit log", &statement, &args)?;
     Some(match to_queue.zip(as_message.as_deref().and_then(id::parse_canonical)) {
         Some((to_queue, as_message)) => Event::Replayed { to_queue, as_message },
-        None => Event::Cancelled(Ending { outcome: Outcome::Cancelled, by, at: number(at) }),
+        None => Event::Cancelled(Ending { outcome: Outcome::Cancelled, by, at: number(at).map(Timestamp::new) }),
     })
 }
 
@@ -71,7 +71,7 @@ pub struct Scheduled {
     pub payload: String,
     pub is_encrypted: bool,
     pub headers: Option<String>,
-    pub pushed_at: Option<i64>,
+    pub pushed_at: Option<Timestamp>,
 }
 
 pub fn scheduled(tenant: TenantId, queue: &str, message_id: MessageId) -> Option<Scheduled> {
@@ -84,7 +84,12 @@ pub fn scheduled(tenant: TenantId, queue: &str, message_id: MessageId) -> Option
     );
     let args = [&*id::format(tenant), queue, &id::format(message_id)];
     let [payload, is_encrypted, headers, at] = spi::first_row_now("looking for a scheduled job", &statement, &args)?;
-    Some(Scheduled { payload: payload?, is_encrypted: is_encrypted? == "t", headers, pushed_at: number(at) })
+    Some(Scheduled {
+        payload: payload?,
+        is_encrypted: is_encrypted? == "t",
+        headers,
+        pushed_at: number(at).map(Timestamp::new),
+    })
 }
 
 /// Returns who has cancelled a job, by its key or together with others, before it was stored.
@@ -97,7 +102,7 @@ pub fn cancelled_early(tenant: TenantId, queue: &str, message_id: MessageId) -> 
     );
     let args = [&*id::format(tenant), queue, &id::format(message_id)];
     let [by, at] = spi::first_row_now("looking for a cancelled job", &statement, &args)?;
-    Some(Ending { outcome: Outcome::Cancelled, by, at: number(at) })
+    Some(Ending { outcome: Outcome::Cancelled, by, at: number(at).map(Timestamp::new) })
 }
 
 pub struct LastFailure {
@@ -126,7 +131,7 @@ pub fn death(
         spi::first_row_now("reading a dead letter", &statement, &args)?;
     let outcome = if reason? == "expired" { Outcome::Expired } else { Outcome::Dead };
     let failure = LastFailure { error, traceback, attempts: number(attempts), is_replayable: is_open? == "t" };
-    Some((Ending { at: number(at), ..outcome.into() }, failure))
+    Some((Ending { at: number(at).map(Timestamp::new), ..outcome.into() }, failure))
 }
 
 /// Returns the queues and the ids of the replays of a message for any group, and of their replays.

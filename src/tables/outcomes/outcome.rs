@@ -11,11 +11,11 @@ use crate::pg::values::row::Row;
 use crate::tables::outcomes::group_offsets;
 use queen_core::jobs::lifecycle::Ending;
 use queen_core::jobs::outcome::Outcome;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::ops::RangeInclusive;
 
 const FIRST_OFFSET: Column<i64> = Column::at(3);
-const AT: Column<i64> = Column::at(4);
+const AT: Column<Timestamp> = Column::at(4);
 const OUTCOME: Column<&str> = Column::at(5);
 const ACTOR: Column<Option<&str>> = Column::at(6);
 
@@ -39,7 +39,7 @@ fn insert(
     tables: &Tables,
     (gid, pid): (GroupNo, PartitionNo),
     offsets: RangeInclusive<i64>,
-    at: i64,
+    at: Timestamp,
     outcome: Outcome,
     actor: Option<&str>,
 ) {
@@ -94,19 +94,19 @@ pub fn forget_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, offset: i64
 }
 
 /// Remembers that the group may have begun to read partitions at this time, although it now has another start.
-pub fn note_former_start(tables: &Tables, gid: GroupNo, start_at: i64) {
+pub fn note_former_start(tables: &Tables, gid: GroupNo, start_at: Timestamp) {
     if former_start(tables, gid).is_none_or(|former| former < start_at) {
         group_offsets::delete(&tables.outcome().borrow(), gid, NO_PARTITION, 0..=0);
         insert(tables, (gid, NO_PARTITION), 0..=0, start_at, Outcome::Settled, None);
     }
 }
 
-pub fn former_start(tables: &Tables, gid: GroupNo) -> Option<i64> {
+pub fn former_start(tables: &Tables, gid: GroupNo) -> Option<Timestamp> {
     find(tables, gid, NO_PARTITION, 0)?.at
 }
 
 /// Returns since when this database records outcomes, if the group is older than that.
-pub fn recorded_since(gid: GroupNo) -> Option<i64> {
+pub fn recorded_since(gid: GroupNo) -> Option<Timestamp> {
     let statement = "SELECT v.at FROM queen.subscription s, \
               (SELECT min(at) FROM queen.version_history WHERE version NOT IN ('0.0.1', '0.1.0', '0.2.0')) v (at) \
          WHERE s.gid = $1 AND s.created_at < v.at";

@@ -2,7 +2,7 @@
 
 use crate::pg::calls::spi::{self, uuid};
 use crate::tables::produce::cron::Key;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 
 const IS_KEY: &str = "tenant = $1 AND queue = $2 AND name = $3";
 
@@ -23,7 +23,7 @@ pub fn of_schedule(key: Key<'_>) -> Vec<MessageId> {
 }
 
 /// Returns name and message id of the newest run of each schedule that has skipped a time since, if it is older than `before`.
-pub fn blocking(tenant: TenantId, before: i64) -> Vec<(String, MessageId)> {
+pub fn blocking(tenant: TenantId, before: Timestamp) -> Vec<(String, MessageId)> {
     // As in the view `schedules`, the range keeps the planner from reading all timers.
     let statement = "SELECT r.name, r.message_id \
         FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL AND next_run_at BETWEEN '-infinity' AND 'infinity' OFFSET 0) t, \
@@ -69,7 +69,7 @@ fn deleting(condition: &str) -> String {
 }
 
 /// Moves the runs that are dated ahead back with the clock, so that later runs count as newer.
-pub fn date_back(step: i64, now: i64) {
+pub fn date_back(step: i64, now: Timestamp) {
     let statement = "UPDATE queen.schedule_run SET run_at = least($2, run_at + $1 * interval '1 microsecond') \
         WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.schedule_run WHERE run_at > $2 FOR UPDATE SKIP LOCKED))";
     spi::execute("dating the runs of schedules", statement, &[step.into(), spi::time(now)]);

@@ -17,7 +17,7 @@ use crate::tables::storage::delivery_hint;
 use pgrx::pg_sys::{INT8OID, UUIDOID};
 use queen_core::delivery::ack::{DeliveryCounts, Lease};
 use queen_core::id::cursor_of_lease;
-use queen_core::types::{DeadLetterId, GroupNo, LeaseId, PartitionNo};
+use queen_core::types::{DeadLetterId, GroupNo, LeaseId, PartitionNo, Timestamp};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -30,11 +30,11 @@ const COMMITTED: Column<i64> = Column::at(3);
 const RETRIES: Column<i32> = Column::at(4);
 pub(in crate::tables) const LEASE_ID: Column<Option<LeaseId>> = Column::at(5);
 const BATCH_END: Column<i64> = Column::at(6);
-pub(in crate::tables) const EXPIRES_AT: Column<i64> = Column::at(7);
+pub(in crate::tables) const EXPIRES_AT: Column<Timestamp> = Column::at(7);
 const DELIVERIES: Column<Option<&[u8]>> = Column::at(8);
-const FAILING_SINCE: Column<Option<i64>> = Column::at(9);
-const NOT_BEFORE: Column<Option<i64>> = Column::at(10);
-const HINT_AT: Column<Option<i64>> = Column::at(11);
+const FAILING_SINCE: Column<Option<Timestamp>> = Column::at(9);
+const NOT_BEFORE: Column<Option<Timestamp>> = Column::at(10);
+const HINT_AT: Column<Option<Timestamp>> = Column::at(11);
 const INDEXED_LEASE_ID: Column<Option<LeaseId>> = Column::at(12);
 
 /// The state of a consumer group in a partition. Times are microseconds since 2000-01-01 UTC.
@@ -52,13 +52,13 @@ pub struct Cursor {
     pub lease: Option<Lease>,
     pub deliveries: DeliveryCounts,
     /// Time at which the group's oldest unfinished message first failed, or `None` if it has not failed.
-    pub failing_since: Option<i64>,
+    pub failing_since: Option<Timestamp>,
     /// Earliest time at which a failed message may be retried, or `None` if no retry is being delayed.
-    pub not_before: Option<i64>,
+    pub not_before: Option<Timestamp>,
     /// The due time of the delivery hint, the row that tells the group's pops when to check this partition. The
     /// delivery hint that a cursor refers to may no longer exist, because another transaction may have replaced or
     /// deleted it.
-    pub hint_at: Option<i64>,
+    pub hint_at: Option<Timestamp>,
     /// The dead letter for which the messages behind `committed` wait. It may have been closed since the last pop.
     pub blocked_by: Option<DeadLetterId>,
     /// The offset of the replay that comes before them. The lease, the pause and the counts are then those of the replay.
@@ -128,13 +128,13 @@ impl Cursor {
         }
     }
 
-    pub fn live_lease(&self, now: i64) -> Option<&Lease> {
+    pub fn live_lease(&self, now: Timestamp) -> Option<&Lease> {
         self.lease.as_ref().filter(|l| l.expires_at > self.lease_clock(now))
     }
 
     /// Returns the time to use as "now" when checking whether the lease has expired. A lease that this transaction has
     /// created or renewed never counts as expired, because no other consumer can lock the group's cursor meanwhile.
-    pub fn lease_clock(&self, now: i64) -> i64 {
+    pub fn lease_clock(&self, now: Timestamp) -> Timestamp {
         match &self.lease {
             Some(lease) if self.is_own_lease() => now.min(lease.expires_at - 1),
             _ => now,
@@ -150,20 +150,20 @@ impl Cursor {
     /// Returns when the group's lease or its pause before a retry ends, or `None` if it has neither. If the group can
     /// pop without naming a partition, it has a delivery hint for this partition that is due no later than the end of
     /// its lease or retry pause.
-    pub fn hinted_at(&self) -> Option<i64> {
+    pub fn hinted_at(&self) -> Option<Timestamp> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
 
     /// Returns the time until which a lease or a retry pause blocks the partition for the group. Returns `None` if no
     /// lease or retry pause is in effect.
-    pub fn busy_until(&self, now: i64) -> Option<i64> {
+    pub fn busy_until(&self, now: Timestamp) -> Option<Timestamp> {
         self.hinted_at().filter(|&time| time > now)
     }
 
     /// Returns when the group's running lease or retry pause ends, or `None` unless `due_at` is the time of the
     /// delivery hint that this cursor refers to ([`Cursor::hint_at`]). While a lease or retry pause blocks a partition,
     /// pops can skip the partition without writing to a table.
-    pub fn keeps_hint(&self, due_at: i64, now: i64) -> Option<i64> {
+    pub fn keeps_hint(&self, due_at: Timestamp, now: Timestamp) -> Option<Timestamp> {
         self.busy_until(now).filter(|_| self.hint_at == Some(due_at))
     }
 
@@ -283,7 +283,7 @@ pub fn lock_unless(
 }
 
 thread_local! {
-    static LAST_SEQ: NewestRowCache<(GroupNo, PartitionNo)> = const { NewestRowCache::new() };
+    static LAST_SEQ: NewestRowCache<(GroupNo, PartitionNo), i64> = const { NewestRowCache::new() };
     /// The leases that this transaction has created or changed, as (group id, partition id, lease id).
     static OWN_LEASES: RefCell<HashSet<(GroupNo, PartitionNo, LeaseId)>> = RefCell::default();
 }
@@ -373,7 +373,7 @@ pub fn exists(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> bool {
 
 /// Returns the highest offset that another transaction has leased to the group in the partition. If another transaction
 /// is changing the group's cursor but no lease is visible, counts the group's next message as leased.
-pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: i64) -> Option<i64> {
+pub fn leased_upto(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: Timestamp) -> Option<i64> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
     let lease = newest.live_lease(now).filter(|_| !newest.is_own_lease());

@@ -10,19 +10,20 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use queen_core::id::lease_id;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo};
+use queen_core::id::unix_time;
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, Timestamp};
 use std::collections::HashSet;
 
 const GID: Column<GroupNo> = Column::at(0);
 const PID: Column<PartitionNo> = Column::at(1);
-pub(in crate::tables) const DUE_AT: Column<i64> = Column::at(2);
+pub(in crate::tables) const DUE_AT: Column<Timestamp> = Column::at(2);
 const FIRST_OFFSET: Column<i64> = Column::at(3);
 const LAST_OFFSET: Column<i64> = Column::at(4);
 const LEASE_ID: Column<Option<LeaseId>> = Column::at(5);
 const ATTEMPTS: Column<i32> = Column::at(6);
 const FAILURES: Column<i32> = Column::at(7);
 const DEFERRALS: Column<i32> = Column::at(8);
-const FAILING_SINCE: Column<Option<i64>> = Column::at(9);
+const FAILING_SINCE: Column<Option<Timestamp>> = Column::at(9);
 
 /// The index on group, partition, `lease_id IS NULL` and `due_at`.
 pub(in crate::tables) const BY_PARTITION: usize = 0;
@@ -39,7 +40,7 @@ pub struct Delivery {
     pub pid: PartitionNo,
     /// Time from which the messages can be delivered again: the end of their lease, or of the pause before the next
     /// attempt.
-    pub due_at: i64,
+    pub due_at: Timestamp,
     pub first: i64,
     pub last: i64,
     /// The id of the lease, or `None` if the messages are waiting to be delivered again.
@@ -50,7 +51,7 @@ pub struct Delivery {
     /// The number of times that consumers have returned this delivery's messages to the queue without reporting a
     /// failure.
     pub deferrals: i32,
-    pub failing_since: Option<i64>,
+    pub failing_since: Option<Timestamp>,
     /// Whether the messages were in a batch that has failed, so that a subscriber gets them one by one. It matters only until
     /// they have a failure of their own, and is stored as a `failing_since` without `failures`.
     pub is_split: bool,
@@ -63,7 +64,7 @@ pub struct Delivery {
 
 impl Delivery {
     /// Creates a `Delivery` for messages that have no lease, and become available at `due_at`.
-    pub fn new(gid: GroupNo, pid: PartitionNo, due_at: i64, first: i64, last: i64) -> Delivery {
+    pub fn new(gid: GroupNo, pid: PartitionNo, due_at: Timestamp, first: i64, last: i64) -> Delivery {
         Delivery {
             gid,
             pid,
@@ -97,7 +98,7 @@ impl Delivery {
 
     /// Returns whether a consumer has a valid lease on this delivery's messages. A lease cannot expire during the
     /// transaction that created it, because no other consumer can get its messages yet.
-    pub fn is_leased(&self, now: i64) -> bool {
+    pub fn is_leased(&self, now: Timestamp) -> bool {
         self.lease.is_some() && (self.is_own || self.due_at > now)
     }
 }
@@ -137,7 +138,7 @@ fn from_row(row: &Row<'_>) -> Delivery {
 /// because the scans of other backends begin at a recent time, and would miss the row.
 pub fn insert(tables: &Tables, delivery: &Delivery) -> Delivery {
     let table = tables.delivery().borrow();
-    let is_late = |time: i64| clock::now() > time.saturating_add(MAX_WRITE_DELAY / 2);
+    let is_late = |time: Timestamp| clock::now() > time.saturating_add(MAX_WRITE_DELAY / 2);
     let mut due_at = delivery.due_at;
     loop {
         if is_late(due_at) {
@@ -157,7 +158,7 @@ pub fn show_until_commit(tables: &Tables, delivery: &Delivery) {
     table.delete(insert_row(&table, delivery, delivery.due_at));
 }
 
-fn insert_row(table: &Table, delivery: &Delivery, due_at: i64) -> Tid {
+fn insert_row(table: &Table, delivery: &Delivery, due_at: Timestamp) -> Tid {
     table.insert_next_state(&[
         delivery.gid.into(),
         delivery.pid.into(),
@@ -215,7 +216,7 @@ pub fn being_changed(tables: &Tables, lease: LeaseId) -> HashSet<(PartitionNo, i
 /// Returns whether a pop, committed or not, has leased one of these messages again since their lease has expired.
 pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
     // Lease ids begin with the time of their pop, so the scan can skip all leases that began before the expiry.
-    let from = lease_id(clock::to_unix(expired.due_at), GroupNo::NONE, PartitionNo::NONE);
+    let from = lease_id(unix_time(expired.due_at), GroupNo::NONE, PartitionNo::NONE);
     let table = tables.delivery().borrow();
     let mut scan = table.scan(BY_LEASE, &[cmp(1, Compare::GreaterOrEqual, from)], Visibility::IncludingUncommitted);
     std::iter::from_fn(|| read(&mut scan)).any(|other| {
@@ -299,7 +300,7 @@ pub fn uncommitted(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Vec<Deliv
 
 /// Returns the earliest time at which a message of the partition can be redelivered to the group. Ignores leases that
 /// the current transaction has created, because they cannot expire before it ends.
-pub fn earliest(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<i64> {
+pub fn earliest(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<Timestamp> {
     let table = tables.delivery().borrow();
     let mut scan = table.scan(BY_PARTITION, &leases_in(gid, pid), Visibility::LatestSnapshot);
     let lease = std::iter::from_fn(|| read(&mut scan)).find(|one| !one.is_own);
@@ -308,9 +309,9 @@ pub fn earliest(tables: &Tables, gid: GroupNo, pid: PartitionNo) -> Option<i64> 
 }
 
 /// Returns the lowest offset among a group's messages whose lease or retry pause ends after `time`.
-pub fn first_due_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, time: i64) -> Option<i64> {
+pub fn first_due_after(tables: &Tables, gid: GroupNo, pid: PartitionNo, time: Timestamp) -> Option<i64> {
     let table = tables.delivery().borrow();
-    let keys = [eq(1, gid), eq(2, pid), cmp(4, Compare::Greater, Value::Time(time))];
+    let keys = [eq(1, gid), eq(2, pid), cmp(4, Compare::Greater, time)];
     let first = |visibility| {
         let mut scan = table.scan(BY_PARTITION, &keys, visibility);
         std::iter::from_fn(|| read(&mut scan)).map(|delivery| delivery.first).min()
@@ -339,7 +340,7 @@ pub struct Due {
 
 /// Returns at most `limit` rows of the table `delivery` whose messages the group may get again from this partition,
 /// with the longest overdue first.
-pub fn due(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: i64, limit: usize) -> Due {
+pub fn due(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: Timestamp, limit: usize) -> Due {
     let mut bounded = BoundedScan::begin(Scanned::Deliveries { gid, pid });
     let table = tables.delivery().borrow();
     let (from, mut due) = (bounded.from(), Due::default());
@@ -349,8 +350,8 @@ pub fn due(tables: &Tables, gid: GroupNo, pid: PartitionNo, now: i64, limit: usi
             eq(1, gid),
             eq(2, pid),
             eq(3, kind),
-            cmp(4, Compare::GreaterOrEqual, Value::Time(from)),
-            cmp(4, Compare::LessOrEqual, Value::Time(now)),
+            cmp(4, Compare::GreaterOrEqual, from),
+            cmp(4, Compare::LessOrEqual, now),
         ];
         let mut scan = table.scan(BY_PARTITION, &keys, Visibility::IncludingUncommitted);
         let enough = due.deliveries.len().saturating_add(limit);
@@ -417,13 +418,13 @@ pub fn partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
 pub fn leased_and_next(
     tables: &Tables,
     (gid, pid): (GroupNo, PartitionNo),
-    from: i64,
+    from: Timestamp,
     is_wanted: impl FnMut(&Delivery) -> bool,
 ) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
     let mut scan = table.scan(BY_PARTITION, &leases_in(gid, pid), Visibility::LatestSnapshot);
     let mut found: Vec<Delivery> = std::iter::from_fn(|| read(&mut scan)).collect();
-    let since = cmp(4, Compare::GreaterOrEqual, Value::Time(from));
+    let since = cmp(4, Compare::GreaterOrEqual, from);
     let mut scan = scan.then(BY_PARTITION, &[eq(1, gid), eq(2, pid), eq(3, RESTING), since]);
     found.extend(std::iter::from_fn(|| read(&mut scan)).take_while(is_wanted));
     found

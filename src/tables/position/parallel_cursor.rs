@@ -21,7 +21,7 @@ const UPTO: Column<i64> = Column::at(3);
 const TAKEN: Column<Option<&[u8]>> = Column::at(4);
 
 thread_local! {
-    static LAST_ROW: NewestRowCache<(GroupNo, PartitionNo)> = const { NewestRowCache::new() };
+    static LAST_ROW: NewestRowCache<(GroupNo, PartitionNo), i64> = const { NewestRowCache::new() };
 }
 
 pub struct Newest {

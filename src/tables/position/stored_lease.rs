@@ -5,11 +5,11 @@ use crate::pg::rows::index_scan::{InProgress, Key, Visibility, eq};
 use crate::pg::rows::table::{Table, Tables};
 use crate::pg::values::column::Column;
 use crate::tables::position::{cursor, delivery};
-use queen_core::types::{GroupNo, LeaseId, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, Timestamp};
 
 pub struct StoredLease {
     pub id: LeaseId,
-    pub ends_at: i64,
+    pub ends_at: Timestamp,
     /// The open transaction that changes it, as `pg_stat_activity` shows it. No pop takes its messages meanwhile.
     pub writer: Option<u32>,
 }
@@ -22,7 +22,7 @@ pub fn of_deliveries(tables: &Tables, gid: GroupNo) -> Vec<StoredLease> {
     find(&tables.delivery().borrow(), &[eq(1, gid)], delivery::DUE_AT)
 }
 
-fn find(table: &Table, keys: &[Key<'_>], end: Column<i64>) -> Vec<StoredLease> {
+fn find(table: &Table, keys: &[Key<'_>], end: Column<Timestamp>) -> Vec<StoredLease> {
     let mut scan = table.scan(0, keys, Visibility::IncludingUncommitted);
     let mut found = Vec::new();
     // Both tables have the lease in the same column.

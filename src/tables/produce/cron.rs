@@ -9,7 +9,7 @@ use crate::settings;
 use crate::tables::produce::timer::Timer;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 
 #[derive(Clone, Copy)]
 pub struct Key<'a> {
@@ -36,14 +36,14 @@ pub struct Schedule {
     pub payload: String,
     pub is_encrypted: bool,
     pub headers: Option<String>,
-    pub next_run_at: i64,
+    pub next_run_at: Timestamp,
     /// `None` means no limit.
     pub runs_left: Option<i32>,
     /// All times up to this one have had their run.
-    pub last_run_at: Option<i64>,
+    pub last_run_at: Option<Timestamp>,
     pub last_message_id: Option<MessageId>,
-    pub created_at: i64,
-    pub updated_at: i64,
+    pub created_at: Timestamp,
+    pub updated_at: Timestamp,
     /// The `queen.actor` of the declaration that has created or changed it.
     pub producer: Option<String>,
     pub skipped_runs: i64,
@@ -118,7 +118,7 @@ pub fn key_of(timer: &Timer) -> Option<Key<'_>> {
 
 /// What the row of a schedule does next.
 pub struct NextRun {
-    pub due_at: i64,
+    pub due_at: Timestamp,
     pub message_id: MessageId,
 }
 
@@ -154,7 +154,7 @@ pub fn put(key: Key<'_>, schedule: &Schedule, next: &NextRun, if_exists: IfExist
         schedule.headers.as_deref().into(),
         spi::time(schedule.next_run_at),
         schedule.runs_left.into(),
-        spi::time(schedule.last_run_at.unwrap_or(i64::MIN)),
+        spi::time(schedule.last_run_at.unwrap_or(Timestamp::MIN)),
         schedule.last_message_id.map(uuid).into(),
         spi::time(schedule.created_at),
         spi::time(schedule.updated_at),
@@ -178,7 +178,7 @@ pub fn encrypted(tenant: TenantId) -> Vec<(String, String, String)> {
 }
 
 /// Returns tenant, queue and name of the schedules that have run or were changed after this time.
-pub fn used_after(time: i64) -> Vec<(TenantId, String, String)> {
+pub fn used_after(time: Timestamp) -> Vec<(TenantId, String, String)> {
     let statement = "SELECT tenant, queue, substr(timer_key, 2) FROM queen.timer \
          WHERE cron IS NOT NULL AND next_run_at > $1 AND greatest(last_run_at, updated_at) > $1";
     spi::select("reading schedules", statement, &[spi::time(time)], |row| {

@@ -6,12 +6,12 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 
 const MESSAGE_ID: Column<MessageId> = Column::at(0);
 const LEADS_TO: Column<MessageId> = Column::at(1);
 const TENANT: Column<TenantId> = Column::at(2);
-const CHECK_AT: Column<i64> = Column::at(3);
+const CHECK_AT: Column<Timestamp> = Column::at(3);
 const SERIES: Column<i64> = Column::at(4);
 const REPLACEMENT: Column<i64> = Column::at(5);
 const QUEUE: Column<&str> = Column::at(6);
@@ -30,7 +30,7 @@ pub struct Alias {
     pub message_id: MessageId,
     pub leads_to: MessageId,
     pub tenant: TenantId,
-    pub check_at: i64,
+    pub check_at: Timestamp,
     series: i64,
     replacement: i64,
     pub queue: String,
@@ -68,8 +68,9 @@ impl Alias {
     }
 
     /// Stores the alias as the newest replacement of a timer, whose row the caller has locked.
-    pub fn insert_into_series(self, tables: &Tables, series: i64, due_at: i64) {
-        let (earlier, kept_until) = newest(tables, series).map_or((0, 0), |last| (last.replacement, last.check_at));
+    pub fn insert_into_series(self, tables: &Tables, series: i64, due_at: Timestamp) {
+        let (earlier, kept_until) =
+            newest(tables, series).map_or((0, Timestamp::START), |last| (last.replacement, last.check_at));
         Self { series, replacement: earlier + 1, check_at: kept_until.max(due_at + REPLACED_KEPT_FOR), ..self }
             .insert(tables);
     }
@@ -94,8 +95,7 @@ pub fn find(tables: &Tables, tenant: TenantId, message_id: MessageId) -> Option<
 /// Deletes and returns up to `limit` rows whose check is due.
 pub fn take_due(tables: &Tables, limit: usize) -> Vec<Alias> {
     let table = tables.job_alias().borrow();
-    let mut scan =
-        table.scan(BY_CHECK, &[cmp(1, Compare::LessOrEqual, Value::Time(clock::now()))], Visibility::CommittedNow);
+    let mut scan = table.scan(BY_CHECK, &[cmp(1, Compare::LessOrEqual, clock::now())], Visibility::CommittedNow);
     let due: Vec<(Tid, Alias)> =
         std::iter::from_fn(|| scan.forward().map(|row| (row.tid, Alias::read(&row)))).take(limit).collect();
     due.into_iter().filter_map(|(tid, alias)| table.delete_unless_locked(tid).then_some(alias)).collect()

@@ -15,7 +15,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
 use queen_core::options::Interface;
 use queen_core::segment::transaction_hash;
-use queen_core::types::{MessageId, TenantId, TraceId};
+use queen_core::types::{MessageId, TenantId, Timestamp, TraceId};
 
 const PAYLOAD: Column<&str> = Column::at(8);
 const IS_ENCRYPTED: Column<bool> = Column::at(9);
@@ -26,7 +26,7 @@ pub struct Timer {
     pub queue: String,
     pub key: String,
     pub partition: String,
-    pub deliver_at: i64,
+    pub deliver_at: Timestamp,
     pub message_id: MessageId,
     /// The id that the producer has chosen so that duplicates are detected, or `None` to use the message id.
     pub transaction_id: Option<String>,
@@ -91,7 +91,7 @@ pub struct NewTimer<'a> {
     /// `None` means the message id.
     pub key: Option<&'a str>,
     pub partition: &'a str,
-    pub deliver_at: i64,
+    pub deliver_at: Timestamp,
     pub message_id: MessageId,
     pub transaction_id: Option<&'a str>,
     pub payload: &'a str,
@@ -101,7 +101,7 @@ pub struct NewTimer<'a> {
     pub producer: Option<&'a str>,
     pub interface: Interface,
     pub is_unique: bool,
-    pub now: i64,
+    pub now: Timestamp,
 }
 
 impl NewTimer<'_> {
@@ -185,7 +185,8 @@ pub fn put(timer: &NewTimer<'_>) -> Option<i64> {
     let (replaced, created_at) = PUT.with(|put| put.query("writing a timer", &values, read)).pop()??;
     let NewTimer { tenant, queue, key, .. } = *timer;
     let series =
-        transaction_hash(&format!("{}\n{queue}\n{}\n{created_at}", tenant.raw(), key.unwrap_or_default())) as i64;
+        transaction_hash(&format!("{}\n{queue}\n{}\n{}", tenant.raw(), key.unwrap_or_default(), created_at.raw()))
+            as i64;
     note_replacement(replaced, timer, series);
     Some(series)
 }
@@ -214,7 +215,7 @@ pub fn insert_all(timers: &[NewTimer<'_>]) {
            FROM (SELECT unnest($1), unnest($2), unnest($3), unnest($4), unnest($5), unnest($6), unnest($7), unnest($8), \
                         unnest($9), unnest($10), unnest($11), unnest($12), unnest($13)) \
                 t (tenant, queue, partition, at, id, key, payload, is_encrypted, headers, trace_id, producer, is_from_http, now)";
-    let time = |micros: i64| TimestampWithTimeZone::try_from(micros).ok();
+    let time = |time: Timestamp| TimestampWithTimeZone::try_from(time.raw()).ok();
     let values = [
         column(timers, |timer| uuid(timer.tenant)).into(),
         column(timers, |timer| timer.queue).into(),
@@ -247,7 +248,7 @@ pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<MessageId> {
           ORDER BY deliver_at LIMIT 1";
     let due_at = like.deliver_at.max(like.now);
     // An overdue timer is stored now at the earliest, however old it is.
-    let from = if due_at - window < like.now { i64::MIN } else { due_at - window + 1 };
+    let from = if due_at - window < like.now { Timestamp::MIN } else { due_at - window + 1 };
     let values = [
         uuid(like.tenant).into(),
         like.queue.into(),
@@ -293,7 +294,7 @@ pub fn has_message(tenant: TenantId, queue: &str, message_id: MessageId) -> bool
 }
 
 /// Returns whether a message of the queue is due, but not stored yet.
-pub fn has_due(tenant: TenantId, queue: &str, now: i64) -> bool {
+pub fn has_due(tenant: TenantId, queue: &str, now: Timestamp) -> bool {
     let statement = "SELECT FROM queen.timer WHERE tenant::text || queue = $1::text || $2 AND due_at <= $3 \
             AND runs_left IS DISTINCT FROM 0 ORDER BY due_at LIMIT 1";
     let values = [uuid(tenant).into(), queue.into(), spi::time(now)];
@@ -331,7 +332,7 @@ pub fn delete_of_queue(tenant: TenantId, queue: &str) -> bool {
 
 /// Makes the scheduled message with this id due at `now`. Returns whether it was due later, or `None` if there is none.
 /// If a running transaction has changed or deleted it, waits until that transaction ends.
-pub fn make_due(tenant: TenantId, queue: &str, message_id: MessageId, now: i64) -> Option<bool> {
+pub fn make_due(tenant: TenantId, queue: &str, message_id: MessageId, now: Timestamp) -> Option<bool> {
     let statement = format!(
         "WITH found AS (SELECT timer_key, due_at > $4 AS is_later FROM queen.timer WHERE {IS_MESSAGE} FOR UPDATE), \
          changed AS (UPDATE queen.timer SET deliver_at = least(deliver_at, $4), due_at = $4 \
@@ -352,7 +353,7 @@ pub struct DedupKey {
 
 /// Returns the deduplication key of the scheduled message with this id, if its producer has chosen one, and the
 /// queue's window applies to it.
-pub fn dedup_key(tenant: TenantId, queue: &str, message_id: MessageId, before: i64) -> Option<DedupKey> {
+pub fn dedup_key(tenant: TenantId, queue: &str, message_id: MessageId, before: Timestamp) -> Option<DedupKey> {
     let statement = format!(
         "SELECT t.partition, t.transaction_id, EXISTS ( \
                 SELECT FROM queen.timer o \
@@ -383,14 +384,14 @@ pub fn find(tenant: TenantId, queue: &str, key: &str) -> Option<Timer> {
 pub struct Demand {
     pub tenant: TenantId,
     /// The due time of the tenant's most overdue timer, even if its row is locked, or `None` if no timer is due.
-    pub due: Option<i64>,
+    pub due: Option<Timestamp>,
     /// The due time of the earliest scheduled message that is not due yet, or `None` if there is no such message.
-    pub next: Option<i64>,
+    pub next: Option<Timestamp>,
 }
 
 /// Returns when the next scheduled messages are due, for each tenant or only for the given tenant. Ignores scheduled
 /// messages that were due before the time `from`.
-pub fn demand(tenant: Option<TenantId>, from: i64, now: i64) -> Vec<Demand> {
+pub fn demand(tenant: Option<TenantId>, from: Timestamp, now: Timestamp) -> Vec<Demand> {
     // This recursive query finds each tenant with one index lookup (a skip scan), instead of reading all timers.
     const STATEMENT: &str = "WITH RECURSIVE s (tenant) AS ( \
             (SELECT t.tenant FROM queen.timer t WHERE ($1 IS NULL OR t.tenant = $1) AND t.due_at >= $2 \
@@ -417,7 +418,7 @@ pub fn demand(tenant: Option<TenantId>, from: i64, now: i64) -> Vec<Demand> {
 
 /// Returns up to `limit` queues of a tenant that have timers due between `from` and `now`, the most overdue first.
 /// Visits every queue with timers only if more than `limit` timers are due.
-pub fn due_queues(tenant: TenantId, from: i64, now: i64, limit: i64) -> Vec<String> {
+pub fn due_queues(tenant: TenantId, from: Timestamp, now: Timestamp, limit: i64) -> Vec<String> {
     // The skip scan runs backward, because the entries of fired timers pile up at the beginning of a queue.
     const STATEMENT: &str = "WITH RECURSIVE head AS MATERIALIZED ( \
             SELECT queue, due_at FROM queen.timer WHERE tenant = $1 AND due_at >= $2 AND due_at <= $3 \
@@ -450,7 +451,7 @@ pub struct Share {
 ///
 /// A due timer yields its place in the batch to a late one of its partition that must be stored first. It is then
 /// [held back](Timer::is_held_back), like the timers beyond a queue's part of `max_bytes`.
-pub fn lock_due(shares: &[Share], from: i64, now: i64, max_timers: i64, max_bytes: i64) -> Vec<Timer> {
+pub fn lock_due(shares: &[Share], from: Timestamp, now: Timestamp, max_timers: i64, max_bytes: i64) -> Vec<Timer> {
     let statement = format!(
         "WITH due AS MATERIALIZED ( \
             SELECT s.parts, d.* FROM unnest($1::uuid[], $2::text[], $3::bigint[]) s (tenant, queue, parts) \
@@ -504,14 +505,14 @@ pub fn delete_locked<'a>(timers: impl IntoIterator<Item = &'a Timer>) {
 
 /// Postpones scheduled messages that could not be pushed, and stores the error of the last attempt. The caller has
 /// locked the timers' rows.
-pub fn postpone_locked(timers: &[Timer], due_at: i64, error: &str) {
+pub fn postpone_locked(timers: &[Timer], due_at: Timestamp, error: &str) {
     let statement =
         "UPDATE queen.timer SET due_at = $2, last_error = $3 WHERE ctid = ANY (ARRAY(SELECT unnest($1::tid[])))";
     spi::execute("postponing timers", statement, &[positions(timers).into(), spi::time(due_at), error.into()]);
 }
 
 /// Like [`postpone_locked`], but the timer gives up its place in the order of its partition.
-pub fn defer_locked(timer: &Timer, due_at: i64, error: &str) {
+pub fn defer_locked(timer: &Timer, due_at: Timestamp, error: &str) {
     let statement = "UPDATE queen.timer SET deliver_at = $2, due_at = $2, last_error = $3 WHERE ctid = $1::tid";
     spi::execute("deferring a timer", statement, &[timer.tid.as_str().into(), spi::time(due_at), error.into()]);
 }
@@ -529,7 +530,7 @@ pub fn waits_for_lock(tenant: TenantId, queue: &str, partition: &str) -> bool {
 }
 
 /// Makes the timers due again whose time had come before the clock was set back.
-pub fn make_late_ones_due(now: i64) {
+pub fn make_late_ones_due(now: Timestamp) {
     let statement = "UPDATE queen.timer SET due_at = $1 WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.timer \
         WHERE cron IS NULL AND due_at > $1 AND (deliver_at <= updated_at OR deliver_at < due_at) FOR UPDATE SKIP LOCKED))";
     spi::execute("making timers due", statement, &[spi::time(now)]);

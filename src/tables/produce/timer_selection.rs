@@ -1,17 +1,16 @@
 //! Reads and changes many scheduled messages, for the filter of jobs. Schedules are left out. Nothing here waits.
 
 use crate::pg::calls::spi::{self, uuid};
-use crate::pg::process::clock;
 use pgrx::datum::Uuid;
 use queen_core::id;
-use queen_core::types::MessageId;
+use queen_core::types::{MessageId, Timestamp};
 
 pub struct ListedTimer {
     pub queue: String,
     pub key: String,
     pub partition: String,
-    pub due_at: i64,
-    pub pushed_at: i64,
+    pub due_at: Timestamp,
+    pub pushed_at: Timestamp,
     pub message_id: MessageId,
     pub transaction_id: Option<String>,
     /// `None` if it is long, so that a page needs little memory.
@@ -22,7 +21,7 @@ pub struct ListedTimer {
 }
 
 /// Returns about `limit` timers of the session's tenant that follow `after`: a due time, a time of the push, and an id.
-pub fn page(queue: Option<&str>, after: Option<(i64, i64, MessageId)>, limit: i32) -> Vec<ListedTimer> {
+pub fn page(queue: Option<&str>, after: Option<(Timestamp, Timestamp, MessageId)>, limit: i32) -> Vec<ListedTimer> {
     let statement = "SELECT t.* FROM queen.next_timers($1, $2, $3) n CROSS JOIN LATERAL ( \
             SELECT queue, timer_key, partition, due_at, updated_at, message_id, transaction_id, \
                    CASE WHEN octet_length(payload) < 16384 THEN payload END, is_encrypted, headers, last_error \
@@ -30,7 +29,7 @@ pub fn page(queue: Option<&str>, after: Option<(i64, i64, MessageId)>, limit: i3
                AND (tenant, queue) IS NOT DISTINCT FROM (queen.current_tenant(), n.queue) OFFSET 0) t \
           ORDER BY n.due_at, n.updated_at, n.message_id";
     let after =
-        after.map(|(due, pushed, id)| format!("{}.{}.{}", clock::to_unix(due), clock::to_unix(pushed), id::format(id)));
+        after.map(|(due, pushed, id)| format!("{}.{}.{}", id::unix_time(due), id::unix_time(pushed), id::format(id)));
     spi::select("listing timers", statement, &[queue.into(), after.into(), limit.into()], |row| {
         Ok(ListedTimer {
             queue: row[1].value()?.unwrap_or_default(),

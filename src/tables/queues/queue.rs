@@ -19,14 +19,14 @@ use foldhash::HashMap;
 use queen_core::defaults::{Defaults, Rule};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
-use queen_core::types::{QueueNo, TenantId};
+use queen_core::types::{QueueNo, TenantId, Timestamp};
 use std::cell::RefCell;
 use std::rc::Rc;
 
 const QID: Column<QueueNo> = Column::at(0);
 const TENANT: Column<TenantId> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
-const CREATED_AT: Column<i64> = Column::at(3);
+const CREATED_AT: Column<Timestamp> = Column::at(3);
 const OPTIONS: Column<&str> = Column::at(4);
 
 #[derive(Clone)]
@@ -47,7 +47,7 @@ type Parsed = (Rc<QueueOptions>, Rc<Setup>);
 struct CachedLookup {
     tenant: TenantId,
     name: String,
-    read_at: i64,
+    read_at: Timestamp,
     /// The count of cache invalidations ([`queue_generation`]) just before this backend read the queue. A cached queue
     /// may be outdated if this backend has received a cache invalidation since reading it.
     generation: u64,
@@ -305,6 +305,6 @@ pub fn first_uncommitted(tables: &Tables, tenant: TenantId) -> Option<QueueNo> {
     written.into_iter().filter(|&qid| name_of(tables, qid).is_none()).min()
 }
 
-pub fn created_at(tables: &Tables, qid: QueueNo) -> Option<i64> {
+pub fn created_at(tables: &Tables, qid: QueueNo) -> Option<Timestamp> {
     tables.queue().borrow().find(1, &[eq(1, qid)], |row| row.get(CREATED_AT))
 }

@@ -7,9 +7,9 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::Tid;
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 
-const FAILED_AT: Column<i64> = Column::at(3);
+const FAILED_AT: Column<Timestamp> = Column::at(3);
 const JOB: Column<Option<&str>> = Column::at(5);
 const ERROR: Column<Option<&str>> = Column::at(6);
 const TRACEBACK: Column<Option<&str>> = Column::at(7);
@@ -18,7 +18,7 @@ pub struct FailedAttempt {
     pub gid: GroupNo,
     pub pid: PartitionNo,
     pub offset: i64,
-    pub failed_at: i64,
+    pub failed_at: Timestamp,
     /// How often the message has failed, including this attempt.
     pub failures: i64,
     pub job: Option<String>,
@@ -37,7 +37,7 @@ pub fn find(
     (gid, pid): (GroupNo, PartitionNo),
     offset: i64,
     failures: i64,
-    since: i64,
+    since: Timestamp,
 ) -> Option<FailedAttempt> {
     let table = tables.failed_attempt().borrow();
     let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, failures)];

@@ -4,17 +4,17 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 use std::collections::BTreeMap;
 
 const TENANT: Column<TenantId> = Column::at(0);
-const AT: Column<i64> = Column::at(1);
+const AT: Column<Timestamp> = Column::at(1);
 const CONSUMER_GROUP: Column<&str> = Column::at(2);
 
 /// Stands for the group of marks that any group may have made.
 pub const ANY_GROUP: &str = "";
 
-pub fn find(tables: &Tables, tenant: TenantId, group: &str) -> Option<i64> {
+pub fn find(tables: &Tables, tenant: TenantId, group: &str) -> Option<Timestamp> {
     let table = tables.mark_horizon().borrow();
     let keys = [eq(1, tenant), eq(2, Value::Text(group))];
     table.scan(0, &keys, Visibility::LatestSnapshot).backward().map(|row| row.get(AT))
@@ -22,10 +22,10 @@ pub fn find(tables: &Tables, tenant: TenantId, group: &str) -> Option<i64> {
 
 /// The horizons of a batch of deleted marks.
 #[derive(Default)]
-pub struct Horizons(BTreeMap<(TenantId, String), i64>);
+pub struct Horizons(BTreeMap<(TenantId, String), Timestamp>);
 
 impl Horizons {
-    pub fn add(&mut self, tenant: TenantId, group: &str, at: i64) {
+    pub fn add(&mut self, tenant: TenantId, group: &str, at: Timestamp) {
         let newest = self.0.entry((tenant, group.to_owned())).or_insert(at);
         *newest = at.max(*newest);
     }

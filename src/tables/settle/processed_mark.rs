@@ -8,7 +8,7 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row};
 use pgrx::pg_sys::TEXTARRAYOID;
-use queen_core::types::{MessageId, TenantId};
+use queen_core::types::{MessageId, TenantId, Timestamp};
 use std::cell::Ref;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,9 +16,9 @@ use std::ops::Range;
 const TENANT: Column<TenantId> = Column::at(0);
 const CONSUMER: Column<&str> = Column::at(1);
 const MESSAGE_ID: Column<MessageId> = Column::at(2);
-const AT: Column<i64> = Column::at(3);
+const AT: Column<Timestamp> = Column::at(3);
 const IN_GROUP_MESSAGE_ID: Column<MessageId> = Column::at(1);
-const IN_GROUP_AT: Column<i64> = Column::at(2);
+const IN_GROUP_AT: Column<Timestamp> = Column::at(2);
 const IN_GROUP_CONSUMER: Column<&str> = Column::at(3);
 const IN_GROUP_CONSUMER_GROUP: Column<&str> = Column::at(4);
 
@@ -90,7 +90,7 @@ pub enum MarkTable {
 pub struct Batch {
     pub deleted: i64,
     /// The time of the first mark that was not judged, if there is one.
-    pub next: Option<i64>,
+    pub next: Option<Timestamp>,
 }
 
 impl MarkTable {
@@ -110,7 +110,7 @@ impl MarkTable {
         }
     }
 
-    fn owner_and_time<'a>(self, row: &Row<'a>) -> (&'a str, i64) {
+    fn owner_and_time<'a>(self, row: &Row<'a>) -> (&'a str, Timestamp) {
         match self {
             Self::ForAllGroups => (self.consumer(row), row.get(AT)),
             Self::ForOneGroup => (row.get(IN_GROUP_CONSUMER_GROUP), row.get(IN_GROUP_AT)),
@@ -125,8 +125,8 @@ impl MarkTable {
     }
 
     /// Returns the time of the oldest mark, if that is before `time`.
-    pub fn oldest_before(self, tables: &Tables, time: i64) -> Option<i64> {
-        let keys = [cmp(1, Compare::Less, Value::Time(time))];
+    pub fn oldest_before(self, tables: &Tables, time: Timestamp) -> Option<Timestamp> {
+        let keys = [cmp(1, Compare::Less, time)];
         self.open(tables)
             .scan(BY_TIME, &keys, Visibility::CommittedNow)
             .forward()
@@ -137,14 +137,13 @@ impl MarkTable {
     pub fn delete_expired(
         self,
         tables: &Tables,
-        times: Range<i64>,
+        times: Range<Timestamp>,
         size: i64,
-        limit_of: impl Fn(TenantId, &str) -> i64,
-        mut on_deleted: impl FnMut(TenantId, &str, i64),
+        limit_of: impl Fn(TenantId, &str) -> Timestamp,
+        mut on_deleted: impl FnMut(TenantId, &str, Timestamp),
     ) -> Batch {
         let table = self.open(tables);
-        let keys =
-            [cmp(1, Compare::GreaterOrEqual, Value::Time(times.start)), cmp(1, Compare::Less, Value::Time(times.end))];
+        let keys = [cmp(1, Compare::GreaterOrEqual, times.start), cmp(1, Compare::Less, times.end)];
         let mut scan = table.scan(BY_TIME, &keys, Visibility::CommittedNow);
         let (mut read, mut deleted) = (0, 0);
         while let Some(row) = scan.forward() {

@@ -6,13 +6,13 @@ use crate::pg::rows::index_scan::{Visibility, eq};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
-use queen_core::types::{GroupNo, LeaseId, PartitionNo};
+use queen_core::types::{GroupNo, LeaseId, PartitionNo, Timestamp};
 
-const FIRST_AT: Column<i64> = Column::at(4);
+const FIRST_AT: Column<Timestamp> = Column::at(4);
 const LEASE_ID: Column<LeaseId> = Column::at(5);
 
 pub struct Refusal {
-    pub first_at: i64,
+    pub first_at: Timestamp,
     /// Whether the job was refused before under the same lease.
     pub is_repeated: bool,
 }

@@ -7,7 +7,7 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::position::delivery::Delivery;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 
 const REASON: Column<Option<&str>> = Column::at(4);
 
@@ -15,13 +15,13 @@ const REASON: Column<Option<&str>> = Column::at(4);
 pub fn of_delivery(tables: &Tables, delivery: &Delivery, offset: i64) -> Option<String> {
     let table = tables.wait_reason().borrow();
 
-    let keys = [eq(1, delivery.gid), eq(2, delivery.pid), eq(3, offset), eq(4, Value::Time(delivery.due_at))];
+    let keys = [eq(1, delivery.gid), eq(2, delivery.pid), eq(3, offset), eq(4, delivery.due_at)];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     scan.forward()?.get(REASON).map(str::to_owned)
 }
 
 /// Stores a reason in place of the one before it. Never waits.
-pub fn replace(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, due_at: i64, reason: &str) {
+pub fn replace(tables: &Tables, (gid, pid): (GroupNo, PartitionNo), offset: i64, due_at: Timestamp, reason: &str) {
     let table = tables.wait_reason().borrow();
 
     // From the end, the scan meets no dead rows of earlier pauses.

@@ -11,12 +11,12 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::{Bigint, Value};
 use crate::pg::values::row::{Row, Tid, block_of};
 use crate::tables::common::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady, Timestamp};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 
 const GID: Column<GroupNo> = Column::at(0);
-const DUE_AT: Column<i64> = Column::at(1);
+const DUE_AT: Column<Timestamp> = Column::at(1);
 const PID: Column<PartitionNo> = Column::at(2);
 
 /// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
@@ -30,23 +30,23 @@ const SHORT_RANGE: i64 = 1_000_000;
 /// From when on pops follow a hint.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Due {
-    At(i64),
+    At(Timestamp),
     /// Not before an acknowledgment has made room in the partition, which has reached its limit of leases.
     Parked,
     /// Never, because a dead letter blocks the key. The hint lets queries find the key when they count messages.
     Blocked,
 }
 
-const PARKED: i64 = i64::MAX;
+const PARKED: Timestamp = Timestamp::MAX;
 /// 9999-12-31 00:00 UTC.
-const BLOCKED: i64 = 252_455_529_600_000_000;
+const BLOCKED: Timestamp = Timestamp::new(252_455_529_600_000_000);
 /// The latest time of [`Due::At`].
-pub const LATEST: i64 = BLOCKED - 1;
+pub const LATEST: Timestamp = BLOCKED.previous();
 
 impl Due {
     /// Returns the value of the column `due_at`.
     #[inline]
-    fn stored(self) -> i64 {
+    fn stored(self) -> Timestamp {
         match self {
             Self::At(time) => time,
             Self::Parked => PARKED,
@@ -55,9 +55,9 @@ impl Due {
     }
 }
 
-impl From<i64> for Due {
+impl From<Timestamp> for Due {
     #[inline]
-    fn from(time: i64) -> Self {
+    fn from(time: Timestamp) -> Self {
         Self::At(time)
     }
 }
@@ -146,7 +146,7 @@ fn remember(hint: Hint) {
 pub struct Hint {
     pub tid: Tid,
     /// Later than [`LATEST`] if the hint is parked or blocked.
-    pub due_at: i64,
+    pub due_at: Timestamp,
     pub target: Target,
 }
 
@@ -180,7 +180,7 @@ pub fn insert(tables: &Tables, gid: GroupNo, due: impl Into<Due>, target: impl I
 /// Returns `None` also if another transaction is changing the hint.
 pub fn find(tables: &Tables, gid: GroupNo, due: impl Into<Due>, pid: PartitionNo) -> Option<Hint> {
     let (due_at, target) = (due.into().stored(), Target::Partition(pid));
-    let keys = [eq(1, gid), eq(2, Value::Time(due_at)), eq(3, pid)];
+    let keys = [eq(1, gid), eq(2, due_at), eq(3, pid)];
     let table = tables.ready().borrow();
     if let Some(hint) = RECENT.with_borrow(|recent| recent[slot_of(pid)])
         && (hint.due_at, hint.target) == (due_at, target)
@@ -200,7 +200,7 @@ pub fn find(tables: &Tables, gid: GroupNo, due: impl Into<Due>, pid: PartitionNo
 /// Deletes the hints with these values, except those that another transaction is changing.
 pub fn delete_exact(tables: &Tables, gid: GroupNo, due: impl Into<Due>, target: impl Into<Target>) {
     let table = tables.ready().borrow();
-    let keys = [eq(1, gid), eq(2, Value::Time(due.into().stored())), eq(3, target.into().stored())];
+    let keys = [eq(1, gid), eq(2, due.into().stored()), eq(3, target.into().stored())];
     let mut found = Vec::new();
     {
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
@@ -248,7 +248,7 @@ pub struct DueHint {
     /// Whether this delivery hint has the earliest `due_at` of all the consumer group's hints.
     pub is_oldest: bool,
     /// [`each_due`] ignores delivery hints whose `due_at` is after this time.
-    pub visited_until: i64,
+    pub visited_until: Timestamp,
 }
 
 /// Calls `visit` with each due delivery hint (a row that tells the group where it may find messages now), oldest first,
@@ -256,7 +256,7 @@ pub struct DueHint {
 pub fn each_due<E>(
     tables: &Tables,
     gid: GroupNo,
-    now: i64,
+    now: Timestamp,
     visit: impl FnMut(&DueHint) -> Result<bool, E>,
 ) -> Result<(), E> {
     each_due_expecting(tables, gid, now, 0, visit)
@@ -266,7 +266,7 @@ pub fn each_due<E>(
 pub fn each_due_expecting<E>(
     tables: &Tables,
     gid: GroupNo,
-    now: i64,
+    now: Timestamp,
     further: usize,
     mut visit: impl FnMut(&DueHint) -> Result<bool, E>,
 ) -> Result<(), E> {
@@ -281,11 +281,7 @@ pub fn each_due_expecting<E>(
         let mut page: Vec<(Hint, Option<InProgress>)> = Vec::with_capacity(limit);
         {
             let table = tables.ready().borrow();
-            let keys = [
-                eq(1, gid),
-                cmp(2, Compare::GreaterOrEqual, Value::Time(from.0)),
-                cmp(2, Compare::LessOrEqual, Value::Time(now)),
-            ];
+            let keys = [eq(1, gid), cmp(2, Compare::GreaterOrEqual, from.0), cmp(2, Compare::LessOrEqual, now)];
             let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
             while page.len() < limit {
                 let Some(hint) = scan.forward().map(from_row) else {
@@ -358,13 +354,13 @@ pub fn next_group(tables: &Tables, gid: GroupNo, candidates: usize) -> GroupNo {
 /// After two consecutive slow index scans, this function temporarily looks only for messages that are due within a
 /// second ([`SHORT_RANGE`]) and, if it finds nothing, returns the current time plus one second, so that the caller
 /// checks again then.
-pub fn earliest_of_all(tables: &Tables, gid: GroupNo) -> Option<i64> {
+pub fn earliest_of_all(tables: &Tables, gid: GroupNo) -> Option<Timestamp> {
     let begun = clock::steady();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
         let upto = clock::now() + SHORT_RANGE;
         return earliest(tables, gid, upto).or(Some(upto));
     }
-    let found = earliest(tables, gid, i64::MAX);
+    let found = earliest(tables, gid, Timestamp::MAX);
     let ended = clock::steady();
     SHORT_RANGE_UNTIL.with_borrow_mut(|f| {
         if ended - begun <= SLOW_SCAN {
@@ -381,13 +377,9 @@ pub fn earliest_of_all(tables: &Tables, gid: GroupNo) -> Option<i64> {
 }
 
 /// Returns the first time in `(after, upto]` at which the group should check a partition for messages, if there is one.
-pub fn earliest_after(tables: &Tables, gid: GroupNo, after: i64, upto: i64) -> Option<i64> {
+pub fn earliest_after(tables: &Tables, gid: GroupNo, after: Timestamp, upto: Timestamp) -> Option<Timestamp> {
     let table = tables.ready().borrow();
-    let keys = [
-        eq(1, gid),
-        cmp(2, Compare::Greater, Value::Time(after)),
-        cmp(2, Compare::LessOrEqual, Value::Time(upto.min(LATEST))),
-    ];
+    let keys = [eq(1, gid), cmp(2, Compare::Greater, after), cmp(2, Compare::LessOrEqual, upto.min(LATEST))];
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.get(DUE_AT))
 }
 
@@ -396,15 +388,15 @@ pub fn earliest_after(tables: &Tables, gid: GroupNo, after: i64, upto: i64) -> O
 ///
 /// The argument `upto` limits the index scan, so that it reads fewer deleted rows, which pile up while VACUUM is
 /// blocked.
-pub fn earliest(tables: &Tables, gid: GroupNo, upto: i64) -> Option<i64> {
+pub fn earliest(tables: &Tables, gid: GroupNo, upto: Timestamp) -> Option<Timestamp> {
     let mut hint_scan = BoundedScan::begin(Scanned::Hints { gid });
     let mut found = None;
     {
         let table = tables.ready().borrow();
         let keys = [
             eq(1, gid),
-            cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from())),
-            cmp(2, Compare::LessOrEqual, Value::Time(upto.min(LATEST))),
+            cmp(2, Compare::GreaterOrEqual, hint_scan.from()),
+            cmp(2, Compare::LessOrEqual, upto.min(LATEST)),
         ];
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.get(DUE_AT)) {
@@ -426,19 +418,16 @@ pub fn earliest(tables: &Tables, gid: GroupNo, upto: i64) -> Option<i64> {
 pub fn between(
     tables: &Tables,
     gid: GroupNo,
-    (from, upto): (i64, i64),
+    (from, upto): (Timestamp, Timestamp),
     target: Option<Target>,
     limit: usize,
 ) -> Vec<(Hint, bool)> {
     let table = tables.ready().borrow();
     let mut keys = vec![eq(1, gid)];
     if from == upto {
-        keys.push(eq(2, Value::Time(from)));
+        keys.push(eq(2, from));
     } else {
-        keys.extend([
-            cmp(2, Compare::GreaterOrEqual, Value::Time(from)),
-            cmp(2, Compare::LessOrEqual, Value::Time(upto)),
-        ]);
+        keys.extend([cmp(2, Compare::GreaterOrEqual, from), cmp(2, Compare::LessOrEqual, upto)]);
     }
     keys.extend(target.map(|target| eq(3, target.stored())));
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
@@ -478,7 +467,7 @@ fn each_upto(tables: &Tables, gid: GroupNo, last: Target, mut visit: impl FnMut(
 }
 
 /// Removes the partitions from the sorted `pids` to which a hint or a sweep, committed or not, leads by the time `upto`.
-pub fn keep_unhinted(tables: &Tables, gid: GroupNo, upto: i64, pids: &mut Vec<PartitionNo>) {
+pub fn keep_unhinted(tables: &Tables, gid: GroupNo, upto: Timestamp, pids: &mut Vec<PartitionNo>) {
     let mut has_review = false;
     if !pids.is_empty() {
         each_upto(tables, gid, Target::Review, |review, _| has_review |= review.due_at <= upto);
@@ -491,7 +480,7 @@ pub fn keep_unhinted(tables: &Tables, gid: GroupNo, upto: i64, pids: &mut Vec<Pa
         for (lowest, highest) in [(first, last), (PartitionNo::MIN, PartitionNo::NONE.previous())] {
             let keys = [
                 eq(1, gid),
-                cmp(2, Compare::LessOrEqual, Value::Time(upto)),
+                cmp(2, Compare::LessOrEqual, upto),
                 cmp(3, Compare::GreaterOrEqual, lowest),
                 cmp(3, Compare::LessOrEqual, highest),
             ];
@@ -550,7 +539,7 @@ pub(in crate::tables) fn unmark_blocked(tables: &Tables, gid: GroupNo, pid: Part
 /// Returns the sorted ids of the partitions whose cursor has `blocked_by`.
 pub fn blocked_partitions(tables: &Tables, gid: GroupNo) -> Vec<PartitionNo> {
     let table = tables.ready().borrow();
-    let mut scan = table.scan(0, &[eq(1, gid), eq(2, Value::Time(BLOCKED))], Visibility::LatestSnapshot);
+    let mut scan = table.scan(0, &[eq(1, gid), eq(2, BLOCKED)], Visibility::LatestSnapshot);
     std::iter::from_fn(|| scan.forward().map(|row| row.get(PID))).collect()
 }
 
@@ -559,7 +548,7 @@ pub fn unblocked_targets(tables: &Tables, gid: GroupNo) -> Targets {
     let (table, snapshot) = (tables.ready().borrow(), LatestSnapshot::take());
     let mut targets = Targets::default();
     for (side, time) in [(Compare::LessOrEqual, LATEST), (Compare::Greater, BLOCKED)] {
-        targets.add_all(table.scan_in(0, &[eq(1, gid), cmp(2, side, Value::Time(time))], &snapshot));
+        targets.add_all(table.scan_in(0, &[eq(1, gid), cmp(2, side, time)], &snapshot));
     }
     targets
 }

@@ -11,7 +11,7 @@ use crate::pg::values::datum::Value;
 use crate::tables::storage::segment::DATA;
 use crate::tables::storage::segment::{self, Head, Stored, Tail};
 use queen_core::segment::Segment;
-use queen_core::types::{MessageId, PartitionNo};
+use queen_core::types::{MessageId, PartitionNo, Timestamp};
 
 /// Where an append begins.
 #[derive(Clone, Copy)]
@@ -69,7 +69,7 @@ pub fn first_open(tables: &Tables, pid: PartitionNo) -> Option<(i64, InProgress)
 }
 
 /// Returns the offset behind which a group gets all messages that were stored at or after `time`, or are still open.
-pub fn offset_before(tables: &Tables, pid: PartitionNo, time: i64) -> i64 {
+pub fn offset_before(tables: &Tables, pid: PartitionNo, time: Timestamp) -> i64 {
     let tail = settled_tail(tables, pid);
     segment::first_since_upto(tables, pid, time, tail).map_or(tail.offset, |first| first - 1)
 }
@@ -176,7 +176,7 @@ pub fn open_with_key(tables: &Tables, pid: PartitionNo, hash: u64) -> Option<InP
 }
 
 /// Returns the time of the first segment behind `offset`, committed or not.
-pub fn time_after(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<i64> {
+pub fn time_after(tables: &Tables, pid: PartitionNo, offset: i64) -> Option<Timestamp> {
     let segments = segment::open(tables);
     let mut scan = segments.scan(pid, offset + 1, i64::MAX, Visibility::IncludingUncommitted);
     scan.forward().map(|row| segments.head(&row).created_at)

@@ -19,13 +19,13 @@ use crate::tables::queues::queue;
 use queen_core::id::{PartitionTag, partition_id};
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::priority;
-use queen_core::types::{PartitionId, PartitionNo, QueueNo};
+use queen_core::types::{PartitionId, PartitionNo, QueueNo, Timestamp};
 
 const PID: Column<PartitionNo> = Column::at(0);
 const QID: Column<QueueNo> = Column::at(1);
 const NAME: Column<&str> = Column::at(2);
 const PARTITION_ID: Column<PartitionId> = Column::at(3);
-const CREATED_AT: Column<i64> = Column::at(4);
+const CREATED_AT: Column<Timestamp> = Column::at(4);
 
 #[derive(Clone)]
 pub struct Partition {
@@ -33,7 +33,7 @@ pub struct Partition {
     pub qid: QueueNo,
     pub name: String,
     pub id: PartitionId,
-    pub created_at: i64,
+    pub created_at: Timestamp,
     pub tid: Tid,
 }
 

@@ -8,12 +8,12 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Row, Tid};
 use crate::tables::common::group_rows::Place;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, Timestamp};
 use std::ops::{AddAssign, RangeInclusive, SubAssign};
 
 const PID: Column<PartitionNo> = Column::at(1);
-const OLDEST_AT: Column<i64> = Column::at(2);
-const NEWEST_AT: Column<i64> = Column::at(3);
+const OLDEST_AT: Column<Timestamp> = Column::at(2);
+const NEWEST_AT: Column<Timestamp> = Column::at(3);
 const MESSAGES: Column<i64> = Column::at(4);
 const APPENDED: Column<i64> = Column::at(5);
 const SEGMENTS: Column<i64> = Column::at(6);
@@ -67,8 +67,8 @@ impl SubAssign for Totals {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     pub pid: PartitionNo,
-    pub oldest_at: i64,
-    pub newest_at: i64,
+    pub oldest_at: Timestamp,
+    pub newest_at: Timestamp,
     pub totals: Totals,
 }
 
@@ -85,7 +85,7 @@ pub fn find(tables: &Tables, qid: QueueNo, pid: PartitionNo) -> Option<(Summary,
 
 pub fn write(tables: &Tables, qid: QueueNo, summary: &Summary, replaced: Option<Tid>) {
     let Totals { messages, appended, segments, bytes, .. } = summary.totals;
-    let span_bits = u64::BITS - summary.newest_at.abs_diff(summary.oldest_at).leading_zeros();
+    let span_bits = u64::BITS - summary.newest_at.raw().abs_diff(summary.oldest_at.raw()).leading_zeros();
     let row = [
         qid.into(),
         summary.pid.into(),
@@ -152,7 +152,7 @@ pub fn spanning(
     tables: &Tables,
     snapshot: &LatestSnapshot,
     qid: QueueNo,
-    bound @ (time, _): (i64, PartitionNo),
+    bound @ (time, _): (Timestamp, PartitionNo),
 ) -> Vec<PartitionNo> {
     let table = tables.partition_summary().borrow();
     let queue = eq(1, qid);
@@ -166,8 +166,8 @@ pub fn spanning(
         let keys = [
             queue,
             eq(2, Value::Int8(bits)),
-            cmp(3, Compare::GreaterOrEqual, Value::Time(time)),
-            cmp(3, Compare::LessOrEqual, Value::Time(latest)),
+            cmp(3, Compare::GreaterOrEqual, time),
+            cmp(3, Compare::LessOrEqual, latest),
         ];
         let mut scan = table.scan_in(BY_SPAN, &keys, snapshot);
         while let Some(Summary { pid, oldest_at, newest_at, .. }) = scan.forward().map(|row| from_row(&row)) {
@@ -187,7 +187,7 @@ pub enum Order {
 }
 
 impl Order {
-    pub fn place_of(self, summary: &Summary) -> (i64, PartitionNo) {
+    pub fn place_of(self, summary: &Summary) -> (Timestamp, PartitionNo) {
         (if self == Order::OldestFirst { summary.oldest_at } else { summary.newest_at }, summary.pid)
     }
 }
@@ -198,7 +198,7 @@ pub fn page(
     snapshot: &LatestSnapshot,
     qid: QueueNo,
     order: Order,
-    (time, pid): (i64, PartitionNo),
+    (time, pid): (Timestamp, PartitionNo),
     limit: usize,
 ) -> Vec<Summary> {
     let (table, mut found) = (tables.partition_summary().borrow(), Vec::new());
@@ -212,8 +212,8 @@ pub fn page(
         }
     };
     let (queue, beyond) = (eq(1, qid), if is_forward { Compare::Greater } else { Compare::Less });
-    read(&[queue, eq(2, Value::Time(time)), cmp(3, beyond, pid)]);
-    read(&[queue, cmp(2, beyond, Value::Time(time))]);
+    read(&[queue, eq(2, time), cmp(3, beyond, pid)]);
+    read(&[queue, cmp(2, beyond, time)]);
     found
 }
 

@@ -7,13 +7,13 @@ use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::pg::values::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::tables::storage::partition_summary::Totals;
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, Timestamp};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 const QID: Column<QueueNo> = Column::at(0);
 const UPTO_PID: Column<PartitionNo> = Column::at(1);
-const HORIZON: Column<i64> = Column::at(2);
+const HORIZON: Column<Timestamp> = Column::at(2);
 const PARTITIONS: Column<i64> = Column::at(3);
 const PARTITIONS_WITH_MESSAGES: Column<i64> = Column::at(4);
 const MESSAGES: Column<i64> = Column::at(5);
@@ -26,7 +26,7 @@ pub struct QueueSummary {
     /// Later partitions have no summary.
     pub upto_pid: PartitionNo,
     /// No idle partition was created or written after this time. It never falls.
-    pub horizon: i64,
+    pub horizon: Timestamp,
     pub totals: Totals,
 }
 
@@ -55,7 +55,7 @@ pub fn find(tables: &Tables, qid: QueueNo) -> Option<(QueueSummary, Tid)> {
 }
 
 /// Returns the latest horizon, committed or not.
-pub fn horizon(tables: &Tables, qid: QueueNo) -> Option<i64> {
+pub fn horizon(tables: &Tables, qid: QueueNo) -> Option<Timestamp> {
     let (table, mut latest) = (tables.queue_summary().borrow(), None);
     // The first scan misses both versions of the row if their writer ends between them.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {

@@ -10,13 +10,13 @@ use crate::pg::values::datum::Value;
 use crate::pg::values::row::{Origin, Row, Tid};
 use crate::tables::common::newest_row::NewestRowCache;
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment, TARGET_BLOCK_BYTES};
-use queen_core::types::{MessageId, PartitionNo};
+use queen_core::types::{MessageId, PartitionNo, Timestamp};
 use std::cell::Ref;
 
 const PID: Column<PartitionNo> = Column::at(0);
 const BASE: Column<i64> = Column::at(1);
 const FRAMES: Column<i32> = Column::at(2);
-const CREATED_AT: Column<i64> = Column::at(3);
+const CREATED_AT: Column<Timestamp> = Column::at(3);
 pub(in crate::tables) const DATA: Column<&[u8]> = Column::at(4);
 const TRIMMED_UPTO: Column<i64> = Column::at(1);
 
@@ -24,7 +24,7 @@ pub struct Stored {
     pub pid: PartitionNo,
     pub base: i64,
     pub frames: i64,
-    pub created_at: i64,
+    pub created_at: Timestamp,
     pub data: Vec<u8>,
     pub origin: Origin,
 }
@@ -79,7 +79,7 @@ pub struct Tail {
     /// The last offset ever written, or -1 if the partition has never had a message.
     pub offset: i64,
     /// Time at which the partition's last stored messages were written, or `None` if it has no stored messages.
-    pub written_at: Option<i64>,
+    pub written_at: Option<Timestamp>,
 }
 
 impl Tail {
@@ -138,7 +138,7 @@ fn stored(row: &Row<'_>) -> Stored {
 }
 
 thread_local! {
-    static LAST_BASE: NewestRowCache<PartitionNo> = const { NewestRowCache::new() };
+    static LAST_BASE: NewestRowCache<PartitionNo, i64> = const { NewestRowCache::new() };
 }
 
 /// Forgets which segment of each partition is the newest, because a rollback may have removed that segment.
@@ -191,7 +191,7 @@ fn trimmed_rows(trimmed: &Table, pid: PartitionNo) -> Vec<Tid> {
 pub struct NewSegment<'a> {
     pub base: i64,
     pub frames: usize,
-    pub created_at: i64,
+    pub created_at: Timestamp,
     pub data: &'a [u8],
     pub open_from: Option<i64>,
 }
@@ -222,7 +222,7 @@ pub fn insert(tables: &Tables, pid: PartitionNo, new: &NewSegment<'_>) {
 pub struct Head {
     pub base: i64,
     pub end: i64,
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// See [`super::overlap`].
     pub open_from: Option<i64>,
     pub origin: Origin,
@@ -322,12 +322,12 @@ fn walk_from(
 
 /// Returns the offset of the first message that was written at or after `time`. Uses a binary search over offsets,
 /// because later segments always have later times.
-pub fn first_since(tables: &Tables, pid: PartitionNo, time: i64) -> Option<i64> {
+pub fn first_since(tables: &Tables, pid: PartitionNo, time: Timestamp) -> Option<i64> {
     first_since_upto(tables, pid, time, tail(tables, pid, Visibility::CommittedNow))
 }
 
 /// Like [`first_since`], among the messages up to `tail`.
-pub fn first_since_upto(tables: &Tables, pid: PartitionNo, time: i64, tail: Tail) -> Option<i64> {
+pub fn first_since_upto(tables: &Tables, pid: PartitionNo, time: Timestamp, tail: Tail) -> Option<i64> {
     if tail.written_at.is_none_or(|at| at < time) {
         return None;
     }
@@ -356,7 +356,13 @@ pub fn first_since_upto(tables: &Tables, pid: PartitionNo, time: i64, tail: Tail
 }
 
 /// Returns the offset of the message with this id, if the message was stored between the times `from` and `to`.
-pub fn find_by_id(tables: &Tables, pid: PartitionNo, id: MessageId, from: i64, to: i64) -> Result<Option<i64>> {
+pub fn find_by_id(
+    tables: &Tables,
+    pid: PartitionNo,
+    id: MessageId,
+    from: Timestamp,
+    to: Timestamp,
+) -> Result<Option<i64>> {
     let Some(start) = first_since(tables, pid, from) else { return Ok(None) };
     let mut found = None;
     walk_all(tables, pid, start, |head, load| {

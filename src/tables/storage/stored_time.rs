@@ -8,17 +8,17 @@ use crate::pg::rows::table::Tables;
 use crate::pg::values::column::Column;
 use crate::pg::values::datum::Value;
 use crate::tables::storage::overlap;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 
 const UPTO: Column<i64> = Column::at(1);
-const AT: Column<i64> = Column::at(2);
+const AT: Column<Timestamp> = Column::at(2);
 
-pub fn is_ahead(created_at: i64, now: i64) -> bool {
+pub fn is_ahead(created_at: Timestamp, now: Timestamp) -> bool {
     created_at >= now + clock::MIN_STEP
 }
 
 /// Returns the time from which delays, retention and the window for duplicates count. It is never too early.
-pub fn of(tables: &Tables, pid: PartitionNo, offset: i64, created_at: i64, now: i64) -> i64 {
+pub fn of(tables: &Tables, pid: PartitionNo, offset: i64, created_at: Timestamp, now: Timestamp) -> Timestamp {
     if !is_ahead(created_at, now) {
         return created_at;
     }
@@ -30,14 +30,14 @@ pub fn of(tables: &Tables, pid: PartitionNo, offset: i64, created_at: i64, now: 
 }
 
 /// Returns the last offset that is dated ahead, but was stored by this time.
-pub fn last_by(tables: &Tables, pid: PartitionNo, time: i64) -> Option<i64> {
+pub fn last_by(tables: &Tables, pid: PartitionNo, time: Timestamp) -> Option<i64> {
     let table = tables.stored_time().borrow();
     let mut scan = table.scan(0, &[eq(1, pid)], Visibility::CommittedNow);
     let mut rows = std::iter::from_fn(|| scan.backward().map(|row| (row.get(UPTO), row.get(AT))));
     rows.find(|&(_, at)| at <= time).map(|(upto, _)| upto)
 }
 
-pub fn insert(tables: &Tables, pid: PartitionNo, upto: i64, now: i64) {
+pub fn insert(tables: &Tables, pid: PartitionNo, upto: i64, now: Timestamp) {
     tables.stored_time().borrow().insert(&[pid.into(), Value::Int8(upto), Value::Time(now)]);
 }
 

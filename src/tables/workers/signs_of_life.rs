@@ -1,6 +1,7 @@
 //! The times by which reports and claims tell whether their worker lives.
 
 use crate::pg::calls::spi;
+use queen_core::types::Timestamp;
 
 /// `since` is not among them, because it only ranks versions.
 const COLUMNS: [(&str, &[&str]); 3] = [
@@ -10,7 +11,7 @@ const COLUMNS: [(&str, &[&str]); 3] = [
 ];
 
 /// Dates those that lie ahead to `now`. Otherwise a dead worker would count as living until the clock has caught up.
-pub fn date_back(now: i64) {
+pub fn date_back(now: Timestamp) {
     for (table, columns) in COLUMNS {
         for column in columns {
             let statement = format!(

@@ -11,15 +11,15 @@ use crate::tables::workers::worker_claim::KEPT_FOR;
 use queen_core::events::Terms;
 use queen_core::events::roster::{Entry, POP_RENEWAL, Start};
 use queen_core::jobs::claims::Claim;
-use queen_core::types::GroupNo;
+use queen_core::types::{GroupNo, Timestamp};
 use std::collections::HashMap;
 use std::rc::Rc;
 
 const VERSION: Column<i64> = Column::at(1);
-const SINCE: Column<i64> = Column::at(2);
-const SEEN_AT: Column<i64> = Column::at(3);
-const HEARD_SINCE: Column<i64> = Column::at(4);
-const DECLARED_AT: Column<Option<i64>> = Column::at(5);
+const SINCE: Column<Timestamp> = Column::at(2);
+const SEEN_AT: Column<Timestamp> = Column::at(3);
+const HEARD_SINCE: Column<Timestamp> = Column::at(4);
+const DECLARED_AT: Column<Option<Timestamp>> = Column::at(5);
 const DECLARED_BY: Column<i32> = Column::at(6);
 const IS_STOPPED: Column<bool> = Column::at(7);
 const WORKER: Column<&str> = Column::at(8);
@@ -59,8 +59,8 @@ fn rows(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<(Tid, Entry)> {
 }
 
 /// Returns the group's entries whose last sign of life is after `time`.
-pub fn seen_after(tables: &Tables, gid: GroupNo, time: i64) -> Vec<Entry> {
-    let keys = [eq(1, gid), cmp(2, Compare::Greater, Value::Time(time))];
+pub fn seen_after(tables: &Tables, gid: GroupNo, time: Timestamp) -> Vec<Entry> {
+    let keys = [eq(1, gid), cmp(2, Compare::Greater, time)];
     rows(tables, BY_TIME, &keys).into_iter().map(|(_, entry)| entry).collect()
 }
 
@@ -71,8 +71,8 @@ pub fn is_claimed(tables: &Tables, gid: GroupNo, application: &str, version: i64
         eq(1, gid),
         eq(2, Value::Text("")),
         eq(3, Value::Text(application)),
-        cmp(4, Compare::Greater, Value::Time(now - POP_RENEWAL)),
-        cmp(4, Compare::LessOrEqual, Value::Time(now)),
+        cmp(4, Compare::Greater, now - POP_RENEWAL),
+        cmp(4, Compare::LessOrEqual, now),
     ];
     let table = tables.subscriber_claim().borrow();
     let mut scan = table.scan(BY_OWNER, &keys, Visibility::CommittedNow);

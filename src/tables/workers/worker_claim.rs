@@ -5,7 +5,7 @@ use crate::pg::process::clock;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::jobs::claims::{Claim, RENEWAL};
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 
 /// Time for which a claim that is not renewed is kept, in microseconds.
 pub(in crate::tables) const KEPT_FOR: i64 = 3_600_000_000;
@@ -36,10 +36,10 @@ const IS_SUBJECT: &str = "c.tenant = $1 AND c.queue = $2 AND c.subject = $3";
 #[derive(Clone, Copy)]
 pub struct Stored {
     pub claim: Claim,
-    pub created_at: i64,
-    pub renewed_at: i64,
+    pub created_at: Timestamp,
+    pub renewed_at: Timestamp,
     /// Since when the worker has reported without a silence, and its last report. `None` if it has made none here.
-    pub reports: Option<(i64, i64)>,
+    pub reports: Option<(Timestamp, Timestamp)>,
 }
 
 /// A report from before the claim is that of an earlier process with the same name.
@@ -78,7 +78,7 @@ pub fn put(key: Key<'_>, claim: &Claim) {
     spi::execute("writing a worker's claim", statement, &key.values(more));
 }
 
-pub fn note_life(key: Key<'_>, now: i64) {
+pub fn note_life(key: Key<'_>, now: Timestamp) {
     let statement = format!("UPDATE queen.worker_claim c SET seen_at = $5 WHERE {IS_SUBJECT} AND c.worker = $4");
     spi::execute("renewing a worker's claim", &statement, &key.values([spi::time(now)]));
 }

@@ -12,12 +12,12 @@ use queen_core::checkup::is_library;
 use queen_core::delivery::behind::SILENCE;
 use queen_core::events::ALL_TYPES;
 use queen_core::jobs::worker_report::{Details, JobTypes};
-use queen_core::types::{LeaseId, TenantId};
+use queen_core::types::{LeaseId, TenantId, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-const STARTED_AT: Column<i64> = Column::at(1);
-const SEEN_AT: Column<i64> = Column::at(2);
+const STARTED_AT: Column<Timestamp> = Column::at(1);
+const SEEN_AT: Column<Timestamp> = Column::at(2);
 const NAME: Column<&str> = Column::at(3);
 const CONSUMER_GROUP: Column<&str> = Column::at(4);
 const IS_STOPPED: Column<bool> = Column::at(5);
@@ -34,10 +34,10 @@ const MAX_WORKERS: usize = 5000;
 
 struct Stored {
     tid: Tid,
-    started_at: i64,
-    seen_at: i64,
+    started_at: Timestamp,
+    seen_at: Timestamp,
     is_stopped: bool,
-    stuck_since: Option<i64>,
+    stuck_since: Option<Timestamp>,
 }
 
 impl Stored {
@@ -51,7 +51,7 @@ impl Stored {
         }
     }
 
-    fn is_alive(&self, now: i64) -> bool {
+    fn is_alive(&self, now: Timestamp) -> bool {
         !self.is_stopped && now - self.seen_at < SILENCE
     }
 }
@@ -60,7 +60,7 @@ impl Stored {
 pub fn replace(tables: &Tables, tenant: TenantId, name: &str, group: &str, queues: &[&str], details: &Details) {
     let (table, now) = (tables.worker_report().borrow(), clock::now());
     let keys = [eq(1, tenant), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
-    let since_column = table.added_column::<i64>("stuck_since", TIMESTAMPTZOID);
+    let since_column = table.added_column::<Timestamp>("stuck_since", TIMESTAMPTZOID);
     let reason_column = table
         .position_of("stall_reason", TEXTOID)
         .filter(|column| since_column.map(Column::position) == Some(column + 1));
@@ -124,7 +124,7 @@ impl Able {
 }
 
 /// Returns the first report of a worker since its last silence, and its last one.
-pub fn times(tables: &Tables, tenant: TenantId, name: &str, group: &str) -> Option<(i64, i64)> {
+pub fn times(tables: &Tables, tenant: TenantId, name: &str, group: &str) -> Option<(Timestamp, Timestamp)> {
     let table = tables.worker_report().borrow();
     let keys = [eq(1, tenant), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
     let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
@@ -143,10 +143,10 @@ pub fn queues_if_alive(tables: &Tables, tenant: TenantId, name: &str, group: &st
 }
 
 /// Silence counts only from `heard_since` on, because after an outage all workers seem silent.
-pub fn able(tables: &Tables, tenant: TenantId, heard_since: i64) -> Vec<Able> {
+pub fn able(tables: &Tables, tenant: TenantId, heard_since: Timestamp) -> Vec<Able> {
     let (table, now) = (tables.worker_report().borrow(), clock::now());
     let mut scan = table.scan(0, &[eq(1, tenant)], Visibility::LatestSnapshot);
-    let mut newest = HashMap::<_, (i64, Option<Able>)>::new();
+    let mut newest = HashMap::<_, (Timestamp, Option<Able>)>::new();
     while let Some(row) = scan.forward() {
         let (worker, stored) = ((row.get(NAME).to_owned(), row.get(CONSUMER_GROUP).to_owned()), Stored::of(&row));
         if now - stored.seen_at.max(heard_since) < SILENCE
@@ -171,7 +171,7 @@ pub type Living = HashMap<(String, String), i32>;
 
 pub fn living(tables: &Tables, tenant: TenantId) -> Living {
     let mut living = Living::new();
-    for Able { group, queues, .. } in able(tables, tenant, i64::MIN) {
+    for Able { group, queues, .. } in able(tables, tenant, Timestamp::MIN) {
         queues.lines().for_each(|queue| *living.entry((queue.to_owned(), group.clone())).or_default() += 1);
     }
     living

@@ -3,6 +3,8 @@
 //! Their share of all keys cannot: with a key for each order, or at night, most keys have no message, whether the service
 //! works or not. So a key counts as flowing only if the group has completed a message that is newer than the late ones.
 
+use crate::types::Timestamp;
+
 /// A key is late if its next message has waited for more than this many microseconds.
 pub const LATE: i64 = 300_000_000;
 /// So many late keys are never a few.
@@ -12,10 +14,10 @@ const FLOWING_PER_LATE: usize = 3;
 
 /// Returns whether the late keys are few in every period up to now, so that a good day hides no stop in the evening.
 /// `late` has the time of each late key's next message, and `flowing` that of the last completed one of other keys.
-pub fn are_few(mut late: Vec<i64>, mut flowing: Vec<i64>) -> bool {
+pub fn are_few(mut late: Vec<Timestamp>, mut flowing: Vec<Timestamp>) -> bool {
     late.sort_unstable();
     flowing.sort_unstable();
-    let flowing_since = |time: i64| flowing.len() - flowing.partition_point(|&other| other <= time);
+    let flowing_since = |time: Timestamp| flowing.len() - flowing.partition_point(|&other| other <= time);
     (1..MANY).contains(&late.len())
         && late.iter().rev().zip(1..).all(|(&time, keys)| flowing_since(time) >= FLOWING_PER_LATE * keys)
 }

@@ -8,6 +8,7 @@ use crate::delivery::behind::SILENCE;
 use crate::jobs::claims::{self, Claim};
 use crate::jobs::worker_report::JobTypes;
 use crate::options::GroupOptions;
+use crate::types::Timestamp;
 use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -31,14 +32,14 @@ pub struct Entry {
     /// The declaration that it goes back to, if that is known.
     pub start: Option<Start>,
     /// Since when any subscriber of the group has been heard without a silence.
-    pub heard_since: i64,
+    pub heard_since: Timestamp,
 }
 
 /// A call of `queen.declare_events`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Start {
     /// Its time.
-    pub at: i64,
+    pub at: Timestamp,
     /// The process id of its session.
     pub session: i32,
 }
@@ -52,7 +53,7 @@ pub struct Report<'a> {
     /// The types of its handlers, if it has reported any.
     pub types: &'a JobTypes,
     /// Its first report since its last silence.
-    pub started_at: i64,
+    pub started_at: Timestamp,
     /// Whether this is its last report.
     pub is_stopped: bool,
 }
@@ -72,13 +73,13 @@ impl Entry {
 pub struct Roster<'a> {
     entries: Vec<Entry>,
     application: &'a str,
-    heard_since: i64,
-    now: i64,
+    heard_since: Timestamp,
+    now: Timestamp,
 }
 
 impl<'a> Roster<'a> {
     /// `stored` may have several entries with one identity, because writers do not wait for each other.
-    pub fn new(mut stored: Vec<Entry>, application: &'a str, now: i64) -> Self {
+    pub fn new(mut stored: Vec<Entry>, application: &'a str, now: Timestamp) -> Self {
         stored.sort_by_key(|entry| Reverse(entry.claim.seen_at));
         let heard_since = claims::heard_since(stored.first().map(|last| (last.heard_since, last.claim.seen_at)), now);
         let mut known = HashSet::new();
@@ -106,7 +107,7 @@ impl<'a> Roster<'a> {
     }
 
     /// Returns the rank of a version that somebody claims. A silence does not make it the newest, as a start would.
-    fn rank_of(&self, version: i64) -> Option<i64> {
+    fn rank_of(&self, version: i64) -> Option<Timestamp> {
         let all = self.entries.iter().map(|entry| entry.claim);
         all.filter(|claim| claim.version == version && !claim.is_stopped).map(|claim| claim.since).max()
     }
@@ -175,7 +176,7 @@ impl<'a> Roster<'a> {
     /// worker's first report, with the same types. If that is lost, they are those of the application's last pop.
     fn source_of_terms(&self, report: &Report<'_>) -> Option<&Entry> {
         let fits = |entry: &&Entry| report.types.0.is_empty() || report.types.is_exactly(&entry.terms.types);
-        let last_declared = |upto: i64| {
+        let last_declared = |upto: Timestamp| {
             let earlier = self.own_anonymous().filter(|entry| entry.start.is_none_or(|start| start.at <= upto));
             earlier.filter(fits).max_by_key(|one| (one.start.map(|start| start.at), one.claim.seen_at, one.claim.since))
         };
@@ -197,7 +198,7 @@ impl<'a> Roster<'a> {
     /// has, until it has had the time to report. It brings nothing back, because it may have been dead for long.
     pub fn agreement(&self, group: &GroupOptions) -> Agreement<'_> {
         let counts = |entry: &Entry, holds: fn(&Terms, &GroupOptions) -> bool| {
-            entry.claim.is_alive(i64::MIN, self.now)
+            entry.claim.is_alive(Timestamp::MIN, self.now)
                 || (!entry.is_anonymous()
                     && entry.claim.is_alive(self.heard_since, self.now)
                     && holds(&entry.terms, group))

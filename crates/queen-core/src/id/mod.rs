@@ -16,7 +16,7 @@
 //! Lease ids are also UUIDv7. The last 62 bits of a lease id contain the key of the consumer group (26 bits) and the
 //! key of the partition (36 bits), so that the cursor with this lease can be found without an index.
 
-use crate::types::{GroupNo, Id, LeaseId, MessageId, PartitionId, PartitionNo};
+use crate::types::{GroupNo, Id, LeaseId, MessageId, PartitionId, PartitionNo, Timestamp};
 use std::cell::RefCell;
 use uuid::{Uuid, Variant};
 
@@ -199,6 +199,16 @@ pub fn unix_micros<Of>(id: Id<Of>) -> Option<u64> {
     let millis = (id >> 80) as u64;
     let scaled = (id >> 64) as u64 & 0xfff;
     Some(millis * 1000 + scaled * 1000 / 4096)
+}
+
+/// Like [`unix_micros`], by PostgreSQL's clock.
+pub fn time_of<Of>(id: Id<Of>) -> Option<Timestamp> {
+    unix_micros(id).map(|micros| Timestamp::from_unix_micros(micros.cast_signed()))
+}
+
+/// Returns the `unix_micros` for the functions that create ids, which cannot have a time before 1970.
+pub fn unix_time(time: Timestamp) -> u64 {
+    u64::try_from(time.unix_micros()).unwrap_or(0)
 }
 
 /// Returns the id as text with 36 bytes: with hyphens and in lower case.

@@ -6,6 +6,7 @@
 //! microseconds.
 
 use crate::delivery::behind::SILENCE;
+use crate::types::Timestamp;
 
 /// A worker looks again after this time. One that does not report itself stays alive that way.
 const LOOK_INTERVAL: i64 = 20_000_000;
@@ -25,21 +26,21 @@ pub struct Claim {
     /// Equal for equal declarations.
     pub version: i64,
     /// Since when this version has had living workers. It ranks the versions.
-    pub since: i64,
+    pub since: Timestamp,
     /// The worker's last sign of life.
-    pub seen_at: i64,
+    pub seen_at: Timestamp,
     /// Whether the worker has said that it has stopped.
     pub is_stopped: bool,
 }
 
 impl Claim {
     /// Silence counts only from `heard_since` on, because after an outage all workers seem silent.
-    pub(crate) fn is_alive(&self, heard_since: i64, now: i64) -> bool {
+    pub(crate) fn is_alive(&self, heard_since: Timestamp, now: Timestamp) -> bool {
         !self.is_stopped && now - self.seen_at.max(heard_since) < SILENCE
     }
 
     /// A newer version has a higher rank.
-    pub(crate) fn rank(&self) -> (i64, i64) {
+    pub(crate) fn rank(&self) -> (Timestamp, i64) {
         (self.since, self.version)
     }
 
@@ -50,30 +51,30 @@ impl Claim {
 
     /// Returns whether a newer version has a living worker. This claim's worker has reached the database without a
     /// pause since `heard_since`.
-    pub fn is_outranked(&self, all: &[Self], heard_since: i64, now: i64) -> bool {
+    pub fn is_outranked(&self, all: &[Self], heard_since: Timestamp, now: Timestamp) -> bool {
         all.iter().any(|other| other.is_newer_than(self) && other.is_alive(heard_since, now))
     }
 }
 
 /// Returns since when a worker has reached the database without a pause, given its first and its last report.
-pub fn heard_since(reports: Option<(i64, i64)>, now: i64) -> i64 {
+pub fn heard_since(reports: Option<(Timestamp, Timestamp)>, now: Timestamp) -> Timestamp {
     match reports {
         Some((first, last)) if now - last < SILENCE => first.min(now),
         Some(_) => now,
-        None => i64::MIN,
+        None => Timestamp::MIN,
     }
 }
 
 /// Returns [`Claim::since`] for a worker that starts. One that joins or replaces workers of its version is as old as they are.
-pub fn since(version: i64, all: &[Claim], now: i64) -> i64 {
-    let equals = all.iter().filter(|other| other.version == version && other.is_alive(i64::MIN, now));
+pub fn since(version: i64, all: &[Claim], now: Timestamp) -> Timestamp {
+    let equals = all.iter().filter(|other| other.version == version && other.is_alive(Timestamp::MIN, now));
     // The clock may be coarse, or may have been set back.
-    let newest = || all.iter().map(|other| other.since.saturating_add(1)).fold(now, i64::max);
+    let newest = || all.iter().map(|other| other.since.next()).fold(now, Timestamp::max);
     equals.map(|other| other.since).max().unwrap_or_else(newest)
 }
 
 /// Returns the time until a worker whose version holds must look again. `next_run` is that of its schedule.
-pub fn next_look(next_run: Option<i64>, now: i64) -> i64 {
+pub fn next_look(next_run: Option<Timestamp>, now: Timestamp) -> i64 {
     match next_run.map(|time| time - now) {
         Some(left) if left > BEFORE_RUN + AFTER_RUN => (left - BEFORE_RUN).min(LOOK_INTERVAL),
         Some(left) if left >= 0 => left + AFTER_RUN,
@@ -85,7 +86,12 @@ pub fn next_look(next_run: Option<i64>, now: i64) -> i64 {
 
 /// Returns whether a worker that gets its schedule back must make up for `missed`, its first time after the last run.
 /// It need not if the other version ran less than half an interval before, and `following` has not passed too.
-pub fn must_catch_up(missed: i64, following: i64, run_of_other_version: Option<i64>, now: i64) -> bool {
+pub fn must_catch_up(
+    missed: Timestamp,
+    following: Timestamp,
+    run_of_other_version: Option<Timestamp>,
+    now: Timestamp,
+) -> bool {
     let is_covered = run_of_other_version.is_some_and(|run| missed - run < (following - missed) / 2);
     missed <= now && (following <= now || !is_covered)
 }
@@ -96,7 +102,7 @@ mod tests {
 
     const NOW: i64 = 100 * SILENCE;
 
-    fn claim(version: i64, since: i64, silent_for: i64) -> Claim {
+    fn claim(version: i64, since: Timestamp, silent_for: i64) -> Claim {
         Claim { version, since, seen_at: NOW - silent_for, is_stopped: false }
     }
 

@@ -4,7 +4,7 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::headers::Headers;
-use crate::types::{FlowId, GroupNo, MessageId, PartitionNo, QueueNo};
+use crate::types::{FlowId, GroupNo, MessageId, PartitionNo, QueueNo, Timestamp};
 use crate::{id, input, names};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -52,7 +52,7 @@ pub struct JobFilter {
     /// Only partitions with this name.
     pub partition: Option<String>,
     /// When the job was enqueued.
-    pub times: std::ops::Range<i64>,
+    pub times: std::ops::Range<Timestamp>,
     /// Only the message at this offset of the partition, and those that its group gets before it.
     pub up_to_offset: Option<i64>,
     states: Vec<LiveState>,
@@ -69,7 +69,7 @@ fn invalid(message: impl Into<String>) -> Error {
 
 impl JobFilter {
     /// Reads a JSON object. `read_time` gets the text of a time and its key.
-    pub fn parse(json: &str, read_time: impl Fn(&str, &str) -> Result<i64, Error>) -> Result<Self, Error> {
+    pub fn parse(json: &str, read_time: impl Fn(&str, &str) -> Result<Timestamp, Error>) -> Result<Self, Error> {
         let given = input::filter::fields(json)
             .ok_or_else(|| invalid(r#"filter must be a JSON object such as {"queue": "emails"}"#))?;
         if let Some(key) = given.keys().find(|key| !KEYS.contains(&key.as_str())) {
@@ -82,7 +82,7 @@ impl JobFilter {
             queue: text("queue")?,
             group: text("consumerGroup")?,
             partition: text("partition")?,
-            times: time("from")?.unwrap_or(i64::MIN)..time("to")?.unwrap_or(i64::MAX),
+            times: time("from")?.unwrap_or(Timestamp::MIN)..time("to")?.unwrap_or(Timestamp::MAX),
             up_to_offset: given.get("upToOffset").map(read_offset).transpose()?,
             states: given.get("state").map_or(Ok(LiveState::ALL.to_vec()), read_states)?,
             job: text("job")?,
@@ -227,7 +227,7 @@ pub struct JobCursor {
 #[derive(Clone, Copy)]
 pub enum Rank {
     /// For running and retrying jobs.
-    Time(i64),
+    Time(Timestamp),
     /// For waiting jobs.
     Queue(QueueNo),
 }
@@ -236,29 +236,29 @@ impl JobCursor {
     /// Returns the place of a job that is stored in a partition.
     pub fn of_stored(state: LiveState, rank: Rank, pid: PartitionNo, gid: GroupNo, offset: i64) -> Self {
         let rank = match rank {
-            Rank::Time(time) => time,
+            Rank::Time(time) => time.raw(),
             Rank::Queue(qid) => qid.raw(),
         };
         Self { state, key: [rank, pid.raw(), gid.raw(), offset] }
     }
 
     /// Returns the place of a scheduled job.
-    pub fn of_scheduled(due_at: i64, pushed_at: i64, id: MessageId) -> Self {
+    pub fn of_scheduled(due_at: Timestamp, pushed_at: Timestamp, id: MessageId) -> Self {
         // Flipping the highest bit of each half makes signed numbers sort like ids.
         let [high, low] = [id.raw() >> 64, id.raw()].map(|half| half as i64 ^ i64::MIN);
-        Self { state: LiveState::Scheduled, key: [due_at, pushed_at, high, low] }
+        Self { state: LiveState::Scheduled, key: [due_at.raw(), pushed_at.raw(), high, low] }
     }
 
     /// Returns the arguments of [`Self::of_scheduled`].
-    pub fn scheduled(self) -> (i64, i64, MessageId) {
+    pub fn scheduled(self) -> (Timestamp, Timestamp, MessageId) {
         let [due_at, pushed_at, high, low] = self.key;
         let [high, low] = [high, low].map(|half| u128::from((half ^ i64::MIN) as u64));
-        (due_at, pushed_at, MessageId::new(high << 64 | low))
+        (Timestamp::new(due_at), Timestamp::new(pushed_at), MessageId::new(high << 64 | low))
     }
 
     /// Returns the [`Rank::Time`] of a stored job.
-    pub fn time(self) -> i64 {
-        self.key[0]
+    pub fn time(self) -> Timestamp {
+        Timestamp::new(self.key[0])
     }
 
     /// Returns the [`Rank::Queue`] and the partition of a stored job.

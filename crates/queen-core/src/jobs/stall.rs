@@ -1,5 +1,7 @@
 //! When work counts as stalled: it is open and due, and nothing ends. Times are microseconds.
 
+use crate::types::Timestamp;
+
 /// For so long, nothing must have ended or reported progress.
 pub const STALL_TIME: i64 = 1_800_000_000;
 
@@ -38,11 +40,11 @@ impl Cause {
 #[derive(Clone, Copy, Default)]
 pub struct OpenJob {
     /// When it was stored.
-    pub stored_at: i64,
+    pub stored_at: Timestamp,
     /// `None` between two attempts.
-    pub running_since: Option<i64>,
+    pub running_since: Option<Timestamp>,
     /// When the next attempt may begin.
-    pub due_at: i64,
+    pub due_at: Timestamp,
     /// An ordered partition does not count them, and no partition counts a release.
     pub deferrals: i32,
     /// Retries after failures end by themselves.
@@ -51,7 +53,7 @@ pub struct OpenJob {
 
 impl OpenJob {
     /// Returns why the job may be stalled, and since when, as far as the job tells.
-    pub fn sign(self, now: i64) -> Option<(Cause, i64)> {
+    pub fn sign(self, now: Timestamp) -> Option<(Cause, Timestamp)> {
         let is_deferred_often =
             self.deferrals >= MANY_DEFERRALS && (now - self.stored_at) / i64::from(self.deferrals) < STALL_TIME;
         match self.running_since {
@@ -69,15 +71,16 @@ pub struct Pace {
     /// The number of messages that it had settled.
     pub settled: i64,
     /// When it first had that number.
-    pub first_seen_at: i64,
+    pub first_seen_at: Timestamp,
     /// When it last had another.
-    pub ended_after: Option<i64>,
+    pub ended_after: Option<Timestamp>,
 }
 
 impl Pace {
     /// Corrects the time of a [sign](OpenJob::sign). Returns `None` if a message has just ended.
-    pub fn quiet_since(self, sign_since: i64, settled: i64) -> Option<i64> {
-        (settled == self.settled).then(|| sign_since.min(self.first_seen_at).max(self.ended_after.unwrap_or(i64::MIN)))
+    pub fn quiet_since(self, sign_since: Timestamp, settled: i64) -> Option<Timestamp> {
+        (settled == self.settled)
+            .then(|| sign_since.min(self.first_seen_at).max(self.ended_after.unwrap_or(Timestamp::MIN)))
     }
 }
 
@@ -85,14 +88,14 @@ impl Pace {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Turn {
     /// When its lease began, or when its pause ends.
-    pub at: i64,
+    pub at: Timestamp,
     /// Its deliveries that have ended and were counted. A job whose count grows ends by itself, or is reported as redelivered.
     pub deliveries: i32,
 }
 
 impl Turn {
     /// Returns false for a job for later, for a long run, and for a job that nobody takes.
-    pub fn is_near(self, now: i64) -> bool {
+    pub fn is_near(self, now: Timestamp) -> bool {
         (self.at - now).abs() <= SOON
     }
 }
@@ -105,19 +108,19 @@ pub struct Streak {
     /// How often the turn was another than at the look before.
     pub changes: i32,
     /// The time of the first look.
-    pub first_seen_at: i64,
+    pub first_seen_at: Timestamp,
     /// The time of the last look.
-    pub seen_at: i64,
+    pub seen_at: Timestamp,
 }
 
 impl Streak {
     /// Begins with the first look at a job.
-    pub fn begin(turn: Turn, now: i64) -> Option<Self> {
+    pub fn begin(turn: Turn, now: Timestamp) -> Option<Self> {
         turn.is_near(now).then_some(Self { turn, changes: 0, first_seen_at: now, seen_at: now })
     }
 
     /// Adds a look. Returns `None` if the streak has ended, or if nobody has looked for too long.
-    pub fn extend(self, turn: Turn, now: i64) -> Option<Self> {
+    pub fn extend(self, turn: Turn, now: Timestamp) -> Option<Self> {
         let is_watched = (0..=STALL_TIME).contains(&(now - self.seen_at));
         let changes = self.changes.saturating_add((turn.at != self.turn.at).into());
         (is_watched && turn.is_near(now) && turn.deliveries == self.turn.deliveries).then_some(Self {
@@ -129,7 +132,7 @@ impl Streak {
     }
 
     /// Returns whether the job only ever comes back. Each return can show as two changes: to a pause, and to a lease.
-    pub fn is_loop(self, now: i64) -> bool {
+    pub fn is_loop(self, now: Timestamp) -> bool {
         now - self.first_seen_at > STALL_TIME
             && self.changes >= 2 * MANY_DEFERRALS - 1
             && (self.seen_at - self.first_seen_at) / i64::from(self.changes) <= SOON

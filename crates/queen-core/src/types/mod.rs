@@ -10,4 +10,4 @@ mod time;
 
 pub use id::{DeadLetterId, FlowId, Id, KindHash, LeaseId, MessageId, PartitionId, PlanId, TenantId, TraceId};
 pub use number::{GroupNo, Number, PartitionNo, QueueNo};
-pub use time::{Moment, Steady};
+pub use time::{Moment, Steady, Timestamp};

@@ -8,4 +8,4 @@ macro_rules! markers {
     )*};
 }
 
-markers!(Queue, Group, Partition, Tenant, Lease, Plan, DeadLetter, Trace, Message, Kind, SteadyClock);
+markers!(Queue, Group, Partition, Tenant, Lease, Plan, DeadLetter, Trace, Message, Kind, SteadyClock, WallClock);

@@ -6,6 +6,8 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Add, Sub};
 
+/// A time of day, as PostgreSQL stores a `timestamptz`. Its clock begins at 2000-01-01 00:00 UTC, and can be set forward or back.
+pub type Timestamp = Moment<of::WallClock>;
 /// A time of the clock that is never set, for timeouts and for measuring. All processes of a machine share that clock, but
 /// it begins anew with the machine, so no table stores its times.
 pub type Steady = Moment<of::SteadyClock>;
@@ -19,6 +21,8 @@ pub struct Moment<Clock>(i64, #[serde(skip)] PhantomData<Clock>);
 impl<Clock> Moment<Clock> {
     /// Before all others: PostgreSQL's `-infinity`.
     pub const MIN: Self = Self::new(i64::MIN);
+    /// The clock's beginning, which is also the default.
+    pub const START: Self = Self::new(0);
     /// Never: PostgreSQL's `infinity`.
     pub const MAX: Self = Self::new(i64::MAX);
 
@@ -52,9 +56,54 @@ impl<Clock> Moment<Clock> {
         Self::new(self.0.saturating_sub(duration))
     }
 
+    /// Returns the last multiple of `step` that is not later.
+    pub const fn rounded_down(self, step: i64) -> Self {
+        Self::new(self.0.saturating_sub(self.0.rem_euclid(step)))
+    }
+
+    /// Returns how many whole periods have passed since the clock's beginning.
+    pub const fn periods(self, period: i64) -> i64 {
+        self.0.div_euclid(period)
+    }
+
+    /// Returns the time between the two, whichever is earlier.
+    pub const fn distance_from(self, other: Self) -> i64 {
+        self.0.saturating_sub(other.0).saturating_abs()
+    }
+
+    /// Returns bytes to store or to hash.
+    pub const fn to_le_bytes(self) -> [u8; 8] {
+        self.0.to_le_bytes()
+    }
+
     /// Like `self - earlier`, for times that may be [`Self::MIN`] or [`Self::MAX`].
     pub const fn saturating_since(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
+    }
+}
+
+impl Timestamp {
+    /// The microseconds from 1970 to 2000.
+    const UNIX_SHIFT: i64 = 946_684_800_000_000;
+
+    /// Converts microseconds since 1970.
+    pub const fn from_unix_micros(micros: i64) -> Self {
+        Self::new(micros.saturating_sub(Self::UNIX_SHIFT))
+    }
+
+    /// Converts seconds since 1970.
+    pub const fn from_unix_seconds(seconds: i64) -> Self {
+        Self::from_unix_micros(seconds.saturating_mul(1_000_000))
+    }
+
+    /// Returns the whole seconds since 1970.
+    pub const fn unix_seconds(self) -> i64 {
+        self.unix_micros().div_euclid(1_000_000)
+    }
+
+    /// Returns the microseconds since 1970.
+    pub const fn unix_micros(self) -> i64 {
+        self.0.saturating_add(Self::UNIX_SHIFT)
     }
 }
 

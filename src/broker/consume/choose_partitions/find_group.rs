@@ -11,7 +11,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
 use queen_core::defaults::Rule;
 use queen_core::options::Interface;
-use queen_core::types::{GroupNo, TenantId};
+use queen_core::types::{GroupNo, TenantId, Timestamp};
 
 impl Search<'_> {
     /// Pops from the partition that the client has named. Creates the group if it does not exist, but does not create
@@ -25,7 +25,7 @@ impl Search<'_> {
     }
 
     /// If a group that this pop creates skips the stored messages, returns since when the client asks for new ones.
-    pub(in crate::broker::consume) fn new_since(&self) -> Option<i64> {
+    pub(in crate::broker::consume) fn new_since(&self) -> Option<Timestamp> {
         match self.start.as_ref().map(|wish| wish.start) {
             Ok(Start::New) => Some(clock::now()),
             Ok(Start::NewSince(at)) => Some(at),

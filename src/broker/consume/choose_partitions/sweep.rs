@@ -13,7 +13,7 @@ use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::delivery_hint::{DueHint, Hint};
 use crate::tables::storage::partition;
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 
 /// Number of partitions that are read at once.
 const PAGE: usize = 256;
@@ -28,7 +28,7 @@ pub(super) struct Sweep {
     /// The partitions that the pop has not visited.
     rest: Reach,
     /// The visited ones that need a hint, with its time unless that is now.
-    revisits: Vec<(PartitionNo, Option<i64>)>,
+    revisits: Vec<(PartitionNo, Option<Timestamp>)>,
     misses: usize,
 }
 

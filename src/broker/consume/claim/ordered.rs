@@ -14,6 +14,7 @@ use crate::tables::position::cursor::{self, Cursor};
 use crate::tables::storage::segment;
 use queen_core::delivery::ack::NextLease;
 use queen_core::delivery::limit::Allowed;
+use queen_core::types::Timestamp;
 
 pub(super) fn claim(
     consumer: &Consumer<'_>,
@@ -164,8 +165,8 @@ fn lease(
     cursor: &mut Cursor,
     found: Messages,
     request: &mut ClaimRequest,
-    now: i64,
-    store: impl FnOnce(&mut Cursor, i64),
+    now: Timestamp,
+    store: impl FnOnce(&mut Cursor, Timestamp),
 ) -> Batch {
     let (attempt, failures) = (cursor.deliveries.record(found.first, found.last), cursor.retries);
     let holds_up_more = has_more(cursor, &found) == Some(true);

@@ -17,6 +17,7 @@ use crate::tables::storage::segment;
 use queen_core::defaults::Rule;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::limit::History;
+use queen_core::types::Timestamp;
 use std::cell::Cell;
 
 pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &mut ClaimRequest) -> Result<Claim> {
@@ -66,7 +67,7 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
 const MAX_PRECEDENCE: i32 = 10;
 
 /// Beyond [`MAX_PRECEDENCE`], chance decides which kind comes first, so that neither starves the other.
-fn is_turn_of_new(due: &Due, now: i64) -> bool {
+fn is_turn_of_new(due: &Due, now: Timestamp) -> bool {
     thread_local! {
         static IN_A_ROW: Cell<i32> = const { Cell::new(0) };
     }
@@ -91,14 +92,14 @@ struct Pop<'a, 'h> {
     held: HeldReceived<'h>,
     request: &'a mut ClaimRequest,
     reader: Reader<'a>,
-    now: i64,
+    now: Timestamp,
     batches: Vec<Batch>,
     /// Whether the next pop may find messages that were received before.
     has_more: bool,
     /// Whether the pop has a message that [comes singly](Self::comes_singly), and so takes no other from this partition.
     is_alone: bool,
     /// The time until which the next new message is delayed.
-    not_before: Option<i64>,
+    not_before: Option<Timestamp>,
     /// Invalid keys fail the whole pop, unlike damage, which only postpones its messages.
     key_error: Option<Error>,
 }

@@ -10,7 +10,7 @@ use crate::pg::process::{clock, database};
 use crate::pg::rows::table::Tables;
 use crate::pg::values::row::{IfLocked, Lock};
 use crate::tables::position::delivery::{self, Delivery};
-use queen_core::types::{GroupNo, PartitionNo};
+use queen_core::types::{GroupNo, PartitionNo, Timestamp};
 use std::cell::RefCell;
 
 /// Maximum number of rows that one worker reads, and of single messages that it writes.
@@ -28,7 +28,7 @@ pub(super) fn would_hide_rest(due: &[Delivery], mut wanted: i64, comes_singly: i
 
 thread_local! {
     /// The deliveries that this backend has seen before its last split, and when that has ended.
-    static SPLIT: RefCell<(Vec<Delivery>, i64)> = RefCell::default();
+    static SPLIT: RefCell<(Vec<Delivery>, Timestamp)> = RefCell::default();
 }
 
 /// Runs [`in_worker`], and waits for it. Returns `false` if PostgreSQL has no worker to spare.

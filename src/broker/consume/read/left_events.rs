@@ -10,7 +10,7 @@ use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::commit::transaction;
 use crate::pg::process::clock;
 use crate::tables::position::delivery::{self, Due};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Timestamp};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ pub struct LeftEvents {
     /// Tells subscribers with different handlers apart.
     settings_hash: u64,
     /// When the first event was left.
-    since: i64,
+    since: Timestamp,
     /// Partition and offset.
     events: BTreeSet<(PartitionNo, i64)>,
     /// How many partitions the current pop or wait has found unchanged.
@@ -87,7 +87,7 @@ impl LeftEvents {
         (self.since..self.expires_at()).contains(&clock::now())
     }
 
-    pub fn expires_at(&self) -> i64 {
+    pub fn expires_at(&self) -> Timestamp {
         self.since + RECHECK
     }
 
@@ -116,7 +116,7 @@ impl LeftEvents {
     }
 
     /// Like [`delivery::due`], without the events that were left.
-    pub fn other_due(&self, consumer: &Consumer<'_>, now: i64, wanted: usize) -> Due {
+    pub fn other_due(&self, consumer: &Consumer<'_>, now: Timestamp, wanted: usize) -> Due {
         let (gid, pid) = consumer.ids();
         // Twice their number, so that a pop which leaves row after row needs few scans.
         let mut due = delivery::due(consumer.tables, gid, pid, now, wanted + 2 * self.count_in(pid));
@@ -137,7 +137,7 @@ impl LeftEvents {
     fn is_unchanged(&self, consumer: &Consumer<'_>) -> bool {
         let now = clock::now();
         let Outlook { next, rolled_back, again_at, .. } = consumer.outlook(now, Redeliveries::Due);
-        let is_later = |time: Option<i64>| time.is_none_or(|time| time > now);
+        let is_later = |time: Option<Timestamp>| time.is_none_or(|time| time > now);
         if rolled_back.is_some() {
             return false;
         }

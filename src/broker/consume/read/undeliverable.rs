@@ -21,6 +21,7 @@ use queen_core::delivery::limit::Allowed;
 use queen_core::failure::classify::Class;
 use queen_core::jobs::outcome::Outcome;
 use queen_core::segment::Frame;
+use queen_core::types::Timestamp;
 
 /// Maximum number of undeliverable messages that one pop turns into dead letters, because the client waits until all
 /// these dead letters are written.
@@ -38,7 +39,7 @@ pub(super) enum Next {
 #[derive(Clone, Copy)]
 enum Cause {
     /// The message's deadline, given in microseconds since 2000-01-01 UTC, has passed.
-    Expired(i64),
+    Expired(Timestamp),
     Deliveries(i32),
 }
 

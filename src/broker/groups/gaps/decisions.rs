@@ -14,7 +14,7 @@ use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::{partition, segment};
 use queen_core::events::{ALL_TYPES, type_of};
 use queen_core::options::ReplayTo;
-use queen_core::types::{DeadLetterId, QueueNo};
+use queen_core::types::{DeadLetterId, QueueNo, Timestamp};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ pub struct Decisions {
 
 struct Tally {
     group: Subscription,
-    marks_since: Option<i64>,
+    marks_since: Option<Timestamp>,
     deleted_followers: i64,
     keys_with_gap: i64,
     /// The decisions for its source that a rebuild does not follow.
@@ -134,7 +134,7 @@ impl Decisions {
     }
 
     /// Counts a replay that also reaches the other groups of its queue, which have had the original since `stored_at`.
-    fn add_replay_to_all(&mut self, tables: &Tables, letter: &Address, stored_at: i64) {
+    fn add_replay_to_all(&mut self, tables: &Tables, letter: &Address, stored_at: Timestamp) {
         let Some((queue, tallies)) = self.of_queue(tables, letter.qid) else { return };
         let forgotten = LazyCell::new(|| marks::Forgotten::of(tables, queue.tenant));
         for tally in tallies.iter_mut().filter(|one| one.group.name != letter.group && one.group.start_at <= stored_at)

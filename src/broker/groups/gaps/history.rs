@@ -5,7 +5,7 @@ use crate::broker::storage::survey::Survey;
 use crate::pg::process::interrupts;
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::{erased_messages, removed_messages};
-use queen_core::types::{PartitionNo, QueueNo};
+use queen_core::types::{PartitionNo, QueueNo, Timestamp};
 
 pub(super) struct History {
     pub stored: i64,
@@ -31,9 +31,9 @@ impl History {
     }
 }
 
-pub(super) fn has_message_before(tables: &Tables, qid: QueueNo, time: i64) -> bool {
+pub(super) fn has_message_before(tables: &Tables, qid: QueueNo, time: Timestamp) -> bool {
     let survey = Survey::of(tables, qid);
-    let oldest_idle = survey.idle_oldest_first((i64::MIN, PartitionNo::MAX)).next();
+    let oldest_idle = survey.idle_oldest_first((Timestamp::MIN, PartitionNo::MAX)).next();
     oldest_idle.is_some_and(|summary| summary.oldest_at < time)
         || survey.active().any(|partition| {
             let mut range = StoredRange::read(tables, partition.pid);

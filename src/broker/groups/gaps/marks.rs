@@ -6,13 +6,13 @@ use crate::pg::rows::table::Tables;
 use crate::tables::database::version_history;
 use crate::tables::settle::mark_horizon::{self, ANY_GROUP};
 use crate::tables::settle::processed_mark::MarkTable;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 
 /// What housekeeping has deleted of a tenant's marks.
 pub(super) struct Forgotten {
     tenant: TenantId,
     /// Any group may have lost marks before this time.
-    common_limit: i64,
+    common_limit: Timestamp,
 }
 
 impl Forgotten {
@@ -21,20 +21,20 @@ impl Forgotten {
     }
 
     /// Returns the time from which on the group has all its marks. A mark is never older than its message.
-    pub fn kept_since(&self, tables: &Tables, group: &str) -> i64 {
+    pub fn kept_since(&self, tables: &Tables, group: &str) -> Timestamp {
         self.common_limit.max(recorded_limit(tables, self.tenant, group))
     }
 }
 
-fn recorded_limit(tables: &Tables, tenant: TenantId, group: &str) -> i64 {
-    mark_horizon::find(tables, tenant, group).map_or(i64::MIN, |at| at.saturating_add(1))
+fn recorded_limit(tables: &Tables, tenant: TenantId, group: &str) -> Timestamp {
+    mark_horizon::find(tables, tenant, group).map_or(Timestamp::MIN, |at| at.saturating_add(1))
 }
 
 /// Releases before 0.6.0 have deleted the oldest marks of all groups without a record, by default after 30 days.
-fn unrecorded_limit(tables: &Tables) -> i64 {
+fn unrecorded_limit(tables: &Tables) -> Timestamp {
     let updated_at = version_history::reached("0.6.0").unwrap_or_else(clock::now);
     let limit = Lifetime::shortest().min(Lifetime::Days(30)).limit_at(updated_at);
-    MarkTable::ALL.into_iter().filter_map(|table| table.oldest_before(tables, limit)).fold(limit, i64::min)
+    MarkTable::ALL.into_iter().filter_map(|table| table.oldest_before(tables, limit)).fold(limit, Timestamp::min)
 }
 
 pub(super) fn warning(subject: &str, messages: i64) -> String {

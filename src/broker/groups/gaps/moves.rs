@@ -14,6 +14,7 @@ use crate::tables::dead_letters::dead_letter_state;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition::Partition;
+use queen_core::types::Timestamp;
 
 /// The predicted effect of a seek.
 #[derive(Default)]
@@ -63,7 +64,7 @@ fn describe_deleted(
     tables: &Tables,
     queue: &Queue,
     only: Option<&Partition>,
-    time: i64,
+    time: Timestamp,
     of_younger: i64,
 ) -> Option<String> {
     let wants_all = queue::created_at(tables, queue.qid).is_some_and(|at| time <= at);

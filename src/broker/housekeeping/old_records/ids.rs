@@ -26,7 +26,7 @@ pub fn aliases() -> Deleted {
         let report = job_outcome::for_flow(&tables, &Job::new(alias.tenant, &alias.queue, alias.leads_to, None));
         if !report.is_ok_and(|report| matches!(report.stage, Stage::Unknown)) {
             // The pause doubles, because a queue may keep its jobs for ever.
-            let age = id::unix_micros(alias.message_id).map_or(0, |at| now - clock::from_unix(at));
+            let age = id::time_of(alias.message_id).map_or(0, |at| now - at);
             alias.check_at = now + age.max(CHECK_INTERVAL);
             alias.insert(&tables);
             deleted.rows -= 1;

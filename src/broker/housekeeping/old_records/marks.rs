@@ -11,7 +11,7 @@ use crate::pg::rows::table::Tables;
 use crate::tables::housekeeping::maintenance_bookmarks::MarkSearch;
 use crate::tables::settle::mark_horizon::{ANY_GROUP, Horizons};
 use crate::tables::settle::processed_mark::MarkTable;
-use queen_core::types::TenantId;
+use queen_core::types::{TenantId, Timestamp};
 use std::cell::LazyCell;
 
 /// Deletes a batch from each table.
@@ -38,11 +38,11 @@ fn search_table(
     table: MarkTable,
     search: &mut MarkSearch,
     lifetimes: &Lifetimes,
-    now: i64,
+    now: Timestamp,
     horizons: &mut Horizons,
 ) -> Deleted {
     let limit_of = |tenant, group: &str| lifetimes.of_group(tenant, group).limit_at(now);
-    let mut note = |tenant: TenantId, owner: &str, at: i64| {
+    let mut note = |tenant: TenantId, owner: &str, at: Timestamp| {
         let is_unknown = matches!(table, MarkTable::ForAllGroups) && !lifetimes.has_group(tenant, owner);
         horizons.add(tenant, if is_unknown { ANY_GROUP } else { owner }, at);
     };
@@ -64,7 +64,7 @@ fn search_table(
             return Deleted { rows, has_more: true };
         }
     }
-    let old = search.patrol.unwrap_or(i64::MIN)..Lifetime::shortest().limit_at(now);
+    let old = search.patrol.unwrap_or(Timestamp::MIN)..Lifetime::shortest().limit_at(now);
     let batch = table.delete_expired(tables, old, BATCH, limit_of, &mut note);
     // A patrol that has begun in the middle goes on at the start.
     let has_more = batch.deleted > 0 && batch.next.or(search.patrol).is_some();

@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::groups::subscription::{self, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::partition;
-use queen_core::types::{PartitionNo, QueueNo, TenantId};
+use queen_core::types::{PartitionNo, QueueNo, TenantId, Timestamp};
 use std::collections::HashMap;
 
 pub struct ListedQueue {
@@ -24,7 +24,7 @@ pub struct Candidates<'t> {
     /// By qid.
     pub queues: HashMap<QueueNo, ListedQueue>,
     /// Time and pid of the first segment to list, of each partition for which no summary tells that. Ascending.
-    visited: Vec<(i64, PartitionNo)>,
+    visited: Vec<(Timestamp, PartitionNo)>,
     /// Of the queues whose idle partitions can have matches.
     surveys: Vec<Survey<'t>>,
 }
@@ -60,7 +60,7 @@ impl<'t> Candidates<'t> {
     }
 
     /// Returns time and pid of each partition's first segment to list, in descending order.
-    pub fn newest_first(&self) -> impl Iterator<Item = (i64, PartitionNo)> {
+    pub fn newest_first(&self) -> impl Iterator<Item = (Timestamp, PartitionNo)> {
         let mut visited = self.visited.iter().rev().copied().peekable();
         let mut idle = idle_partitions::newest_first(&self.surveys, self.filter.upper_bound())
             .take_while(|summary| summary.newest_at >= self.filter.from)
@@ -71,7 +71,7 @@ impl<'t> Candidates<'t> {
 
     fn visit(&mut self, pids: impl IntoIterator<Item = PartitionNo>) {
         for pid in pids {
-            let segment = self.filter.last_segment(self.tables, pid, i64::MAX);
+            let segment = self.filter.last_segment(self.tables, pid, Timestamp::MAX);
             self.visited.extend(segment.map(|segment| (segment.created_at, pid)));
         }
     }

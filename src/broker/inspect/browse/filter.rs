@@ -5,7 +5,7 @@ use crate::pg::rows::index_scan::Visibility;
 use crate::pg::rows::table::Tables;
 use crate::tables::storage::segment::{self, Head};
 use queen_core::list_place::ListPlace;
-use queen_core::types::{PartitionId, PartitionNo};
+use queen_core::types::{PartitionId, PartitionNo, Timestamp};
 use std::collections::HashSet;
 
 /// Selects messages for [`super::newest_first`].
@@ -14,9 +14,9 @@ pub struct MessageFilter<'a> {
     pub partition: Option<&'a str>,
     pub partition_ids: Option<HashSet<PartitionId>>,
     /// Selects only messages stored at or after this time.
-    pub from: i64,
+    pub from: Timestamp,
     /// Selects only messages stored before this time.
-    pub to: i64,
+    pub to: Timestamp,
     /// Selects only messages that follow this one, the last message of the previous page of results.
     pub after: Option<ListPlace>,
     pub status: Option<MessageStatus>,
@@ -26,14 +26,14 @@ pub struct MessageFilter<'a> {
 
 impl MessageFilter<'_> {
     /// The time and pid of each selected segment are below this pair.
-    pub(super) fn upper_bound(&self) -> (i64, PartitionNo) {
+    pub(super) fn upper_bound(&self) -> (Timestamp, PartitionNo) {
         let end = (self.to, PartitionNo::NONE);
         // The previous page may have ended within a segment, so include that one.
         self.after.map_or(end, |after| end.min((after.created_at, after.pid.next())))
     }
 
     /// Returns a partition's newest selected segment that was stored at or before the time `latest`.
-    pub(super) fn last_segment(&self, tables: &Tables, pid: PartitionNo, latest: i64) -> Option<Head> {
+    pub(super) fn last_segment(&self, tables: &Tables, pid: PartitionNo, latest: Timestamp) -> Option<Head> {
         let (bound_time, bound_pid) = self.upper_bound();
         let latest = latest.min(if pid < bound_pid { bound_time } else { bound_time.saturating_sub(1) });
         let (mut segment, _) = segment::last(tables, pid, Visibility::CommittedNow)?;

@@ -10,7 +10,7 @@ use crate::tables::dead_letters::dead_letter;
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
-use queen_core::types::{PartitionNo, TenantId};
+use queen_core::types::{PartitionNo, TenantId, Timestamp};
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 
@@ -24,7 +24,7 @@ pub fn newest_first(
 ) -> Result<()> {
     let candidates = Candidates::find(tables, tenant, filter)?;
     let mut unopened = candidates.newest_first().peekable();
-    let mut readers: BTreeMap<(i64, PartitionNo), BackwardReader<'_>> = BTreeMap::new();
+    let mut readers: BTreeMap<(Timestamp, PartitionNo), BackwardReader<'_>> = BTreeMap::new();
     let (mut skipped, mut visited) = (0, 0);
     while visited < filter.max_rows {
         while let Some(next) = unopened.next_if(|next| Some(next) > readers.keys().next_back()) {
@@ -101,7 +101,7 @@ impl<'a> BackwardReader<'a> {
         tables: &'a Tables,
         candidates: &'a Candidates<'_>,
         filter: &MessageFilter<'_>,
-        (time, pid): (i64, PartitionNo),
+        (time, pid): (Timestamp, PartitionNo),
     ) -> Option<Self> {
         let segment = filter.last_segment(tables, pid, time)?;
         let partition = partition::by_pid(tables, pid)?;
@@ -111,12 +111,12 @@ impl<'a> BackwardReader<'a> {
     }
 
     /// Moves on to the next older segment, unless none was stored at or after the time `from`.
-    fn go_back(self, tables: &Tables, from: i64) -> Option<Self> {
+    fn go_back(self, tables: &Tables, from: Timestamp) -> Option<Self> {
         let segment = segment::at_or_before(tables, self.partition.pid, self.segment.base - 1)?;
         (segment.created_at >= from).then_some(Self { segment, ..self })
     }
 
-    fn with_sort_key(self) -> ((i64, PartitionNo), Self) {
+    fn with_sort_key(self) -> ((Timestamp, PartitionNo), Self) {
         ((self.segment.created_at, self.partition.pid), self)
     }
 }

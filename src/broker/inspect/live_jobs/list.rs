@@ -10,7 +10,7 @@ use crate::tables::settle::{failed_attempt, wait_reason};
 use queen_core::defaults::Rule;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, Rank, job_type};
 use queen_core::names;
-use queen_core::types::{GroupNo, MessageId, PartitionId};
+use queen_core::types::{GroupNo, MessageId, PartitionId, Timestamp};
 use std::time::Instant;
 
 const MAX_ARGUMENT_CHARS: usize = 500;
@@ -37,8 +37,8 @@ pub struct Job {
     pub error: Option<String>,
     pub wait_reason: Option<String>,
     pub traceback: Option<String>,
-    pub failed_at: Option<i64>,
-    pub due_at: Option<i64>,
+    pub failed_at: Option<Timestamp>,
+    pub due_at: Option<Timestamp>,
     pub is_ordered: bool,
 }
 
@@ -117,7 +117,7 @@ impl List {
         let mut limit = self.max_rows + 1;
         let mut first_read = Some(Instant::now());
         loop {
-            let from = self.cursor_in(state).map_or(i64::MIN, JobCursor::time);
+            let from = self.cursor_in(state).map_or(Timestamp::MIN, JobCursor::time);
             let page = Page { state: Some(state), group, partition, offset: None, from, limit };
             let found = page.read(search.tables, &search.queues);
             // A read visits all waiting keys, whatever the deadline. Dropping its jobs would save no time.

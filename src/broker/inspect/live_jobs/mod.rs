@@ -19,7 +19,7 @@ use crate::tables::storage::partition::{self, Partition};
 use crate::tables::storage::segment;
 use queen_core::jobs::job_filter::{JobFilter, LiveState};
 use queen_core::segment::Frame;
-use queen_core::types::{MessageId, PartitionNo, QueueNo, TenantId};
+use queen_core::types::{MessageId, PartitionNo, QueueNo, TenantId, Timestamp};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -208,7 +208,7 @@ impl<'a> Search<'a> {
     /// Visits the scheduled messages in the order of their times, each with whether it matches.
     pub fn each_timer(
         &self,
-        mut after: Option<(i64, i64, MessageId)>,
+        mut after: Option<(Timestamp, Timestamp, MessageId)>,
         mut visit: impl FnMut(&ListedTimer, bool) -> bool,
     ) -> Result<bool> {
         let (filter, mut limit) = (self.filter, 64);

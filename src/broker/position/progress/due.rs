@@ -3,6 +3,7 @@
 use super::{Progress, StoredRange};
 use crate::broker::position::Consumer;
 use crate::tables::storage::segment;
+use queen_core::types::Timestamp;
 use std::ops::RangeInclusive;
 
 /// The pending messages of a group in one partition.
@@ -13,19 +14,19 @@ pub struct Due {
     /// The first of them that has been due since it was stored, apart from the queue's delay.
     pub first: Option<i64>,
     /// When the first of the others became due again, after a pause or a lease.
-    pub again_since: Option<i64>,
+    pub again_since: Option<Timestamp>,
     /// Number of messages in a pause.
     pub resting: i64,
     /// Number of unsettled messages that have failed, also if they are running again.
     pub failing: i64,
     /// The first failure among them.
-    pub failing_since: Option<i64>,
+    pub failing_since: Option<Timestamp>,
     /// Whether a lease or a pause blocks the whole partition.
     pub is_ordered: bool,
     /// When the open dead letter that blocks the key has failed.
-    pub blocked_since: Option<i64>,
+    pub blocked_since: Option<Timestamp>,
     /// About when a pop last took messages of an ordered partition, because it renews a hint that is over a second old.
-    pub taken_at: Option<i64>,
+    pub taken_at: Option<Timestamp>,
 }
 
 impl Due {
@@ -34,7 +35,7 @@ impl Due {
         progress: &Progress,
         stored: &StoredRange,
         count_foreign: impl Fn(RangeInclusive<i64>) -> i64,
-        now: i64,
+        now: Timestamp,
     ) -> Self {
         let Consumer { tables, queue, .. } = *consumer;
         let mut due = Self { is_ordered: progress.ordered.is_some(), ..Self::default() };

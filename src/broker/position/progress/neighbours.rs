@@ -13,7 +13,7 @@ use crate::tables::position::{cursor, parallel_cursor};
 use crate::tables::queues::queue::Queue;
 use crate::tables::storage::partition::Partition;
 use crate::tables::storage::partition_summary::Summary;
-use queen_core::types::PartitionNo;
+use queen_core::types::{PartitionNo, Timestamp};
 use std::ops::RangeInclusive;
 
 /// Below this number of partitions, scans save nothing.
@@ -31,7 +31,7 @@ pub fn each_of_neighbours(
     groups: &[Subscription],
     partitions: &[Partition],
     summaries: &[Summary],
-    now: i64,
+    now: Timestamp,
     mut visit: impl FnMut(&mut StoredRange, &mut [Option<GroupProgress>]),
 ) {
     let mut summaries = summaries.iter().peekable();
@@ -94,7 +94,13 @@ impl Scanned {
         Self { positions, with_replays: (pids.len() < limit).then_some(pids), failures }
     }
 
-    fn take_progress(&mut self, index: usize, consumer: &Consumer<'_>, stored: &StoredRange, now: i64) -> Progress {
+    fn take_progress(
+        &mut self,
+        index: usize,
+        consumer: &Consumer<'_>,
+        stored: &StoredRange,
+        now: Timestamp,
+    ) -> Progress {
         match self.positions.get_mut(index).and_then(Option::take) {
             Some(Position::Unread) if consumer.starts_at_oldest() => Progress {
                 upto: stored.first - 1,

@@ -12,7 +12,7 @@ use crate::tables::groups::subscription::{self, BEGINNING, Subscription};
 use crate::tables::queues::queue::{self, Queue};
 use crate::tables::storage::delivery_hint::{self, Hint, Target};
 use crate::tables::storage::partition::{self, Partition};
-use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady};
+use queen_core::types::{GroupNo, PartitionNo, QueueNo, Steady, Timestamp};
 use std::collections::BTreeSet;
 
 /// Number of partitions that [`lead_to_unread`] visits itself. It leaves the rest to a sweep.
@@ -58,7 +58,7 @@ pub fn review(tables: &Tables, group: &Subscription) {
 /// have seen the group, and hints that follow the old options would hide messages that are due.
 pub fn review_after_change(tables: &Tables, queue: &Queue, group: &Subscription) {
     let has_one = || {
-        let due = (i64::MIN, clock::now());
+        let due = (Timestamp::MIN, clock::now());
         let found = delivery_hint::between(tables, group.gid, due, Some(Target::ReviewAfterChange), usize::MAX);
         found.iter().any(|(_, is_changing)| !is_changing)
     };

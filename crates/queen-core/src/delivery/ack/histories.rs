@@ -2,10 +2,10 @@
 
 use super::Status::{Completed, DeadLetter, Failed, NonRetryable, Release, Retry};
 use super::*;
-use crate::types::LeaseId;
+use crate::types::{LeaseId, Timestamp};
 use proptest::prelude::*;
 
-const NOW: i64 = 1_000;
+const NOW: Timestamp = 1_000;
 const LEASE_ID: LeaseId = 77;
 
 /// Applies the rules of [`settle`] message by message, which is simple but slow. The last result is the number of
@@ -169,7 +169,7 @@ proptest! {
         committed in any::<i64>(), end in any::<i64>(), at in any::<i64>(), now in any::<i64>(),
         retries in any::<i32>(), retry_limit in any::<i32>(), status in any_status(), counting in any_counting(),
     ) {
-        let lease = Some(Lease { id: LEASE_ID, batch_end: end, expires_at: i64::MAX });
+        let lease = Some(Lease { id: LEASE_ID, batch_end: end, expires_at: Timestamp::MAX });
         let narrowing = Narrowing::of(&crate::options::QueueOptions::default(), counting, false);
         let policy = FailurePolicy { retry_limit, dead_letter: true, conflating: false, counting, narrowing };
         let cursor = Cursor { committed, lease, retries };

@@ -5,7 +5,7 @@
 //! each acknowledgment. The caller then stores the cursor and any dead letter in one transaction.
 
 pub use crate::delivery::delivery_counts::{DeliveryCounts, Returned};
-use crate::types::LeaseId;
+use crate::types::{LeaseId, Timestamp};
 pub use counting::{Counting, RetryRequest, Subscribers};
 use narrowing::{Clue, FailedLease};
 pub use narrowing::{Elsewhere, Narrowing, NextLease};
@@ -122,7 +122,7 @@ pub struct Lease {
     /// Last offset of the leased batch.
     pub batch_end: i64,
     /// Time at which the lease expires, in microseconds since the Unix epoch.
-    pub expires_at: i64,
+    pub expires_at: Timestamp,
 }
 
 /// What happens to a message after a failure, according to the options of the queue and the consumer group.
@@ -228,7 +228,7 @@ enum Caller {
 
 impl Caller {
     /// Compares the caller's lease id with the active lease. Returns `None` if the caller has passed another lease id.
-    fn identify(cursor: &Cursor, lease_id: Option<LeaseId>, now: i64) -> Option<Self> {
+    fn identify(cursor: &Cursor, lease_id: Option<LeaseId>, now: Timestamp) -> Option<Self> {
         let is_active = |lease: &Lease| lease.expires_at > now;
         match (lease_id, &cursor.lease) {
             (Some(id), Some(lease)) if lease.id == id && is_active(lease) => Some(Self::LeaseHolder),
@@ -255,7 +255,7 @@ impl Caller {
 pub fn settle(
     cursor: &Cursor,
     lease_id: Option<LeaseId>,
-    now: i64,
+    now: Timestamp,
     acks: &[Acknowledgment],
     policy: &FailurePolicy,
 ) -> Settlement {
@@ -357,7 +357,7 @@ pub fn first_failure(cursor: &Cursor, acks: &[Acknowledgment]) -> Option<(i64, S
 
 impl Settlement {
     /// Returns the time of the first failure that the new cursor counts, given that of the old cursor.
-    pub fn failing_since(&self, before: Option<i64>, now: i64) -> Option<i64> {
+    pub fn failing_since(&self, before: Option<Timestamp>, now: Timestamp) -> Option<Timestamp> {
         match self.cursor.retries {
             0 => None,
             1 if self.failure_counted => Some(now),

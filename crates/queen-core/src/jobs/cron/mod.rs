@@ -81,7 +81,7 @@ impl Cron {
         Some(format!("\"{} {}\" {problem}", names::cut(&self.fields, MAX_SHOWN_CHARS), self.zone_name))
     }
 
-    /// Returns the first time after `after`.
+    /// Returns the first time after `after`. Both are seconds since 1970.
     ///
     /// # Errors
     /// Returns `InvalidArgument` if there is none, as for 30 February.
@@ -129,11 +129,11 @@ pub fn check_name(name: &str) -> Result<(), Error> {
 }
 
 /// Returns the transaction id of a schedule's run.
-pub fn run_id(name: &str, time: i64) -> String {
-    format!("cron:{name}:{}", Timestamp::from_second(time).unwrap_or(Timestamp::MAX))
+pub fn run_id(name: &str, unix_seconds: i64) -> String {
+    format!("cron:{name}:{}", Timestamp::from_second(unix_seconds).unwrap_or(Timestamp::MAX))
 }
 
-/// Returns the name and the time if `text` is a result of [`run_id`].
+/// Returns the name and the seconds since 1970 if `text` is a result of [`run_id`].
 pub fn parse_run_id(text: &str) -> Option<(&str, i64)> {
     let rest = text.strip_prefix("cron:")?;
     let (name, time) = rest.split_at_checked(rest.len().checked_sub(":2026-03-29T01:00:00Z".len())?)?;

@@ -1,6 +1,7 @@
 //! How far a message is, and the words for that.
 
 use crate::jobs::outcome::Outcome;
+use crate::types::Timestamp;
 
 /// How a message has ended for a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -10,7 +11,7 @@ pub struct Ending {
     /// Who has cancelled or skipped it.
     pub by: Option<String>,
     /// A completion without a result leaves no time.
-    pub at: Option<i64>,
+    pub at: Option<Timestamp>,
 }
 
 impl Ending {
@@ -119,9 +120,9 @@ pub struct Report {
     /// Number of deliveries.
     pub attempts: Option<i32>,
     /// When it was stored or scheduled.
-    pub enqueued_at: Option<i64>,
+    pub enqueued_at: Option<Timestamp>,
     /// When its last attempt began.
-    pub started_at: Option<i64>,
+    pub started_at: Option<Timestamp>,
     /// Only with the header [`SHOW_PAYLOAD`](crate::jobs::outcome::SHOW_PAYLOAD).
     pub payload: Option<String>,
     /// Likewise.

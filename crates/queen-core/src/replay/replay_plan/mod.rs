@@ -15,7 +15,7 @@ pub use pace::Pace;
 use crate::error::{Error, ErrorKind};
 use crate::id;
 use crate::replay::actor_name::is_same_person;
-use crate::types::{PlanId, TenantId};
+use crate::types::{PlanId, TenantId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -132,7 +132,7 @@ pub struct Plan {
     /// Whether the plan is for a repair: one dead letter with a new payload.
     pub is_repair: bool,
     /// Time at which the plan expires.
-    pub expires_at: i64,
+    pub expires_at: Timestamp,
     /// Number of dead letters in the plan.
     pub size: i32,
     /// Number of dead letters in the canary, which the plan replays first.
@@ -168,7 +168,7 @@ impl Plan {
         &mut self,
         step: Step,
         actor: &str,
-        now: i64,
+        now: Timestamp,
         read_contents: impl FnOnce() -> Contents,
     ) -> Result<(), Error> {
         let (participle, allowed, next) = step.rule();
@@ -228,13 +228,13 @@ impl Plan {
 
     /// Returns how many dead letters a running plan may handle now. Returns 0 if the plan must wait before the next
     /// batch.
-    pub fn batch_size(&self, now: i64) -> i32 {
+    pub fn batch_size(&self, now: Timestamp) -> i32 {
         self.pace.batch_size(now).min(self.stops_after() - self.handled)
     }
 
     /// Records that a running plan has handled `size` dead letters. The plan stops after the canary, and ends after the
     /// last dead letter.
-    pub fn finish_batch(&mut self, size: i32, started_at: i64, ended_at: i64) {
+    pub fn finish_batch(&mut self, size: i32, started_at: Timestamp, ended_at: Timestamp) {
         self.handled += size;
         self.pace.finish_batch(size, started_at, ended_at);
         if self.handled >= self.size {
@@ -247,7 +247,7 @@ impl Plan {
     /// Lets the plan replay its other messages if consumers have processed the whole canary, or makes the plan check
     /// the canary again later. `outcomes` is a JSON object that contains the number of messages in the canary for each
     /// outcome.
-    pub fn check_canary(&mut self, outcomes: &Value, now: i64) {
+    pub fn check_canary(&mut self, outcomes: &Value, now: Timestamp) {
         if UNCLEAN_OUTCOMES.iter().all(|outcome| outcomes[outcome] == 0) {
             (self.state, self.is_widened) = (State::Running, true);
             self.pace.resume(now);

@@ -1,5 +1,7 @@
 //! Limits how fast a replay plan replays messages.
 
+use crate::types::Timestamp;
+
 const SECOND: i64 = 1_000_000;
 /// Minimum time between the starts of two batches. Messages are replayed in batches, so that not every message needs a
 /// commit.
@@ -17,36 +19,36 @@ pub struct Pace {
     /// Number of messages that the plan replays per second.
     pub rate: f64,
     /// Time at which the next message should be replayed, which is in the past if the plan is late.
-    pub due_at: i64,
+    pub due_at: Timestamp,
     /// Time at which the next batch may start.
-    pub next_at: i64,
+    pub next_at: Timestamp,
     /// The batches of the last second, or of a longer time if the rate is low: the time at which each batch ended, and
     /// its number of messages.
-    pub recent: Vec<(i64, i32)>,
+    pub recent: Vec<(Timestamp, i32)>,
 }
 
 impl Pace {
     /// Starts a plan, or continues it after a pause without catching up on the time of the pause.
-    pub(super) fn resume(&mut self, now: i64) {
+    pub(super) fn resume(&mut self, now: Timestamp) {
         self.due_at = self.due_at.max(now);
         self.next_at = self.next_at.max(self.due_at);
     }
 
     /// Returns how many messages the plan may replay now: 0 before the time `next_at`, and then at least 1.
-    pub(super) fn batch_size(&self, now: i64) -> i32 {
+    pub(super) fn batch_size(&self, now: Timestamp) -> i32 {
         if now < self.next_at {
             return 0;
         }
         let due = self.messages_in((now - self.due_at).min(MAX_DELAY)) as i32 + 1;
-        let recent: i32 = self.recent.iter().filter(|(at, _)| now - at < self.window()).map(|(_, size)| size).sum();
+        let recent: i32 = self.recent.iter().filter(|(at, _)| now - *at < self.window()).map(|(_, size)| size).sum();
         due.min(self.messages_in(MAX_BATCH_TIME).ceil() as i32).min(self.max_per_window() - recent)
     }
 
     /// Records a batch, and computes the time at which the next batch may start.
-    pub(super) fn finish_batch(&mut self, size: i32, started_at: i64, ended_at: i64) {
+    pub(super) fn finish_batch(&mut self, size: i32, started_at: Timestamp, ended_at: Timestamp) {
         self.due_at = self.due_at.max(started_at - MAX_DELAY) + self.time_of(f64::from(size));
         let window = self.window();
-        self.recent.retain(|(at, _)| started_at - at < window);
+        self.recent.retain(|(at, _)| started_at - *at < window);
         // Count the messages of the batch from its end on, because they are committed only then.
         self.recent.push((ended_at, size));
         let interval = BATCH_INTERVAL.max(self.time_of(1.0 / CATCH_UP_FACTOR) - MAX_BATCH_TIME);
@@ -64,13 +66,13 @@ impl Pace {
     }
 
     /// Returns the time at which the plan may replay another message without exceeding the limit of the last period.
-    fn window_has_room_at(&self) -> i64 {
+    fn window_has_room_at(&self) -> Timestamp {
         let mut messages = 0;
         let full = self.recent.iter().rev().find(|(_, size)| {
             messages += size;
             messages >= self.max_per_window()
         });
-        full.map_or(i64::MIN, |(at, _)| at + self.window())
+        full.map_or(Timestamp::MIN, |(at, _)| *at + self.window())
     }
 
     fn messages_in(&self, time: i64) -> f64 {

@@ -1,6 +1,7 @@
 //! Tests of the rules of replay plans.
 
 use super::*;
+use crate::types::Timestamp;
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -32,7 +33,7 @@ fn valid(size: i32) -> Contents {
 }
 
 /// Takes a step of a plan whose stored contents are valid.
-fn take(plan: &mut Plan, step: Step, actor: &str, now: i64) -> Result<(), Error> {
+fn take(plan: &mut Plan, step: Step, actor: &str, now: Timestamp) -> Result<(), Error> {
     let size = plan.size;
     plan.apply(step, actor, now, || valid(size))
 }
